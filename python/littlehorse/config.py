@@ -97,6 +97,7 @@ class LHConfig:
     """
 
     _log = Log("config", former="LHConfig")
+    _reconnections = 0
     _has_warned_about_plaintext = False
 
     def __init__(self) -> None:
@@ -306,7 +307,14 @@ class LHConfig:
             ("grpc.max_reconnect_backoff_ms", 1000),
             # gRPC shares a connection between channels with equal options, even one that a process has inherited.
             ("littlehorse.process_id", os.getpid()),
+            ("littlehorse.generation", ChannelCache.generation),
         ]
+
+    def _reconnect(self) -> None:
+        """Gives the next calls of the running event loop new connections, because the present ones may be dead."""
+        self._reconnections += 1
+        ChannelCache.generation += 1
+        self._channels.forget_running_loop()
 
     @overload
     def establish_channel(self, server: str | None = None, async_channel: Literal[False] = False) -> grpc.Channel: ...

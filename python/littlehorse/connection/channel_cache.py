@@ -79,6 +79,9 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
 class ChannelCache:
     """The open channels of a configuration. It is thread-safe, and empty in a forked process and in a copy."""
 
+    generation = 0
+    """Is raised when a connection has failed, so that later channels share neither it nor its backoff."""
+
     def __init__(self) -> None:
         self._channels: dict[_Key, Any] = {}
         self._lock = threading.RLock()
@@ -117,6 +120,11 @@ class ChannelCache:
         self.forget_inherited()
         with self._lock:
             return [self._channels.pop(key) for key in list(self._channels) if is_selected(key)]
+
+    def forget_running_loop(self) -> None:
+        """Has the asyncio channels of the running loop replaced. Calls in progress continue on the previous ones."""
+        loop = _running_loop()
+        self._remove(lambda key: key.is_async and key.loop is loop)
 
     def close(self) -> None:
         """Closes the synchronous channels."""

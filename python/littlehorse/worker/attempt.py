@@ -30,6 +30,9 @@ current_attempt: ContextVar[RunningAttempt | None] = ContextVar("current_attempt
 failure_counts: Counter[str] = Counter()
 """Number of the attempts of this process that have failed, by TaskDef."""
 
+undelivered_counts: Counter[str] = Counter()
+"""Number of the results that workers of this process still had when they ended, by TaskDef."""
+
 
 class Cancellation(enum.Enum):
     """The reason why the function of an attempt is cancelled. A later member replaces an earlier one."""
@@ -100,6 +103,8 @@ class RunningAttempt:
     has_lease = False
     heartbeat_end = math.inf
     """The same for lack of confirmed heartbeats; infinite if the attempt needs none."""
+    outlasts_silence = False
+    """Whether its function continues after that time, because no other attempt could begin (04/E-2820)."""
     is_extra = False
     """Whether it has arrived in excess of the concurrency of its function."""
     is_apart = False
@@ -151,14 +156,16 @@ class RunningAttempt:
         return self._task
 
     def is_overdue(self) -> bool:
-        """Returns whether the lease has ended, or the time of the last confirmed heartbeat is used up."""
+        """Returns whether the lease has ended, or the function must stop for lack of a confirmed heartbeat."""
         now = time.monotonic()
-        if now >= self.heartbeat_end and self._watch is not None:
+        if now < self.heartbeat_end or self.outlasts_silence:
+            return now >= self.lease_end
+        if self._watch is not None:
             self._watch.read_receipts()  # the event loop may be blocked
         return now >= self.lease_end or now >= self.heartbeat_end
 
     def has_ended(self) -> bool:
-        """Returns whether a server would no longer accept its result."""
+        """Returns whether its function has used up its time."""
         return self.cancellation is Cancellation.ENDED or time.monotonic() >= self.lease_end
 
     def has_ended_long_ago(self) -> bool:
@@ -169,7 +176,12 @@ class RunningAttempt:
         """Returns whether a server may still wait for the report. An estimate of the lease may be too short."""
         if self.has_lease:
             return time.monotonic() < self.lease_end
-        return self.cancellation is not Cancellation.ENDED and self._watch is not None and self._watch.is_supported
+        return self.cancellation is not Cancellation.ENDED and self.has_own_server
+
+    @property
+    def has_own_server(self) -> bool:
+        """Whether its server is one of ours as far as is known, so that a report counts after any outage."""
+        return self._watch is not None and self._watch.is_supported
 
     @property
     def needs_heartbeats(self) -> bool:
@@ -193,7 +205,8 @@ class RunningAttempt:
 
     def expiry_reason(self) -> Cancellation:
         """Returns the reason of a cancellation at the end of the lease."""
-        return Cancellation.ENDED if self.has_lease and self.lease_end <= self.heartbeat_end else Cancellation.LOST
+        is_by_lease = self.outlasts_silence or self.lease_end <= self.heartbeat_end
+        return Cancellation.ENDED if self.has_lease and is_by_lease else Cancellation.LOST
 
     def must_stop(self) -> bool:
         """Returns whether the function must stop, which it then counts as knowing. May be called from any thread.

@@ -92,7 +92,7 @@ class AttemptWatch:
 
     def other_clients(self) -> list[LittleHorseAsyncStub]:
         """See `RunningAttempt.other_clients`."""
-        servers = [server for server in self._others() if server != self._server]
+        servers = self._servers()[0 if self._config._reconnections else 1 :]  # its own may have a new connection
         return [self._config.stub(server, name=self._channel, async_channel=True) for server in servers]
 
     def read_receipts(self) -> None:

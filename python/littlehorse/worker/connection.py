@@ -17,6 +17,8 @@ from littlehorse.config import LHConfig, has_own_channels
 from littlehorse.connection.trouble import explained
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, ScheduledTask
+from littlehorse.worker.attempt import RunningAttempt
+from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.dispatcher import Dispatcher
 from littlehorse.worker.session.transport import Transport
@@ -32,7 +34,8 @@ class LHConnection:
     Parameters: `server` is `host:port`; `on_lost` is called each time the stream breaks; `others` returns the servers
     that receive reports while this one is unavailable; `concurrency` is the maximum number of concurrent tasks, by
     default that of `config`; `heartbeat_timeout` is that of attempts in a session, in seconds, or 0 for none;
-    `slots` replace `concurrency` if the connections to several servers share the limit.
+    `slots` replace `concurrency` if the connections to several servers share the limit; `absence_timeout` is the
+    time in which the worker must return after its connection was closed, if mere silence is to be tolerated.
     """
 
     def __init__(
@@ -45,6 +48,7 @@ class LHConnection:
         concurrency: int | None = None,
         heartbeat_timeout: float = 0,
         slots: Slots | None = None,
+        absence_timeout: float = 0,
     ) -> None:
         self.server = server
         self._log = Log("worker.connection", former="LHConnection").of(task.task_name, task.workflow)
@@ -59,7 +63,7 @@ class LHConnection:
         self._stopped = asyncio.Event()
         self._polling_ended = asyncio.Event()
         self._slots = slots or Slots.of(config, concurrency)
-        self._heartbeat_timeout = heartbeat_timeout
+        self._heartbeat_timeout = HeartbeatTimeouts(heartbeat_timeout, absence_timeout)
         self._dispatcher: Dispatcher | None = None
         self._transport: Transport | None = None
         self._misfits = Misfits(task.schemas.id if task.schemas else "", self._replace_polls)
@@ -111,8 +115,8 @@ class LHConnection:
             cleanup.callback(dispatcher.close)
             await self._poll_until_stopped(transport, dispatcher)
             self._polling_ended.set()
-            await dispatcher.claims.wait_until_settled()
             await dispatcher.wait_for_reports()
+            await dispatcher.claims.wait_until_settled()
 
     async def _poll_until_stopped(self, transport: Transport, dispatcher: Dispatcher) -> None:
         """Opens a new stream whenever the last one has ended, after a delay that grows."""
@@ -183,6 +187,10 @@ class LHConnection:
     def running_attempts(self) -> int:
         """Returns the number of the attempts whose code runs or waits for its turn."""
         return 0 if self._dispatcher is None else len(self._dispatcher.running)
+
+    def open_attempts(self) -> list[RunningAttempt]:
+        """Returns those of them that have not used up their time."""
+        return [] if self._dispatcher is None else self._dispatcher.open_attempts()
 
     def stuck_functions(self) -> int:
         """Returns the number of functions that continue long after their attempts. May be called from any thread."""

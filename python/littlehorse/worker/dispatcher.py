@@ -22,7 +22,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.worker.attempt import Cancellation, RunningAttempt
+from littlehorse.worker.attempt import Cancellation, RunningAttempt, undelivered_counts
 from littlehorse.worker.attempt_watch import AttemptWatch
 from littlehorse.worker.batching.batch import ReportBatch
 from littlehorse.worker.calling.activations import (
@@ -32,6 +32,7 @@ from littlehorse.worker.calling.activations import (
     CannotExecute,
     call_admin,
 )
+from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.execution import await_activation, await_preview, run_task
 from littlehorse.worker.hand_back import has_retries, report_of_cancelled
@@ -55,7 +56,7 @@ class Dispatcher:
     """Executes and reports the attempts that one server delivers for a function. Must be created in the event loop.
 
     Parameters: `servers` returns the addresses of all servers, its own one first; `heartbeat_timeout` is that of the
-    attempts that the `session` delivers, in seconds, or 0.
+    attempts that the `session` delivers.
 
     Attributes:
         running: The attempts that wait for their turns or whose code runs, by their asyncio tasks.
@@ -70,7 +71,7 @@ class Dispatcher:
         session: WorkerSession | None,
         slots: Slots,
         misfits: Misfits,
-        heartbeat_timeout: float,
+        heartbeat_timeout: HeartbeatTimeouts,
     ) -> None:
         self.slots = slots
         self.running: dict[asyncio.Task[None], RunningAttempt] = {}
@@ -86,6 +87,7 @@ class Dispatcher:
         self._spawned: set[asyncio.Task[None]] = set()
         self._is_handing_back = self._is_closed = False
         self._client = self._client_of(self._server)
+        self._reconnections = config._reconnections
         self._call_admin = partial(call_admin, config, servers)
         self._batch = ReportBatch.of_running_loop()
         self._reports = ReportSender(session, self._clients, self._spawn, self._on_reported, self._give_up)
@@ -93,7 +95,7 @@ class Dispatcher:
         self._watch = AttemptWatch(self._server, config, f"watch {task.task_name}", self.running, servers)
         self._watch.session = self._progress.session = session
         self._heartbeats = None
-        if session is not None and heartbeat_timeout:
+        if session is not None and any(heartbeat_timeout):
             self._heartbeats = Heartbeats(session, self._watch, heartbeat_timeout, self._unreported)
         self._hosts = {} if session is None else session.activation_hosts
         self._host = None
@@ -111,6 +113,9 @@ class Dispatcher:
         return self._config.stub(server, name=self._task.task_name, async_channel=True)
 
     def _clients(self) -> list[LittleHorseAsyncStub]:
+        if self._reconnections != self._config._reconnections:
+            self._reconnections = self._config._reconnections
+            self._client = self._client_of(self._server)
         return [self._client, *map(self._client_of, self._servers()[1:])]
 
     def connect(self) -> LittleHorseAsyncStub:
@@ -306,14 +311,28 @@ class Dispatcher:
         cancelled = await asyncio.gather(*(self._interrupt(attempt, waits) for attempt in self.running.values()))
         if any(cancelled) and self.running:
             await asyncio.wait(self.running, timeout=settings.HAND_BACK_SECONDS / 2)
-        for attempt in self._awaited_attempts():
+        for attempt in self.open_attempts():
             reason = "it has no retries" if attempt.cancellation is None else "it did not stop"
             _log.about(attempt.task).warning("%s; the worker waits until it ends or times out", reason)
-        while self._awaited_attempts():
+        while self.open_attempts():
             await asyncio.wait(self.running, timeout=settings.WATCH_INTERVAL_SECONDS)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(settings.HAND_BACK_SECONDS):
                 await self.wait_for_reports(ignores_running=True)
+        if waits and self._watch.is_supported:
+            await self._wait_for_server()
+
+    async def _wait_for_server(self) -> None:
+        """Keeps the last reports of tasks through an outage (04/E-2801). Another worker can repeat an activation."""
+        kept = [attempt for attempt in self._unreported - set(self.running.values()) if not attempt.is_activation]
+        if not kept or not (seconds := settings.DELIVERY_SECONDS):
+            return
+        for attempt in kept:
+            _log.about(attempt.task).warning("no server has taken its report; the worker waits up to %g s", seconds)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self.wait_for_reports(ignores_running=True)
+                await self.claims.wait_until_settled()
 
     async def _interrupt(self, attempt: RunningAttempt, waits: bool) -> bool:
         """Cancels an attempt, unless its task would fail by that and the worker `waits`. Returns whether it has."""
@@ -333,8 +352,8 @@ class Dispatcher:
             _log.about(attempt.task).info("its retries cannot be read: %s", error)
         return self._watch.is_supported
 
-    def _awaited_attempts(self) -> list[RunningAttempt]:
-        """Returns the running attempts whose results the server would still accept."""
+    def open_attempts(self) -> list[RunningAttempt]:
+        """Returns the running attempts that have not used up their time."""
         return [each for each in self.running.values() if not each.has_ended()]
 
     def running_task(self, work: object) -> ScheduledTask | None:
@@ -358,6 +377,9 @@ class Dispatcher:
         for attempt in self._unreported:
             if attempt.is_apart:
                 end_apart(attempt)
+            if attempt.has_begun and not attempt.is_activation and (attempt.output, attempt.report) != (None, None):
+                undelivered_counts[self._task.task_name] += 1
+                _log.about(attempt.task).error("the function has ended, but no server has confirmed its result")
         if self._heartbeats is not None:
             self._heartbeats.close()
         if self.slots.prefetch is not None:

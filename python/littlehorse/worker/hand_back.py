@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse.connection.admin.task_claims_pb2 import HandBackExtension
 from littlehorse.logs import Log
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun
@@ -42,6 +43,7 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     cause = "it could not begin before its timeout" if reason is Cancellation.ENDED else reason.value
     report = new_report(attempt.task)
     set_error(report, TaskStatus.TASK_FAILED, LHErrorType.INTERNAL_ERROR, _PREFIX + cause)
+    report.MergeFromString(HandBackExtension(has_not_begun=not attempt.has_begun).SerializeToString())
     return report
 
 

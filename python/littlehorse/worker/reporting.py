@@ -32,6 +32,9 @@ _log = Log("worker", former="LHTaskWorker")
 _SESSION_BYTES_MAX = 256 * 1024
 """A larger report gets a call of its own, because heartbeats would wait behind it."""
 
+_LOGGED_FAILURES = 15
+"""Number of the failures of a report that are all logged. Of the later ones, one in as many is."""
+
 
 class ReportSender:
     """Sends the reports of one connection.
@@ -118,6 +121,7 @@ class ReportSender:
         if pending is not None:
             with contextlib.suppress(SessionEnded):  # a server that stops ends its sessions, and then takes reports
                 return await pending
+            client = self._clients()[0]  # its connection may have been replaced together with the session
         return await _call_report_task(client, report)
 
 
@@ -133,11 +137,12 @@ async def send_with_retries(
 ) -> bool:
     """Sends a report with `send` and retries after errors, at most REPORT_TASK_FAIL_RETRIES times (PY-36).
 
-    A report that is too large for the server is sent without its result. During an outage, a report is repeated for as
-    long as a server that returns would accept it (03/E-1334). A refusal is final if the attempt has ended.
+    A report that is too large for the server is sent without its result. During an outage, a report is repeated until
+    a server returns (03/E-1334). A refusal is final if the attempt has ended.
     Returns whether a server has accepted the report.
     """
     attempts_left = settings.REPORT_TASK_FAIL_RETRIES
+    failures = 0
     while True:
         try:
             await send(report)
@@ -150,10 +155,12 @@ async def send_with_retries(
                 attempt.on_failure(RuntimeError(report.error.message))
                 continue
             is_outage = isinstance(error, grpc.RpcError) and error.code() in UNREACHABLE_CODES
-            if not (is_outage and attempt.may_be_open()):
+            if not (is_outage and attempt.has_own_server):
                 attempts_left -= 1
             if attempts_left <= 0 or (attempt.cancellation is Cancellation.ENDED and not is_outage):
                 log.error("the server did not accept the report: %s", error)
                 return False
-            log.warning("sending the report failed, trying again: %s", error)
+            failures += 1
+            if failures <= _LOGGED_FAILURES or failures % _LOGGED_FAILURES == 0:
+                log.warning("sending the report failed, trying again: %s", error)
         await asyncio.sleep(settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS)

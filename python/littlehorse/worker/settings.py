@@ -10,7 +10,7 @@ REPORT_TASK_RETRIES_INTERVAL_SECONDS: float = 2
 """Delay between two attempts to send a report."""
 
 REPORT_TASK_FAIL_RETRIES: int = 15
-"""Maximum number of attempts to send a report. Those during an outage do not count while the attempt may be open."""
+"""Maximum number of attempts to send a report. Those during an outage of one of our servers do not count."""
 
 REPORT_MAX_BYTES: int = 4 * 1024 * 1024
 """Maximum size of a message that servers accept. A larger result is an error of its task."""
@@ -44,6 +44,9 @@ DRAIN_TIMEOUT_SECONDS: float = 30
 
 HAND_BACK_SECONDS: float = 2
 """Time for the reports of tasks that did not end while draining, once their functions have stopped."""
+
+DELIVERY_SECONDS: float = 300
+"""Further time for which a worker that stops waits for a server, if it has reports of tasks. It covers a reboot."""
 
 DECLINE_SECONDS = 10.0
 """Time for which a worker is not offered tasks like one that it has declined. Rights and signatures can change."""
@@ -100,13 +103,16 @@ LEASE_MARGIN_SECONDS: float = 0.2
 """How long before its timeout an attempt is cancelled, so that it has stopped when the next one starts."""
 
 SESSION_TIMEOUT_SECONDS: float = 15
-"""Default heartbeat timeout of `Workers`, for functions that can be cancelled. A restart of the server takes less."""
+"""Default heartbeat timeout of `Workers`: the time in which a worker must return after losing its connection."""
 
 SESSION_MARGIN_SECONDS: float = 0.5
 """How long before its heartbeat timeout an attempt is cancelled."""
 
 SESSION_HEARTBEAT_SECONDS: float = 0.5
 """Time between two heartbeats of a session, and between two attempts to send one in a call of its own."""
+
+SESSION_PING_SECONDS: float = 1
+"""Time between two pings, with which the event loop shows that it could begin tasks and tests the connection."""
 
 SESSION_OPEN_SECONDS: float = 5
 """Time in which a server must accept a session."""

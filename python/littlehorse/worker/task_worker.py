@@ -16,9 +16,11 @@ from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest, RegisterTaskWorkerResponse, ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.blocked_loop import detect_blocking
 from littlehorse.worker.calling.event_loop import contain_exits, require_real_threads
 from littlehorse.worker.calling.forks import isolate_forks
+from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.overruns import stuck_activations
 from littlehorse.worker.calling.task_threads import stuck_calls
 from littlehorse.worker.connection import LHConnection, describe
@@ -60,7 +62,8 @@ class LHTaskWorker:
         self._connection_tasks: dict[asyncio.Task[None], LHConnection] = {}
         # Maximum number of concurrent tasks; None = that of the config.
         self._concurrency: int | None = None
-        self._heartbeat_timeout: float = 0
+        self._heartbeat_timeout = HeartbeatTimeouts()
+        self._is_retiring = False
 
     def health(self) -> LHTaskWorkerHealth:
         """Returns the health according to the latest heartbeat.
@@ -135,6 +138,8 @@ class LHTaskWorker:
 
     async def _drain(self) -> None:
         """Waits for the running tasks, then cancels and reports the remaining ones."""
+        while self._is_retiring:
+            await self._sleep(settings.WATCH_INTERVAL_SECONDS)
         if self._connection_tasks:
             seconds = self._drain_seconds()
             _, unfinished = await asyncio.wait(self._connection_tasks, timeout=seconds)
@@ -162,9 +167,19 @@ class LHTaskWorker:
     def stop(self) -> None:
         """Accepts no more tasks and lets `start` return. May be called from any thread and from signal handlers."""
         self._log.info("stopping")
+        self._is_retiring = False
         self._liveness.stop()
         if self._loop is not None and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._stop_connections)
+
+    def _retire(self) -> None:
+        """Accepts no more tasks, but begins the drain time only at `stop()`. Must be called in the event loop."""
+        self._is_retiring = True
+        self._liveness.stop()
+        self._stop_connections()
+
+    def _open_attempts(self) -> list[RunningAttempt]:
+        return [attempt for connection in self._connection_tasks.values() for attempt in connection.open_attempts()]
 
     def _stop_connections(self) -> None:
         self._wake_up.set()
@@ -216,7 +231,7 @@ class LHTaskWorker:
             except Exception as error:  # after any error, connections and heartbeats must continue
                 self._report_problem(f"the heartbeat failed: {describe(error)}")
                 await self._sleep(min(retry_after, settings.HEARTBEAT_INTERVAL_SECONDS))
-                retry_after = min(retry_after * 2, settings.HEARTBEAT_INTERVAL_SECONDS)
+                retry_after = min(retry_after * 2, settings.RECONNECT_MAX_SECONDS)
                 continue
             retry_after = settings.RECONNECT_MIN_SECONDS
             self._liveness.notify_success_call(reply)
@@ -262,7 +277,8 @@ class LHTaskWorker:
                     task,
                     on_lost=self._wake_up.set,
                     others=self._servers,
-                    heartbeat_timeout=self._heartbeat_timeout,
+                    heartbeat_timeout=self._heartbeat_timeout.silence,
+                    absence_timeout=self._heartbeat_timeout.absence,
                     slots=self.slots,
                 )
                 self._connections[host] = connection

@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
 from types import TracebackType
 from typing import Any, Protocol, Self
 
+import littlehorse.worker.settings as settings
 from littlehorse.config import NUM_WORKER_THREADS, LHConfig
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import Log
 from littlehorse.worker.attempt import failure_counts
 from littlehorse.worker.calling.event_loop import require_real_threads
-from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout, heartbeat_timeout_of
+from littlehorse.worker.calling.heartbeat_timeout import (
+    HeartbeatTimeouts,
+    checked_heartbeat_timeout,
+    heartbeat_timeouts_of,
+)
 from littlehorse.worker.calling.hooks import Hook, check_hooks, check_manager_function
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.traits import traits_of
@@ -107,15 +113,15 @@ def _heartbeat_timeouts(
     functions: Mapping[str, Callable[..., Any]],
     in_processes: Collection[str],
     given: float | Mapping[str, float] | None,
-) -> dict[str, float]:
+) -> dict[str, HeartbeatTimeouts]:
     """Returns the heartbeat timeout of each function. Raises TypeError or ValueError."""
     by_name, default = (given, None) if isinstance(given, Mapping) else ({}, given)
     _require_functions("heartbeat_timeout", by_name, functions)
     default = None if default is None else checked_heartbeat_timeout(default)
     return {
-        name: heartbeat_timeout_of(implementation_of(function), name in in_processes, default)
+        name: heartbeat_timeouts_of(implementation_of(function), name in in_processes, default)
         for name, function in functions.items()
-    } | {name: checked_heartbeat_timeout(seconds) for name, seconds in by_name.items()}
+    } | {name: HeartbeatTimeouts(checked_heartbeat_timeout(seconds)) for name, seconds in by_name.items()}
 
 
 class Workers:
@@ -130,7 +136,8 @@ class Workers:
     and finish the running ones. Tasks with retries that are not finished in time are cancelled and returned to the
     server. Another worker starts them again immediately, and they keep all their retries. A task without retries must
     not begin twice, so the block waits for it until its attempt times out; with `drain_seconds=0`, it is cancelled and
-    fails. The block also waits for a function in a thread that ignores `context.cancelled`.
+    fails. The block also waits for a function in a thread that ignores `context.cancelled`, and up to five minutes for
+    a server that takes the last results.
 
     Parameters: `functions` lists decorated tasks and workflows, or maps names of TaskDefs to their functions. A
     workflow stands for all tasks that it and its children use; a later task replaces one with the same name. Coroutine
@@ -142,8 +149,8 @@ class Workers:
     all servers of a cluster together. `total_concurrency` is the maximum for all tasks together; by default, the
     functions whose concurrency is not set share 32. Each of `hooks` takes a TaskInfo and returns a context
     manager, which wraps the function in its thread or process; the first is the outermost. `heartbeat_timeout` is the
-    number of seconds after which the attempts of a dead worker time out, or 0 for none. A single number replaces the
-    default of 15 for functions that can be cancelled. By name, it replaces the option of `@task`, and may be given to a
+    number of seconds without contact after which attempts are cancelled and time out, or 0 for none. A single number
+    applies to all functions that can be cancelled. By name, it replaces the option of `@task`, and may be given to a
     function in a thread that checks `context.cancelled`. `lifespan` takes these workers and returns a context manager,
     which is entered before the first task and left after the last one; its value is `context.resources`. Raises
     ValueError for a function that cannot be a task and for a name that no TaskDef can have, and RuntimeError under
@@ -190,7 +197,7 @@ class Workers:
                 limits.get(name),
                 checked_hooks,
                 self._processes if name in in_processes else None,
-                timeouts.get(name, 0),
+                timeouts.get(name, HeartbeatTimeouts()),
                 workflow,
                 lambda: self._resources,
             )
@@ -292,6 +299,23 @@ class Workers:
     def is_stuck(self) -> bool:
         """Returns whether code continues long after its attempt has ended, which only a restart of the process ends."""
         return any(worker.stuck_functions() for worker in self._all)
+
+    def _clogged(self) -> list[str]:
+        """Returns the TaskDefs that have lost half of their concurrency to such code."""
+        return [name for name, it in self._workers.items() if 2 * it.stuck_functions() >= it.slots.limit]
+
+    def _longest_attempt(self) -> float:
+        """Returns the age of the oldest attempt that has not used up its time, in seconds."""
+        attempts = (attempt for worker in self._all for attempt in worker._open_attempts())
+        return max((time.monotonic() - attempt.received for attempt in attempts), default=0)
+
+    async def _retire(self) -> None:
+        """Takes no more tasks, and returns when the present ones have ended or timed out. None is cancelled."""
+        for worker in self._all:
+            worker._retire()
+        await asyncio.sleep(settings.HALF_CLOSE_GRACE_SECONDS)  # tasks that are claimed still arrive
+        while any(worker._open_attempts() for worker in self._all):  # noqa: ASYNC110  # they also end by the clock
+            await asyncio.sleep(settings.WATCH_INTERVAL_SECONDS)
 
     def load(self) -> dict[str, FunctionLoad]:
         """Returns the work of each function, by the name of its TaskDef. Must be called in the event loop."""

@@ -12,22 +12,25 @@ import os
 import signal
 import sys
 import threading
+from collections.abc import Iterable
 
 from littlehorse.logs import current_task
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 _applies_always = False
+_further_signals: set[signal.Signals] = set()
 _forking = threading.local()
 
 
-def isolate_forks(*, always: bool = False) -> None:
-    """Gives the children that tasks fork the default handling of STOP_SIGNALS.
+def isolate_forks(*, always: bool = False, handled: Iterable[signal.Signals] = ()) -> None:
+    """Gives the children that tasks fork the default handling of STOP_SIGNALS, and of further `handled` ones.
 
     `always` extends this to all children of the process. It is for callers that have installed the handlers themselves.
     """
     global _applies_always
     _applies_always |= always
+    _further_signals.update(set(handled) - set(STOP_SIGNALS))
     _register()
 
 
@@ -41,7 +44,9 @@ def _block_signals() -> None:
     """Delays signals that reach the child before its handlers are reset."""
     applies = _applies_always or current_task.get() is not None
     if sys.platform != "win32":
-        _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if applies else None
+        _forking.mask = (
+            signal.pthread_sigmask(signal.SIG_BLOCK, {*STOP_SIGNALS, *_further_signals}) if applies else None
+        )
 
 
 def _restore_mask() -> None:
@@ -55,6 +60,8 @@ def _reset_child() -> None:
     signal.set_wakeup_fd(-1)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    for number in _further_signals:
+        signal.signal(number, signal.SIG_DFL)
     # In Python 3.11, a child of a pool's thread tries to join that thread at its end, and exits with 1.
     getattr(concurrent.futures.thread, "_threads_queues", {}).clear()
     _restore_mask()

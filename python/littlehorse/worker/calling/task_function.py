@@ -111,6 +111,10 @@ def _within_lease(awaitable: Awaitable[Any], attempt: RunningAttempt) -> Generat
             return stop.value
         except GeneratorExit as error:  # its callers would take it for the end of the event loop
             raise RuntimeError("the task function raised GeneratorExit") from error
+        except BaseException:
+            # Both may have the exception, which refers to this frame and to the locals of the function.
+            awaited = thrown = None
+            raise
         thrown = None
         try:
             yield awaited

@@ -53,14 +53,18 @@ class TaskThreads(ThreadPoolExecutor):
 
     def _serve(self, future: Future[Any], call: Callable[[], Any]) -> Callable[[], object]:
         """Makes a call, and those that wait. Returns the function that completes the last future."""
-        while True:
-            complete = _make_call(future, call)
-            with self._lock:
-                if not self._waiting:
-                    self._running -= 1
-                    return complete
-                future, call = self._waiting.popleft()
-            complete()
+        try:
+            while True:
+                complete = _make_call(future, call)
+                with self._lock:
+                    if not self._waiting:
+                        self._running -= 1
+                        return complete
+                    future, call = self._waiting.popleft()
+                complete()
+                del complete
+        finally:
+            future = call = complete = None  # type: ignore[assignment]  # as in `_make_call`
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Callers cancel the futures that they no longer need, and idle threads end by themselves."""
@@ -80,6 +84,8 @@ def _make_call(future: Future[T], call: Callable[[], T]) -> Callable[[], object]
         return partial(future.set_result, call())
     except BaseException as error:  # the caller gets it
         return partial(future.set_exception, error)
+    finally:
+        del future  # its exception refers to this frame, so the function's locals would wait for the garbage collector
 
 
 def stuck_calls(task_def_name: str) -> int:

@@ -15,6 +15,7 @@ from littlehorse.definitions.spec_extensions import COMPUTING_TASK, is_resumable
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import GetLatestWfSpecRequest, RegisterTaskWorkerResponse
 from littlehorse.model.task_def_pb2 import TaskDef
+from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.calling.traits import traits_of
@@ -46,7 +47,7 @@ class RetryingWorker(LHTaskWorker):
         concurrency: int | None,
         hooks: Sequence[Hook],
         processes: ProcessPool | None,
-        heartbeat_timeout: float,
+        heartbeat_timeout: HeartbeatTimeouts,
         workflow: str,
         resources: Callable[[], Any],
     ) -> None:

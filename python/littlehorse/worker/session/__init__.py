@@ -7,6 +7,7 @@
 | `pipe.py` | moves its messages and sends heartbeats, in threads, so that a blocked event loop still counts as alive |
 | `extension_pipe.py` | does the same in the extension |
 | `heartbeats.py` | cancels attempts whose heartbeats are not confirmed, before another worker gets them |
+| `pings.py` | keeps the polls valid while the event loop works, and replaces a connection that has gone silent |
 | `claims.py` | returns the attempts that a broken stream has lost, without using a retry |
 | `apart.py` | executes one at a time of the tasks that may have killed a worker |
 | `prefetch.py` | decides when a function polls for more tasks than it may run |

@@ -13,6 +13,7 @@ import asyncio
 import contextlib
 import contextvars
 import secrets
+import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 
@@ -45,11 +46,14 @@ _ROUNDS_BEFORE_EXIT = 3
 _EXIT_WAIT_SECONDS = 5
 """Maximum time for which it waits."""
 
-_CALL_SECONDS = 5
+CALL_SECONDS = 5
 """Deadline of a call. A server waits 1.5 s for a shard without a leader."""
 
-_SETTLEMENTS_PER_CALL = 1000
+SETTLEMENTS_PER_CALL = 1000
 """The limit of a server."""
+
+_OLD_RESULT_SECONDS = 10
+"""Age of an unreported attempt from which a server may have given it up."""
 
 _UNCONFIRMED_MAX = 1000
 """Number of the attempts without an acknowledged report after which a round finds out which of them have ended."""
@@ -61,6 +65,9 @@ _AttemptKey = tuple[str, int]
 Servers = Callable[[], Sequence[str]]
 
 _shared: dict[tuple[asyncio.AbstractEventLoop, int, str | None], Claims] = {}
+
+number_listeners: list[Callable[[int], None]] = []
+"""Functions that get each number under which this process is about to claim attempts, for its supervisor."""
 
 
 class Claims:
@@ -80,6 +87,7 @@ class Claims:
         self._unlisted: set[_AttemptKey] = set()
         self._rounds: asyncio.Task[None] | None = None
         self._rounds_done = 0
+        self._is_cut_off = False
         self._has_broken = asyncio.Event()
         self._may_exit = asyncio.Event()
         self._may_exit.set()
@@ -89,6 +97,8 @@ class Claims:
         """Adds a connection, whose `unreported` attempts count as held. `release` must follow."""
         new = cls(config)
         claims = _shared.setdefault(new._key, new)
+        for listener in number_listeners if claims is new else ():
+            listener(claims._worker)
         claims._connections[servers] = unreported
         return claims
 
@@ -131,14 +141,28 @@ class Claims:
 
     async def wait_until_settled(self) -> None:
         """Returns when no lost attempt is likely to be left, or no server responds."""
+        if self._is_cut_off:  # a server may have returned since the last try
+            self.settle_soon()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_EXIT_WAIT_SECONDS):
                 await self._may_exit.wait()
 
+    async def wait_for_old_results(self) -> None:
+        """Lets the results from before an outage precede new polls, which could get the retries of their tasks."""
+        now = time.monotonic()
+
+        def has_old_result() -> bool:
+            unreported = (attempt for attempts in self._connections.values() for attempt in attempts)
+            return any(it.output is not None and it.received < now - _OLD_RESULT_SECONDS for it in unreported)
+
+        deadline = now + 2 * settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS
+        while has_old_result() and time.monotonic() < deadline:  # noqa: ASYNC110  # an event would cost each report
+            await asyncio.sleep(settings.RECONNECT_MIN_SECONDS)
+
     async def send(self, settlements: Sequence[ClaimSettlement]) -> None:
         """Tells the servers what has become of claims. Raises grpc.RpcError."""
-        for start in range(0, len(settlements), _SETTLEMENTS_PER_CALL):
-            await self._call(SettleClaimsRequest(settlements=settlements[start : start + _SETTLEMENTS_PER_CALL]))
+        for start in range(0, len(settlements), SETTLEMENTS_PER_CALL):
+            await self._call(SettleClaimsRequest(settlements=settlements[start : start + SETTLEMENTS_PER_CALL]))
 
     async def _run_rounds(self) -> None:
         try:
@@ -166,6 +190,7 @@ class Claims:
         delay = settings.RECONNECT_MIN_SECONDS
         while True:
             try:
+                self._is_cut_off = False
                 if await self._settle():
                     return True
             except Exception as error:  # the channels of a program's own configuration may raise anything
@@ -174,6 +199,7 @@ class Claims:
                     self._last_abandoned_stream = self._last_stream
                     self._unconfirmed.clear()
                     return False
+                self._is_cut_off = True
                 self._may_exit.set()
             await self._pause(delay)
             delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
@@ -204,7 +230,7 @@ class Claims:
     async def _call(self, request: SettleClaimsRequest) -> SettleClaimsResponse:
         def call(server: str) -> Awaitable[SettleClaimsResponse]:
             rpc = rpc_on(self._config.channel(server, HEARTBEAT_CHANNEL, async_channel=True), "SettleClaims")
-            response: Awaitable[SettleClaimsResponse] = rpc(request, timeout=_CALL_SECONDS)
+            response: Awaitable[SettleClaimsResponse] = rpc(request, timeout=CALL_SECONDS)
             return response
 
         servers = dict.fromkeys(server for list_servers in self._connections for server in list_servers())

@@ -3,6 +3,8 @@
 The session sends the heartbeats. A receipt lets an attempt continue for one heartbeat timeout from the moment at which
 its heartbeat was sent. If receipts cease, each server of the cluster gets heartbeats in calls of their own. If the
 session then stays silent, a firewall may have dropped its connection, and it is replaced.
+
+An attempt that outlasts silence is not cancelled. Its heartbeats only show that its worker has returned (04/E-2821).
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.admin_pb2 import HeartbeatReceipt
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.attempt_watch import AttemptWatch
+from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.session.worker_session import WorkerSession
 
 _CHECK_SECONDS = 0.1
@@ -29,11 +32,12 @@ class Heartbeats:
     """Checks those of a connection's `unreported` attempts that have a heartbeat timeout."""
 
     def __init__(
-        self, session: WorkerSession, watch: AttemptWatch, timeout: float, unreported: set[RunningAttempt]
+        self, session: WorkerSession, watch: AttemptWatch, timeouts: HeartbeatTimeouts, unreported: set[RunningAttempt]
     ) -> None:
         self._session = session
         self._watch = watch
-        self._timeout = timeout
+        self._timeout = max(timeouts)
+        self._is_cancellable = timeouts.silence > 0
         self._attempts = unreported
         self._rescues: dict[RunningAttempt, asyncio.Task[None]] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -42,6 +46,9 @@ class Heartbeats:
 
     def begin(self, attempt: RunningAttempt) -> None:
         """Begins the heartbeat timeout of an attempt that the session has delivered."""
+        attempt.outlasts_silence = attempt.delivered.outlasts_silence
+        if not (attempt.outlasts_silence or self._is_cancellable):  # a server of an earlier release needs none
+            return
         attempt.heartbeat_end = attempt.claimed_after + self._timeout - settings.SESSION_MARGIN_SECONDS
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
@@ -73,7 +80,8 @@ class Heartbeats:
         for attempt in self._attempts:
             left = attempt.heartbeat_end - now
             # An attempt that was late on arrival waits for its confirmation.
-            if left <= 0 and (attempt.has_begun or now >= attempt.received + self._timeout):
+            is_lost = left <= 0 and (attempt.has_begun or now >= attempt.received + self._timeout)
+            if is_lost and not attempt.outlasts_silence:
                 attempt.cancel(Cancellation.LOST)
             # Heartbeats continue after that cancellation: a server that returns must get the report before a timeout.
             if left < self._timeout / 2 and attempt.cancellation is not Cancellation.ENDED:

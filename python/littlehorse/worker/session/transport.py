@@ -12,6 +12,7 @@ from google.protobuf.empty_pb2 import Empty
 import littlehorse.worker.settings as settings
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest
+from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.contract_stream import ContractStream, OnDeliveries
 from littlehorse.worker.session.worker_session import WorkerSession
@@ -37,7 +38,7 @@ class SessionStream(PollStream):
         session: WorkerSession,
         claims: Claims,
         poll: PollTaskRequest,
-        heartbeat_timeout: float,
+        heartbeat_timeout: HeartbeatTimeouts,
         on_deliveries: OnDeliveries,
         number: int,
     ) -> None:
@@ -45,13 +46,14 @@ class SessionStream(PollStream):
         self._session = session
         self._claims = claims
         self._origin = claims.on_stream_opened()
+        self._origin.absence_timeout_ms = round(heartbeat_timeout.absence * 1000)
         deliver = partial(on_deliveries, self)
-        self.number, self.ended = session.open_stream(poll, heartbeat_timeout, deliver, number, self._origin)
+        self.number, self.ended = session.open_stream(poll, heartbeat_timeout.silence, deliver, number, self._origin)
         self.ended.add_done_callback(self._on_ended)
 
     def _on_ended(self, ended: asyncio.Future[None]) -> None:
         self._claims.on_stream_ended(self._origin)
-        # A server that ends a stream by itself has taken this worker for dead.
+        # A server that ends a stream by itself has taken this worker for dead or blocked.
         if ended.cancelled() or ended.exception() is not None or not self.is_withdrawn:
             self._claims.settle_soon()
 
@@ -74,7 +76,7 @@ class Transport:
     """The polls of one connection.
 
     Parameters: `session` is None if the program wants none; `poll` is the request of every poll; `heartbeat_timeout` is
-    that of the attempts that the session delivers, in seconds, or 0.
+    that of the attempts that the session delivers.
     """
 
     def __init__(
@@ -84,7 +86,7 @@ class Transport:
         poll: PollTaskRequest,
         slots: Slots,
         on_deliveries: OnDeliveries,
-        heartbeat_timeout: float,
+        heartbeat_timeout: HeartbeatTimeouts,
     ) -> None:
         self._session = session
         self._claims = claims
@@ -143,6 +145,7 @@ class Transport:
         """Opens a new stream whenever the polls were withdrawn: on request, or while this process was paused."""
         if self._session_stream_number:  # a server that was frozen may have claimed tasks for the last stream just now
             self._claims.settle_soon()
+            await self._claims.wait_for_old_results()
         number = 0
         while session.is_open and not self._is_stopping:
             stream = SessionStream(

@@ -30,6 +30,7 @@ from littlehorse.connection.admin.worker_views_pb2 import SessionNews, TaskDeliv
 from littlehorse.model.service_pb2 import PollTaskRequest
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost
+from littlehorse.worker.session.pings import Pings
 from littlehorse.worker.session.pipe import Pipe, open_pipe
 from littlehorse.worker.transport import SessionError
 
@@ -108,6 +109,7 @@ class WorkerSession:
         """The calls of `report`, each with the time at which it was sent."""
         self._streams: dict[int, _PollStream] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._pings = Pings(self._send_ping, self.abandon)
 
     @classmethod
     def acquire(cls, server: str, config: LHConfig) -> WorkerSession:
@@ -136,8 +138,9 @@ class WorkerSession:
         return error
 
     def abandon(self) -> None:
-        """Closes a connection that has gone silent. The workers then open a new one."""
+        """Closes a connection that has gone silent. The workers then open new ones, also for their other calls."""
         if self.is_open:
+            self._config._reconnect()
             self._end(SessionError(grpc.StatusCode.UNAVAILABLE, "the server does not answer heartbeats"))
 
     # ---- requests, while the session is open
@@ -166,6 +169,9 @@ class WorkerSession:
             polls = (self._unsent or self._request()).streams.add()
             polls.number = stream
             polls.credits = count
+
+    def _send_ping(self) -> None:
+        self._request().ping = True
 
     def half_close(self, stream: int) -> None:
         """Withdraws the polls of a stream. It ends after the tasks that are already claimed."""
@@ -277,6 +283,10 @@ class WorkerSession:
             self.is_open = True
             self._opening.set_result(None)
             self._stop_timer()
+            self._pings.start()
+        self._pings.unanswered = 0
+        if response.pong:
+            self._pings.on_pong()
         for number in response.acknowledged_calls[:]:
             if (report := self._reports.pop(number, None)) is not None:
                 _, attempt, listener, _ = report
@@ -337,6 +347,7 @@ class WorkerSession:
         if error.code() in _REFUSALS and (tokens := self._config._shared_tokens()) is not None:
             tokens.close()  # a new token may be valid, or have other groups
         self._stop_timer()
+        self._pings.stop()
         if self._opening is not None and not self._opening.done():
             self._opening.set_result(error)
         self.is_open, self._opening, self._unsent = False, None, None

@@ -338,9 +338,10 @@ def test_which_functions_have_a_heartbeat_timeout() -> None:
     }
 
     def timeouts(given: Any) -> list[float]:
-        return list(_heartbeat_timeouts(functions, ["process"], given).values())
+        return [it.silence for it in _heartbeat_timeouts(functions, ["process"], given).values()]
 
     assert timeouts(None) == [15, 0, 15, 5, 0]
+    assert [it.absence for it in _heartbeat_timeouts(functions, ["process"], None).values()] == [15, 15, 15, 0, 0]
     assert timeouts(30) == [30, 0, 30, 5, 0]
     assert timeouts({"thread": 9, "checking": 0}) == [15, 9, 15, 0, 0]
     for wrong in (1, -5, float("nan"), 86_401, {"loop": 0.5}, {"unknown": 5}):

@@ -7,6 +7,7 @@ import concurrent.futures
 import contextlib
 import json
 import logging
+import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
@@ -18,12 +19,16 @@ from littlehorse.cli.errors import CliError
 from littlehorse.connection.http_server import TEXT_TYPE, PathServer, Response
 from littlehorse.worker import Workers
 from littlehorse.worker.serving.load import FunctionLoad
+from littlehorse.worker.session.claims import number_listeners
 
 URL_FILE = "LH_WORK_URL_FILE"
 """Variable in the environment of a process of a group: the file that gets the URL of its probes once it works."""
 
 LOOP_ANSWER_SECONDS = 3
 """Time in which the event loop must answer a probe."""
+
+PULSE_SECONDS = 2
+"""Interval at which the event loop of a process of a group shows that it works."""
 
 ProcessState = Literal["starting", "working", "stopping", "stuck"]
 
@@ -69,13 +74,47 @@ PROCESS_METRICS: dict[str, tuple[str, str, Callable[[ProcessStatus], float]]] = 
 """The same for the metrics with only the label `process`."""
 
 
+@dataclass(frozen=True, slots=True)
+class ProcessFiles:
+    """The files through which a process of a group informs its supervisor."""
+
+    url: Path
+    """Has the URL of its probes once it works. Its event loop touches the file once in PULSE_SECONDS."""
+
+    @property
+    def workers(self) -> Path:
+        """Has the numbers under which it claims attempts."""
+        return self.url.with_suffix(".workers")
+
+    @property
+    def retiring(self) -> Path:
+        """Exists once it takes no more tasks and wants to be replaced."""
+        return self.url.with_suffix(".retiring")
+
+    def add_worker(self, number: int) -> None:
+        """Appends to `workers`."""
+        with contextlib.suppress(FileNotFoundError), self.workers.open("a") as file:  # the supervisor may be gone
+            print(number, file=file)
+
+    def worker_numbers(self) -> list[int]:
+        """Reads `workers`."""
+        return [int(word) for word in self.workers.read_text().split()] if self.workers.exists() else []
+
+    def remove(self) -> None:
+        """Deletes the files."""
+        for path in (self.url, self.workers, self.retiring):
+            path.unlink(missing_ok=True)
+
+
 class OwnStatus:
     """The status of this process. Probes read it from their threads. A process of a group has a `url_file`."""
 
     def __init__(self, url_file: str | None) -> None:
         self.is_in_group = url_file is not None
         self.url = ""
-        self._url_file = url_file
+        self._files = None if url_file is None else ProcessFiles(Path(url_file))
+        if self._files is not None:
+            number_listeners.append(self._files.add_worker)
         self._running: tuple[Workers, asyncio.AbstractEventLoop] | None = None
         self._is_stopping = False
 
@@ -85,10 +124,23 @@ class OwnStatus:
 
     def on_ready(self) -> None:
         """Must be called when they have reached their server."""
-        if self._url_file is not None:
-            unfinished = Path(f"{self._url_file}.new")
+        if self._files is not None:
+            unfinished = self._files.url.with_suffix(".new")
             unfinished.write_text(self.url)
-            unfinished.replace(self._url_file)
+            unfinished.replace(self._files.url)
+            self._pulse(self._files)
+
+    def _pulse(self, files: ProcessFiles) -> None:
+        asyncio.get_running_loop().call_later(PULSE_SECONDS, self._pulse, files)
+        with contextlib.suppress(FileNotFoundError):  # without the file, the supervisor expects no pulse
+            os.utime(files.url)
+
+    def on_retiring(self) -> None:
+        """Must be called when they stop so that another process takes their place."""
+        self._is_stopping = True
+        if self._files is not None:
+            with contextlib.suppress(FileNotFoundError):  # the process is then replaced after its end
+                self._files.retiring.touch()
 
     def on_stopping(self) -> None:
         """Must be called when they begin to stop. A restart would then only cut their last tasks short."""

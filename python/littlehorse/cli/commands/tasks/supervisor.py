@@ -7,13 +7,27 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from littlehorse.cli import tied_process
 from littlehorse.cli.commands.tasks.reload import SUPERVISED, WAITING, Reloader
 
 SAME_SIGNAL_SECONDS = 1
 """A program that starts `lh` may forward the Ctrl-C that the terminal has sent to both. That is still one signal."""
+
+
+def stop_signals() -> list[signal.Signals]:
+    """Returns the signals that stop workers. SIGHUP is among them unless `nohup` or the program has claimed it."""
+    numbers = [signal.SIGINT, signal.SIGTERM]
+    if sys.platform != "win32" and signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
+        numbers.append(signal.SIGHUP)
+    return numbers
+
+
+def handle_stop_signals(stop: Callable[[int], None]) -> None:
+    """Has each of those signals call `stop`, with the signal that child processes should get."""
+    for number in stop_signals():
+        signal.signal(number, lambda received, _: stop(received if received == signal.SIGINT else signal.SIGTERM))
 
 
 class Supervisor:
@@ -27,9 +41,8 @@ class Supervisor:
         self._is_stopped = threading.Event()
 
     def run(self) -> int:
-        """Runs until SIGINT, SIGTERM or `stop`. Returns the exit code of the child as a shell reports it."""
-        for number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(number, lambda received, _frame: self.stop(received))
+        """Runs until a signal or `stop`. Returns the exit code of the child as a shell reports it."""
+        handle_stop_signals(self.stop)
         while not self._signal:
             with tied_process.running(self._arguments, env=self._environment) as self._child:
                 if self._signal:  # it came while the child was starting

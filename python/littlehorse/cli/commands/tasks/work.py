@@ -29,7 +29,13 @@ from littlehorse.cli.commands.deploy import (
     workflows_in,
 )
 from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, SUPERVISED, WAITING, Reloader
-from littlehorse.cli.commands.tasks.supervisor import SAME_SIGNAL_SECONDS, Supervisor, ignore_forwarded_interrupts
+from littlehorse.cli.commands.tasks.retirement import Retirement
+from littlehorse.cli.commands.tasks.supervisor import (
+    SAME_SIGNAL_SECONDS,
+    Supervisor,
+    ignore_forwarded_interrupts,
+    stop_signals,
+)
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.parser import whole_number
@@ -57,8 +63,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh work`."""
     parser.description = (
         "Run workers for the functions of a Python file or module that have @task or are in TASKS, and for those that "
-        "its workflows use. Ctrl-C or SIGTERM stops them after their current tasks; a second signal stops them "
-        "immediately."
+        "its workflows use. Ctrl-C, SIGTERM or SIGHUP stops them after their current tasks; a second signal stops "
+        "them immediately."
     )
     parser.add_argument("source", metavar="FILE.py|MODULE", help="a file or module with the functions of tasks")
     parser.add_argument("--only", action="append", default=[], metavar="TASK", help="only this task; repeatable")
@@ -92,8 +98,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_heartbeat_timeout,
         metavar="SECONDS",
         help=(
-            "time after which the tasks of this worker are retried if it dies, for async functions and those in "
-            "processes; 0 = only after their own timeout (default: 15)"
+            "time without contact after which async functions and those in processes are cancelled and fail; 0 = only "
+            "after their own timeout (default: a worker counts as dead 15 seconds after its connection has closed)"
         ),
     )
     parser.add_argument(
@@ -103,12 +109,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TASK",
         help="run this CPU-heavy function in separate processes; repeatable",
     )
+    _add_process_arguments(parser)
+
+
+def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--processes",
         type=_process_count,
         metavar="N",
-        help="run all functions in each of N worker processes, and replace one that dies; the limits of --concurrency "
-        "apply to each process",
+        help="run all functions in each of N worker processes, and replace one that dies or hangs; the limits of "
+        "--concurrency apply to each process",
+    )
+    parser.add_argument("--max-tasks", type=_limit, metavar="N", help="replace a process after about N tasks")
+    parser.add_argument(
+        "--max-memory", type=_limit, metavar="MB", help="replace a process that uses more megabytes than this"
     )
     parser.add_argument(
         "--health",
@@ -125,8 +139,8 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     from littlehorse.cli.commands.tasks.probes import URL_FILE, OwnStatus, serving_probes
 
     url_file = os.environ.pop(URL_FILE, None)  # a task that starts `lh work` must not inherit it
-    if arguments.processes and url_file is None:
-        sys.exit(_run_processes(arguments))  # the processes have printed their results
+    if (arguments.processes or arguments.max_tasks or arguments.max_memory) and url_file is None:
+        sys.exit(_run_processes(connection, arguments))  # the processes have printed their results
     if arguments.reload and SUPERVISED in os.environ:
         ignore_forwarded_interrupts()
     elif arguments.reload and _is_own_program() and sys.platform != "win32" and _exists(arguments.source):
@@ -140,22 +154,27 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
         elif arguments.health is not None:
             _announce_probes(stack.enter_context(serving_probes(arguments.health, status.read)))
         reloader = Reloader(arguments.source) if arguments.reload else None
-        must_restart = _work_once(connection, arguments, reloader, status)
-    if reloader is not None and must_restart:
-        reloader.restart()
+        retirement = None
+        if status.is_in_group or (reloader is None and _is_own_program() and sys.platform != "win32"):
+            retirement = Retirement(status.is_in_group, arguments.max_tasks, arguments.max_memory)
+        must_restart = _work_once(connection, arguments, reloader, status, retirement)
+    if must_restart and (restarter := reloader or retirement) is not None:
+        restarter.restart()
     return CommandResult({}, [], "The workers have ended.")
 
 
-def _run_processes(arguments: argparse.Namespace) -> int:
+def _run_processes(connection: Connection, arguments: argparse.Namespace) -> int:
     """Runs this command in several processes, and returns the exit code. Raises CliError."""
+    from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.cli.commands.tasks.probes import serving_probes
     from littlehorse.cli.commands.tasks.process_group import ProcessGroup
 
+    flag = "--processes" if arguments.processes else "--max-tasks" if arguments.max_tasks else "--max-memory"
     if arguments.reload:
-        raise CliError("--processes is for production and --reload for development: use one of them.")
+        raise CliError(f"{flag} is for production and --reload for development: use one of them.")
     if sys.platform == "win32" or not _is_own_program():
-        raise CliError("--processes needs the program `lh` on Linux or macOS: start `lh work` several times instead.")
-    group = ProcessGroup(arguments.processes, sys.argv[1:], os.environ)
+        raise CliError(f"{flag} needs the program `lh` on Linux or macOS: start `lh work` several times instead.")
+    group = ProcessGroup(arguments.processes or 1, sys.argv[1:], os.environ, CommandConfig(connection.settings))
     with contextlib.ExitStack() as stack:
         if arguments.health is not None:
             _announce_probes(stack.enter_context(serving_probes(arguments.health, group.statuses)))
@@ -179,9 +198,13 @@ def _relieve_garbage_collector() -> None:
 
 
 def _work_once(
-    connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None, status: OwnStatus
+    connection: Connection,
+    arguments: argparse.Namespace,
+    reloader: Reloader | None,
+    status: OwnStatus,
+    retirement: Retirement | None,
 ) -> bool:
-    """Runs the present code; returns whether a changed file has ended it."""
+    """Runs the present code; returns whether the process must start again."""
     from littlehorse.durable.debugging import is_debugged, without_shortcuts_if
 
     try:
@@ -201,7 +224,7 @@ def _work_once(
                 greeting = " ".join([f"Working on {arguments.source} until you press Ctrl-C.", *_dev_addresses()])
             if _is_own_program() or status.is_in_group:
                 _relieve_garbage_collector()
-            must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader, status))
+            must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader, status, retirement))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
@@ -317,13 +340,23 @@ def _complete_logging() -> None:
         root.addHandler(terminal)
 
 
-async def _work_and_exit(workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus) -> bool:
+async def _work_and_exit(
+    workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, retirement: Retirement | None
+) -> bool:
     """Does the same as `_work`, and limits the time that the process takes to exit afterwards."""
+    import littlehorse.worker.settings as settings
+    from littlehorse.worker.attempt import undelivered_counts
     from littlehorse.worker.calling.task_threads import exit_soon
 
+    if reloader is not None:
+        settings.DELIVERY_SECONDS = 0  # a server for development ends together with its workers
+    undelivered_before = undelivered_counts.copy()
     code: int | None = 1 if reloader is None else None  # with --reload, an error does not end the command
     try:
-        must_restart = await _work(workers, greeting, reloader, status)
+        must_restart = await _work(workers, greeting, reloader, status, retirement)
+        if (undelivered := undelivered_counts - undelivered_before) and not must_restart and reloader is None:
+            counts = ", ".join(f"{count} of {name}" for name, count in undelivered.items())
+            raise CliError(f"No server has confirmed some results: {counts}. The log above names their runs.")
         code = None if must_restart else 0
         return must_restart
     finally:
@@ -351,8 +384,10 @@ async def _start(workers: Workers, stack: contextlib.AsyncExitStack, signalled: 
     return True
 
 
-async def _work(workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus) -> bool:
-    """Runs the workers; returns whether a changed file has ended them. Raises the error of one that can never work."""
+async def _work(
+    workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, retirement: Retirement | None
+) -> bool:
+    """Runs the workers; returns whether the process must start again. Raises the error of one that can never work."""
     from littlehorse.exceptions import TaskSchemaMismatchException
     from littlehorse.worker.calling.task_threads import TaskThreads
 
@@ -373,6 +408,9 @@ async def _work(workers: Workers, greeting: str, reloader: Reloader | None, stat
                 ready.result()
                 status.on_ready()
                 print(greeting, flush=True)
+                if retirement is not None:
+                    ends.append(asyncio.create_task(_retire_when_due(workers, retirement, status)))
+                    stack.callback(ends[-1].cancel)
             done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             done.pop().result()
         except TaskSchemaMismatchException as error:
@@ -380,7 +418,13 @@ async def _work(workers: Workers, greeting: str, reloader: Reloader | None, stat
         finally:
             ready.cancel()
             has_ended.set()
-    return not is_signalled.is_set()
+    return not is_signalled.is_set() and not status.is_in_group
+
+
+async def _retire_when_due(workers: Workers, retirement: Retirement, status: OwnStatus) -> None:
+    await retirement.wait_until_due(workers)
+    status.on_retiring()
+    await workers._retire()
 
 
 async def _wait_for_change(reloader: Reloader, has_ended: threading.Event) -> None:
@@ -391,9 +435,10 @@ async def _wait_for_change(reloader: Reloader, has_ended: threading.Event) -> No
 
 
 def _handle_stop_signals() -> asyncio.Event:
-    """Returns an event that the first SIGTERM or SIGINT sets. A second signal ends the process."""
-    from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
+    """Returns an event that the first signal to stop sets. A second signal ends the process."""
+    from littlehorse.worker.calling.forks import isolate_forks
 
+    numbers = stop_signals()
     loop, is_signalled = asyncio.get_running_loop(), asyncio.Event()
 
     def on_signal() -> None:
@@ -401,17 +446,17 @@ def _handle_stop_signals() -> asyncio.Event:
         loop.call_later(SAME_SIGNAL_SECONDS, restore_defaults)
 
     def restore_defaults() -> None:
-        for number in STOP_SIGNALS:
+        for number in numbers:
             with contextlib.suppress(NotImplementedError):
                 loop.remove_signal_handler(number)
             signal.signal(number, signal.SIG_DFL)  # a KeyboardInterrupt would still wait for the threads of tasks
 
-    for number in STOP_SIGNALS:
+    for number in numbers:
         try:
             loop.add_signal_handler(number, on_signal)
         except NotImplementedError:  # an event loop without signal support, as on Windows
             signal.signal(number, lambda _number, _frame: loop.call_soon_threadsafe(on_signal))
-    isolate_forks(always=True)
+    isolate_forks(always=True, handled=numbers)
     return is_signalled
 
 
@@ -445,6 +490,12 @@ def _process_count(text: str) -> int:
     if not (text.isascii() and text.isdecimal() and 0 < int(text) <= _PROCESSES_MAX):
         raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1 to {_PROCESSES_MAX}")
     return int(text)
+
+
+def _limit(text: str) -> int:
+    if (number := whole_number(text)) < 1:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1")
+    return number
 
 
 def _address(text: str) -> tuple[str, int]:
