@@ -21,7 +21,7 @@ from littlehorse.client.errors import (
 )
 from littlehorse.client.recent import Recent
 from littlehorse.client.rpcs import AsyncRpcs, Rpcs, direct_channel
-from littlehorse.client.waiting import ServerWaits
+from littlehorse.client.waiting import ServerWaits, Wait
 from littlehorse.client_interceptors import retry_delay_seconds, without_retries
 from littlehorse.config import LHConfig, has_own_channels
 from littlehorse.connection.admin.client import rpc_on
@@ -157,12 +157,20 @@ class Connection:
             call = partial(rpc_on(self.config.channel(name=channel), rpc), request, timeout=seconds)
             return self.config._watch(rpc).run(call)
 
+    def persist(self, wait: Wait, read: Callable[..., T], *arguments: Any) -> T:
+        """Returns the result of a read that belongs to a wait, and repeats it during an outage. Raises ClientError."""
+        while True:
+            with wait:
+                return read(*arguments)
+            self.sleep(wait.retry_delay())
+
     def sleep(self, seconds: float) -> None:
         """Sleeps."""
         time.sleep(seconds)
 
     def close(self) -> None:
-        """Closes the connection, unless its config was given by the caller."""
+        """Ends all waits. Closes the connection, unless its config was given by the caller."""
+        self.waits.closings += 1
         if self._closes:
             self.config.close()
 
@@ -263,11 +271,19 @@ class AsyncConnection:
             call = rpc_on(self.config.channel(name=channel, async_channel=True), rpc)(request, timeout=seconds)
             return await self.config._watch(rpc).wait(call)
 
+    async def persist(self, wait: Wait, read: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+        """Returns the result of a read that belongs to a wait, and repeats it during an outage. Raises ClientError."""
+        while True:
+            with wait:
+                return await read(*arguments)
+            await self.sleep(wait.retry_delay())
+
     async def sleep(self, seconds: float) -> None:
         """Sleeps."""
         await asyncio.sleep(seconds)
 
     async def close(self) -> None:
-        """Closes the connection, unless its config was given by the caller."""
+        """Ends all waits. Closes the connection, unless its config was given by the caller."""
+        self.waits.closings += 1
         if self._closes:
             await self.config.aclose()

@@ -5,6 +5,8 @@ Checks are frequent at first, since most runs are short, and less frequent later
 
 from __future__ import annotations
 
+import asyncio
+import math
 import time
 from collections import deque
 from collections.abc import Iterator
@@ -12,6 +14,8 @@ from contextlib import contextmanager
 from types import BuiltinFunctionType
 from typing import Literal
 
+from littlehorse.client.errors import ClientError, Unreachable
+from littlehorse.connection.channel_cache import ChannelCache
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION
 
 Status = Literal["STARTING", "RUNNING", "HALTING", "HALTED", "COMPLETED", "ERROR", "EXCEPTION"]
@@ -52,6 +56,8 @@ class ServerWaits:
 
     def __init__(self, is_possible: bool = True) -> None:
         self._paused_until = -float("inf") if is_possible else float("inf")
+        self.closings = 0
+        """Number of the calls of the client's `close`. Each ends the waits that have begun before it."""
 
     @contextmanager
     def permit(self) -> Iterator[bool]:
@@ -71,6 +77,47 @@ class ServerWaits:
     def pause(self) -> None:
         """Must be called when a call has failed."""
         self._paused_until = time.monotonic() + SERVER_WAIT_PAUSE_SECONDS
+
+
+class Wait:
+    """One waiting call of a client, which ends at the time `end` of the monotonic clock (09/E-2850).
+
+    A `with` block around its reads suppresses Unreachable until the outage has lasted OUTAGE_SECONDS_MAX or the time is
+    over. It raises ClientError if the client was closed since the wait began.
+    """
+
+    def __init__(self, waits: ServerWaits, end: float = math.inf) -> None:
+        self._waits = waits
+        self._closings = waits.closings
+        self._end = end
+        self._outage_began = math.inf
+
+    def require_open(self) -> None:
+        """Raises ClientError if the client was closed since the wait began."""
+        if self._waits.closings != self._closings:
+            raise ClientError("The client was closed while this call was waiting")
+
+    __enter__ = require_open
+
+    def __exit__(self, cls: object, error: BaseException | None, traceback: object) -> bool:
+        # Closing a channel fails its calls in several ways, and cancels those of asyncio.
+        if isinstance(error, Exception) or (isinstance(error, asyncio.CancelledError) and not _is_cancelling()):
+            self.require_open()
+        if not isinstance(error, Unreachable):
+            self._outage_began = math.inf
+            return False
+        ChannelCache.generation += 1
+        self._outage_began = min(self._outage_began, time.monotonic())
+        return time.monotonic() < min(self._outage_began + OUTAGE_SECONDS_MAX, self._end)
+
+    def retry_delay(self) -> float:
+        """Returns the seconds until the next read during an outage."""
+        return min(poll_delay(self._outage_began), max(self._end - time.monotonic(), 0))
+
+
+def _is_cancelling() -> bool:
+    task = asyncio.current_task()
+    return task is None or task.cancelling() > 0
 
 
 def poll_delay(waiting_since: float) -> float:

@@ -87,7 +87,7 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connection."""
+        """Closes the connection. Calls that are waiting for a run raise ClientError."""
         await self._connection.close()
 
     @overload

@@ -11,7 +11,7 @@ from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
 from littlehorse.client.connection import CALL_SECONDS
 from littlehorse.client.errors import ClientError, NotFound, TimedOut, Unreachable
-from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, deadline, poll_delay
+from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.model import COMPLETED
 
 BATCH_SIZE = 100
@@ -36,7 +36,8 @@ class AsyncCompletionWait(Generic[R]):
         self._timeout = timeout
         self._end = deadline(timeout)
         self._last_end = self._next_read = time.monotonic()
-        self._outage_began: float | None = None
+        connections = {run._connection for run in self._pending}
+        self._waits = {connection: Wait(connection.waits, self._end) for connection in connections}
 
     async def ended_runs(self) -> AsyncIterator[AsyncRun[R]]:
         """Yields each run when it has ended. After the timeout, checks all others once more and raises TimedOut."""
@@ -65,6 +66,8 @@ class AsyncCompletionWait(Generic[R]):
         await connection.sleep(max(min(self._next_read, self._end) - time.monotonic(), 0))
         sent, pending_before = time.monotonic(), len(self._pending)
         seconds = min(max(self._end - sent, CALL_SECONDS_MIN), CALL_SECONDS)
+        wait = self._waits[connection]
+        wait.require_open()
         responses = await connection.call_many("GetWfRun", [run.wf_run_id for run in batch], seconds)
         errors = []
         for run, response in zip(batch, responses, strict=True):
@@ -83,18 +86,9 @@ class AsyncCompletionWait(Generic[R]):
             else:
                 self._pending.append(run)
         self._next_read = sent + (len(self._pending) - pending_before) / UNFINISHED_READS_PER_SECOND
-        self._require_server(errors, sent)
-
-    def _require_server(self, errors: list[ClientError], sent: float) -> None:
-        """Raises an error of a batch, unless it is that of a short outage, such as a restart."""
-        if not errors:
-            self._outage_began = None
-            return
-        self._outage_began = sent if self._outage_began is None else self._outage_began
-        is_over = time.monotonic() > min(self._outage_began + OUTAGE_SECONDS_MAX, self._end)
-        for error in errors:
-            if is_over or not isinstance(error, Unreachable):
-                raise error
+        with wait:
+            if errors:
+                raise next((error for error in errors if not isinstance(error, Unreachable)), errors[0])
 
     async def _timeout_error(self) -> TimedOut:
         first = self._pending[0]

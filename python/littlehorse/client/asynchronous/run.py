@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
 from littlehorse.client.asynchronous.run_end import read_at_end, read_result
 from littlehorse.client.asynchronous.sending import post_to_run, send_to_run, warn_if_lost
+from littlehorse.client.asynchronous.thrown_events import new_events
 from littlehorse.client.asynchronous.user_task import AsyncForms, AsyncUserTask
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import (
@@ -21,7 +22,6 @@ from littlehorse.client.errors import (
     MaskedValue,
     NotFound,
     TimedOut,
-    Unreachable,
 )
 from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
 from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
@@ -36,9 +36,9 @@ from littlehorse.client.waiting import (
     AWAIT_SECONDS_MIN,
     ENDS,
     LIST_SECONDS_MIN,
-    OUTAGE_SECONDS_MAX,
     POLL_SECONDS_MAX,
     Status,
+    Wait,
     deadline,
     poll_delay,
 )
@@ -59,7 +59,6 @@ from littlehorse.model import (
     GetLatestWfSpecRequest,
     LHStatus,
     ListUserTaskRunRequest,
-    ListWorkflowEventsRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
     TypeDefinition,
@@ -68,7 +67,6 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
     WfSpec,
-    WorkflowEvent,
     WorkflowEventDefId,
     WorkflowEventId,
     WorkflowMigrationPlanId,
@@ -93,16 +91,6 @@ else:
 
 _MASK = VariableValue(str="*****")
 _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
-
-
-def _order(event: WorkflowEvent) -> tuple[int, int]:
-    """Returns the sort key of an event. A run can throw several within a millisecond."""
-    return event.created_at.ToNanoseconds(), event.node_run_id.position
-
-
-def _identity(event: WorkflowEvent) -> bytes:
-    """Returns what tells an event from all others. A run that continues as new uses the ids again."""
-    return event.id.SerializeToString() + event.created_at.SerializeToString()
 
 
 class AsyncRun(Generic[R]):
@@ -289,16 +277,17 @@ class AsyncRun(Generic[R]):
             await post_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
         elif run.status == LHStatus.ERROR:
             await self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
+        wait = Wait(self._connection.waits, end)
         while True:  # a run that has ended before its reply is looked up gives none later
             with suppress(NotFound):
-                stored = await self._connection.call(self._connection.rpcs.GetExternalEvent, id)
+                stored = await self._read(wait, self._connection.rpcs.GetExternalEvent, id)
                 return read_reply(stored, reply, f"Run {self.id}", name)
             if run.status in ENDS and run.status != LHStatus.ERROR:
                 raise Conflict(f"Run {self.id} ended without replying to the request {name}")
             if time.monotonic() >= end:
                 raise await self._timeout_error(run, f"has not replied to {name}", timeout)
             await self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
-            run = await self._fetch()
+            run = await self._connection.persist(wait, self._fetch)
 
     @overload
     async def event(self, name: str, annotation: type[T], *, timeout: float | None = None) -> T: ...
@@ -321,16 +310,17 @@ class AsyncRun(Generic[R]):
         request = AwaitWorkflowEventRequest(wf_run_id=self.wf_run_id, event_def_ids=[definition])
         first = WorkflowEventId(wf_run_id=self.wf_run_id, workflow_event_def_id=definition, number=0)
         end, await_seconds = deadline(timeout), AWAIT_SECONDS_MIN
+        wait = Wait(self._connection.waits, end)
         while True:
             seconds = max(min(await_seconds, end - time.monotonic()), 0.01)
             await_seconds = min(await_seconds * 2, AWAIT_SECONDS_MAX)
             with suppress(TimedOut):
-                thrown = await self._connection.call(self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
+                thrown = await self._read(wait, self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
                 return read(thrown.content, annotation)
-            run = await self._fetch()
+            run = await self._connection.persist(wait, self._fetch)
             if run.status in ENDS:  # it may have thrown the event between the two calls
                 try:
-                    thrown = await self._connection.call(self._connection.rpcs.GetWorkflowEvent, first)
+                    thrown = await self._read(wait, self._connection.rpcs.GetWorkflowEvent, first)
                 except NotFound:
                     raise Conflict(f"Run {self.id} ended without the event {name}") from None
                 return read(thrown.content, annotation)
@@ -350,15 +340,13 @@ class AsyncRun(Generic[R]):
                 continues as new, it deletes its events, so that some may be missed: that causes a RuntimeWarning.
         """
         seen, delay, began = set[bytes](), LIST_SECONDS_MIN, None
+        wait = Wait(self._connection.waits, deadline(None if follow else 0))
         while True:
             # A run that has ended before the events are fetched throws no others.
-            run = await self._fetch() if follow else None
+            run = await self._connection.persist(wait, self._fetch) if follow else None
             is_complete = run is None or run.status in ENDS
-            request = ListWorkflowEventsRequest(wf_run_id=self.wf_run_id)
-            thrown = self._connection.results(self._connection.rpcs.ListWorkflowEvents, request)
-            new = [event async for event in thrown if _identity(event) not in seen]
-            for event in sorted(new, key=_order):
-                seen.add(_identity(event))
+            new = await self._connection.persist(wait, new_events, self._connection, self.wf_run_id, seen)
+            for event in new:
                 if name in (None, event.id.workflow_event_def_id.name):
                     content = read(event.content, annotation)
                     yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))
@@ -533,13 +521,13 @@ class AsyncRun(Generic[R]):
 
     async def _wait_for_migration(self, run: WfRun, new: WfSpec) -> WfRun:
         """Returns the run once a worker has moved it, or will not do so now. Raises Conflict for a refusal."""
-        began = time.monotonic()
+        began, wait = time.monotonic(), Wait(self._connection.waits)
         while run.HasField("workflow_migration_plan_id"):
             is_stopped = any(it.HasField("manual_halt") for it in run.thread_runs[0].halt_reasons)
             if run.status != LHStatus.RUNNING or is_stopped or time.monotonic() > began + MIGRATION_SECONDS:
                 return run
             await self._connection.sleep(poll_delay(began))
-            run = await self._fetch()
+            run = await self._connection.persist(wait, self._fetch)
         history = await self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
         if history.migration_refusal:
             raise Conflict(f"Run {self.id} cannot move to version {version_text(new)}. {history.migration_refusal}")
@@ -554,6 +542,9 @@ class AsyncRun(Generic[R]):
 
     async def _fetch(self) -> WfRun:
         return await self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id)
+
+    async def _read(self, wait: Wait, *arguments: Any) -> Any:
+        return await self._connection.persist(wait, self._connection.call, *arguments)
 
     async def _exception(self) -> ExceptionDetails | None:
         """Returns the Python exception that has ended the run; None if the server does not provide it."""
@@ -573,16 +564,11 @@ class AsyncRun(Generic[R]):
         if (completed := self._completed) is not None:
             return completed
         end = deadline(timeout) if end is None else end
-        began = last_response = time.monotonic()
+        began, wait = time.monotonic(), Wait(self._connection.waits, end)
         while True:
             next_check = min(time.monotonic() + poll_delay(began), end)
-            try:
+            with wait:
                 run = await read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
-                last_response = time.monotonic()
-            except Unreachable:
-                if time.monotonic() > min(last_response + OUTAGE_SECONDS_MAX, end):
-                    raise
-            else:
                 if run.status in ENDS:
                     return run
                 if time.monotonic() >= end:

@@ -32,6 +32,7 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
     Raises ClientError.
     """
     rpcs: Any = connection.rpcs
+    closings = connection.waits.closings
     response_seconds = min(max(seconds_left, RESPONSE_SECONDS_MIN), CALL_SECONDS)
     with connection.waits.permit() as is_permitted:
         if is_permitted and (wait := min(seconds_left, POLL_SECONDS_MAX)) > 0:
@@ -42,6 +43,8 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
             except NotFound:
                 raise
             except ClientError:  # the read below succeeds, or raises the same error
+                if connection.waits.closings != closings:
+                    raise
                 connection.waits.pause()
     return await connection.call(connection.rpcs.GetWfRun, id, response_seconds)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import wraps
@@ -17,7 +16,7 @@ from littlehorse.client.errors import Conflict, Unreachable
 from littlehorse.client.events import SentEvent
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.client.waiting import ENDS, Status, Wait, deadline
 from littlehorse.connection.server_choice import had_no_effect
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import RunWfRequest, WfRun, WfRunId
@@ -38,16 +37,13 @@ async def find_after_outage(
 
     It is not sent again: its run may have ended, and retention may have deleted it.
     """
-    began = time.monotonic()
     if had_no_effect(cast(grpc.RpcError, broken.__cause__)):
         return None
-    while True:
-        with suppress(Unreachable):
-            latest = await latest_of_key(connection, WfRunId(id=request.id))
-            return await connection.read(connection.rpcs.GetWfRun, latest)
-        if time.monotonic() >= min(began + OUTAGE_SECONDS_MAX, end):
-            return None
-        await connection.sleep(poll_delay(began))
+    wait = Wait(connection.waits, end)
+    with suppress(Unreachable):
+        latest = await connection.persist(wait, latest_of_key, connection, WfRunId(id=request.id))
+        return await connection.persist(wait, connection.read, connection.rpcs.GetWfRun, latest)
+    return None
 
 
 def _of_latest(method: Method) -> Method:
@@ -61,7 +57,8 @@ def _of_latest(method: Method) -> Method:
 def _iterating_over_latest(method: Method) -> Method:
     @wraps(method)
     async def iterate(self: AsyncRunOfKey[Any], /, *args: Any, **named: Any) -> AsyncIterator[Any]:
-        async for item in method(await self._latest(), *args, **named):
+        is_waiting = method is AsyncRun.follow or named.get("follow")
+        async for item in method(await self._latest(None if is_waiting else 0), *args, **named):
             yield item
 
     return cast(Method, iterate)
@@ -79,16 +76,9 @@ class AsyncRunOfKey(AsyncRun[R]):
 
     async def _latest(self, patience: float | None = 0) -> AsyncRun[R]:
         """Returns a handle that stays with the latest run. Waits for a server for `patience` seconds."""
-        began = time.monotonic()
-        end = began + (OUTAGE_SECONDS_MAX if patience is None else min(patience, OUTAGE_SECONDS_MAX))
-        while self._completed is None:
-            try:
-                self.wf_run_id = await latest_of_key(self._connection, self._first)
-                break
-            except Unreachable:
-                if time.monotonic() >= end:
-                    raise
-            await self._connection.sleep(poll_delay(began))
+        if self._completed is None:
+            wait = Wait(self._connection.waits, deadline(patience))
+            self.wf_run_id = await self._connection.persist(wait, latest_of_key, self._connection, self._first)
         run: AsyncRun[R] = AsyncRun(self._connection, self.wf_run_id, result_type=self._result_type)
         run._completed = self._completed
         return run
@@ -98,6 +88,9 @@ class AsyncRunOfKey(AsyncRun[R]):
 
     async def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
         return await (await self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
+
+    async def event(self, name: str, annotation: Any = Any, *, timeout: float | None = None) -> Any:
+        return await (await self._latest(timeout)).event(name, annotation, timeout=timeout)
 
     async def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
         id = (await self._latest()).wf_run_id
@@ -125,7 +118,6 @@ class AsyncRunOfKey(AsyncRun[R]):
     explain = _of_latest(AsyncRun.explain)
     story = _of_latest(AsyncRun.story)
     variable = _of_latest(AsyncRun.variable)
-    event = _of_latest(AsyncRun.event)
     events = _iterating_over_latest(AsyncRun.events)
     follow = _iterating_over_latest(AsyncRun.follow)
     stop = _of_latest(AsyncRun.stop)

@@ -90,7 +90,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connection."""
+        """Closes the connection. Calls that are waiting for a run raise ClientError."""
         self._connection.close()
 
     @overload

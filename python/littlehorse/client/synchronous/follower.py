@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 
 from littlehorse.client.connection import CALL_SECONDS, Connection
-from littlehorse.client.errors import Unreachable, ignoring_status
+from littlehorse.client.errors import ignoring_status
 from littlehorse.client.following import (
     FOLLOW_SECONDS,
     STEPS_SECONDS_MIN,
@@ -21,7 +21,7 @@ from littlehorse.client.following import (
     next_channel,
     progress_of,
 )
-from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, POLL_SECONDS_MAX
+from littlehorse.client.waiting import ENDS, POLL_SECONDS_MAX, Wait
 from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest
 from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
@@ -45,17 +45,9 @@ class RunFollower:
 
     def batches(self) -> Iterator[list[StepChange | Progress]]:
         """Yields what happens until the run has ended. Raises Unreachable after an outage of half a minute."""
-        last_response = time.monotonic()
+        wait = Wait(self._connection.waits)
         while not self._is_over:
-            try:
-                news = self._next()
-                last_response = time.monotonic()
-            except Unreachable:
-                if time.monotonic() > last_response + OUTAGE_SECONDS_MAX:
-                    raise
-                self._connection.sleep(STEPS_SECONDS_MIN)
-                continue
-            if news:
+            if news := self._connection.persist(wait, self._next):
                 yield news
 
     def _next(self) -> list[StepChange | Progress]:

@@ -20,7 +20,6 @@ from littlehorse.client.errors import (
     MaskedValue,
     NotFound,
     TimedOut,
-    Unreachable,
 )
 from littlehorse.client.events import Event, SentEvent, read_reply, require_sent
 from littlehorse.client.failures import failure_of, failure_of_deleted, reasons
@@ -32,6 +31,7 @@ from littlehorse.client.repairs import cancel_run, report_version_of_rerun, resc
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
 from littlehorse.client.synchronous.sending import post_to_run, send_to_run, warn_if_lost
+from littlehorse.client.synchronous.thrown_events import new_events
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
@@ -39,9 +39,9 @@ from littlehorse.client.waiting import (
     AWAIT_SECONDS_MIN,
     ENDS,
     LIST_SECONDS_MIN,
-    OUTAGE_SECONDS_MAX,
     POLL_SECONDS_MAX,
     Status,
+    Wait,
     deadline,
     poll_delay,
 )
@@ -62,7 +62,6 @@ from littlehorse.model import (
     GetLatestWfSpecRequest,
     LHStatus,
     ListUserTaskRunRequest,
-    ListWorkflowEventsRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
     TypeDefinition,
@@ -71,7 +70,6 @@ from littlehorse.model import (
     WfRun,
     WfRunId,
     WfSpec,
-    WorkflowEvent,
     WorkflowEventDefId,
     WorkflowEventId,
     WorkflowMigrationPlanId,
@@ -96,16 +94,6 @@ else:
 
 _MASK = VariableValue(str="*****")
 _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
-
-
-def _order(event: WorkflowEvent) -> tuple[int, int]:
-    """Returns the sort key of an event. A run can throw several within a millisecond."""
-    return event.created_at.ToNanoseconds(), event.node_run_id.position
-
-
-def _identity(event: WorkflowEvent) -> bytes:
-    """Returns what tells an event from all others. A run that continues as new uses the ids again."""
-    return event.id.SerializeToString() + event.created_at.SerializeToString()
 
 
 class Run(Generic[R]):
@@ -290,16 +278,17 @@ class Run(Generic[R]):
             post_to_run(self._connection, self.wf_run_id, definition.name, sent, record_type(content), guid)
         elif run.status == LHStatus.ERROR:
             self._connection.fetch_with(partial(require_sent, reply=id, guid=guid, name=name))
+        wait = Wait(self._connection.waits, end)
         while True:  # a run that has ended before its reply is looked up gives none later
             with suppress(NotFound):
-                stored = self._connection.call(self._connection.rpcs.GetExternalEvent, id)
+                stored = self._read(wait, self._connection.rpcs.GetExternalEvent, id)
                 return read_reply(stored, reply, f"Run {self.id}", name)
             if run.status in ENDS and run.status != LHStatus.ERROR:
                 raise Conflict(f"Run {self.id} ended without replying to the request {name}")
             if time.monotonic() >= end:
                 raise self._timeout_error(run, f"has not replied to {name}", timeout)
             self._connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
-            run = self._fetch()
+            run = self._connection.persist(wait, self._fetch)
 
     @overload
     def event(self, name: str, annotation: type[T], *, timeout: float | None = None) -> T: ...
@@ -322,16 +311,17 @@ class Run(Generic[R]):
         request = AwaitWorkflowEventRequest(wf_run_id=self.wf_run_id, event_def_ids=[definition])
         first = WorkflowEventId(wf_run_id=self.wf_run_id, workflow_event_def_id=definition, number=0)
         end, await_seconds = deadline(timeout), AWAIT_SECONDS_MIN
+        wait = Wait(self._connection.waits, end)
         while True:
             seconds = max(min(await_seconds, end - time.monotonic()), 0.01)
             await_seconds = min(await_seconds * 2, AWAIT_SECONDS_MAX)
             with suppress(TimedOut):
-                thrown = self._connection.call(self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
+                thrown = self._read(wait, self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
                 return read(thrown.content, annotation)
-            run = self._fetch()
+            run = self._connection.persist(wait, self._fetch)
             if run.status in ENDS:  # it may have thrown the event between the two calls
                 try:
-                    thrown = self._connection.call(self._connection.rpcs.GetWorkflowEvent, first)
+                    thrown = self._read(wait, self._connection.rpcs.GetWorkflowEvent, first)
                 except NotFound:
                     raise Conflict(f"Run {self.id} ended without the event {name}") from None
                 return read(thrown.content, annotation)
@@ -349,15 +339,13 @@ class Run(Generic[R]):
                 continues as new, it deletes its events, so that some may be missed: that causes a RuntimeWarning.
         """
         seen, delay, began = set[bytes](), LIST_SECONDS_MIN, None
+        wait = Wait(self._connection.waits, deadline(None if follow else 0))
         while True:
             # A run that has ended before the events are fetched throws no others.
-            run = self._fetch() if follow else None
+            run = self._connection.persist(wait, self._fetch) if follow else None
             is_complete = run is None or run.status in ENDS
-            request = ListWorkflowEventsRequest(wf_run_id=self.wf_run_id)
-            thrown = self._connection.results(self._connection.rpcs.ListWorkflowEvents, request)
-            new = [event for event in thrown if _identity(event) not in seen]
-            for event in sorted(new, key=_order):
-                seen.add(_identity(event))
+            new = self._connection.persist(wait, new_events, self._connection, self.wf_run_id, seen)
+            for event in new:
                 if name in (None, event.id.workflow_event_def_id.name):
                     content = read(event.content, annotation)
                     yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))
@@ -527,13 +515,13 @@ class Run(Generic[R]):
 
     def _wait_for_migration(self, run: WfRun, new: WfSpec) -> WfRun:
         """Returns the run once a worker has moved it, or will not do so now. Raises Conflict for a refusal."""
-        began = time.monotonic()
+        began, wait = time.monotonic(), Wait(self._connection.waits)
         while run.HasField("workflow_migration_plan_id"):
             is_stopped = any(it.HasField("manual_halt") for it in run.thread_runs[0].halt_reasons)
             if run.status != LHStatus.RUNNING or is_stopped or time.monotonic() > began + MIGRATION_SECONDS:
                 return run
             self._connection.sleep(poll_delay(began))
-            run = self._fetch()
+            run = self._connection.persist(wait, self._fetch)
         history = self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
         if history.migration_refusal:
             raise Conflict(f"Run {self.id} cannot move to version {version_text(new)}. {history.migration_refusal}")
@@ -548,6 +536,9 @@ class Run(Generic[R]):
 
     def _fetch(self) -> WfRun:
         return self._connection.call(self._connection.rpcs.GetWfRun, self.wf_run_id)
+
+    def _read(self, wait: Wait, *arguments: Any) -> Any:
+        return self._connection.persist(wait, self._connection.call, *arguments)
 
     def _exception(self) -> ExceptionDetails | None:
         """Returns the Python exception that has ended the run; None if the server does not provide it."""
@@ -567,16 +558,11 @@ class Run(Generic[R]):
         if (completed := self._completed) is not None:
             return completed
         end = deadline(timeout) if end is None else end
-        began = last_response = time.monotonic()
+        began, wait = time.monotonic(), Wait(self._connection.waits, end)
         while True:
             next_check = min(time.monotonic() + poll_delay(began), end)
-            try:
+            with wait:
                 run = read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
-                last_response = time.monotonic()
-            except Unreachable:
-                if time.monotonic() > min(last_response + OUTAGE_SECONDS_MAX, end):
-                    raise
-            else:
                 if run.status in ENDS:
                     return run
                 if time.monotonic() >= end:

@@ -35,6 +35,7 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
     Raises ClientError.
     """
     rpcs: Any = connection.rpcs
+    closings = connection.waits.closings
     response_seconds = min(max(seconds_left, RESPONSE_SECONDS_MIN), CALL_SECONDS)
     with connection.waits.permit() as is_permitted:
         if is_permitted and (wait := min(seconds_left, POLL_SECONDS_MAX)) > 0:
@@ -45,6 +46,8 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
             except NotFound:
                 raise
             except ClientError:  # the read below succeeds, or raises the same error
+                if connection.waits.closings != closings:
+                    raise
                 connection.waits.pause()
     return connection.call(connection.rpcs.GetWfRun, id, response_seconds)
 

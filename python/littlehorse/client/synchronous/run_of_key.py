@@ -5,7 +5,6 @@ Made of `asynchronous/run_of_key.py` by `python -m tests.client.make_twin`: chan
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import wraps
@@ -20,7 +19,7 @@ from littlehorse.client.keys import Key, new_id
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.sending import follow_event, history_of, post_to_run, warn_if_lost
-from littlehorse.client.waiting import ENDS, OUTAGE_SECONDS_MAX, Status, poll_delay
+from littlehorse.client.waiting import ENDS, Status, Wait, deadline
 from littlehorse.connection.server_choice import had_no_effect
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.model import RunWfRequest, WfRun, WfRunId
@@ -39,16 +38,13 @@ def find_after_outage(connection: Connection, request: RunWfRequest, broken: Unr
 
     It is not sent again: its run may have ended, and retention may have deleted it.
     """
-    began = time.monotonic()
     if had_no_effect(cast(grpc.RpcError, broken.__cause__)):
         return None
-    while True:
-        with suppress(Unreachable):
-            latest = latest_of_key(connection, WfRunId(id=request.id))
-            return connection.read(connection.rpcs.GetWfRun, latest)
-        if time.monotonic() >= min(began + OUTAGE_SECONDS_MAX, end):
-            return None
-        connection.sleep(poll_delay(began))
+    wait = Wait(connection.waits, end)
+    with suppress(Unreachable):
+        latest = connection.persist(wait, latest_of_key, connection, WfRunId(id=request.id))
+        return connection.persist(wait, connection.read, connection.rpcs.GetWfRun, latest)
+    return None
 
 
 def _of_latest(method: Method) -> Method:
@@ -62,7 +58,8 @@ def _of_latest(method: Method) -> Method:
 def _iterating_over_latest(method: Method) -> Method:
     @wraps(method)
     def iterate(self: RunOfKey[Any], /, *args: Any, **named: Any) -> Iterator[Any]:
-        yield from method(self._latest(), *args, **named)
+        is_waiting = method is Run.follow or named.get("follow")
+        yield from method(self._latest(None if is_waiting else 0), *args, **named)
 
     return cast(Method, iterate)
 
@@ -79,16 +76,9 @@ class RunOfKey(Run[R]):
 
     def _latest(self, patience: float | None = 0) -> Run[R]:
         """Returns a handle that stays with the latest run. Waits for a server for `patience` seconds."""
-        began = time.monotonic()
-        end = began + (OUTAGE_SECONDS_MAX if patience is None else min(patience, OUTAGE_SECONDS_MAX))
-        while self._completed is None:
-            try:
-                self.wf_run_id = latest_of_key(self._connection, self._first)
-                break
-            except Unreachable:
-                if time.monotonic() >= end:
-                    raise
-            self._connection.sleep(poll_delay(began))
+        if self._completed is None:
+            wait = Wait(self._connection.waits, deadline(patience))
+            self.wf_run_id = self._connection.persist(wait, latest_of_key, self._connection, self._first)
         run: Run[R] = Run(self._connection, self.wf_run_id, result_type=self._result_type)
         run._completed = self._completed
         return run
@@ -98,6 +88,9 @@ class RunOfKey(Run[R]):
 
     def result(self, annotation: Any = Any, *, variable: str | None = None, timeout: float | None = None) -> Any:
         return (self._latest(timeout)).result(annotation, variable=variable, timeout=timeout)
+
+    def event(self, name: str, annotation: Any = Any, *, timeout: float | None = None) -> Any:
+        return (self._latest(timeout)).event(name, annotation, timeout=timeout)
 
     def send_event(self, name: str, content: Any = None, *, key: Key | None = None, wait: float = 0) -> SentEvent:
         id = (self._latest()).wf_run_id
@@ -125,7 +118,6 @@ class RunOfKey(Run[R]):
     explain = _of_latest(Run.explain)
     story = _of_latest(Run.story)
     variable = _of_latest(Run.variable)
-    event = _of_latest(Run.event)
     events = _iterating_over_latest(Run.events)
     follow = _iterating_over_latest(Run.follow)
     stop = _of_latest(Run.stop)

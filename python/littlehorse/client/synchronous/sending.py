@@ -15,7 +15,7 @@ from littlehorse.client.events import SentEvent, repeated_event
 from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
 from littlehorse.client.other_versions import Receiver, record_type
 from littlehorse.client.values import to_request_value
-from littlehorse.client.waiting import ENDS, deadline, poll_delay
+from littlehorse.client.waiting import ENDS, Wait, deadline, poll_delay
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
 from littlehorse.connection.event_ids import BY_KEY, event_metadata
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED
@@ -98,9 +98,10 @@ def follow_event(connection: Connection, event: ExternalEvent | None, is_new: bo
     sent = SentEvent.to_run(event, is_new) if event is None or not seconds else SentEvent(is_new, False, (), None)
     if sent.is_taken and is_new:
         return sent
+    wait = Wait(connection.waits, end)
     try:
         while event is not None:
-            event, is_taken, is_over = _fate_of(connection, event)
+            event, is_taken, is_over = connection.persist(wait, _fate_of, connection, event)
             if event is None or is_taken:
                 return SentEvent.to_run(event, is_new, None if is_over is None else False)
             is_early = event.claimed and not seconds and not is_over
@@ -108,7 +109,8 @@ def follow_event(connection: Connection, event: ExternalEvent | None, is_new: bo
             if is_over or time.monotonic() >= end:
                 break
             connection.sleep(min(poll_delay(began), max(end - time.monotonic(), 0)))
-            if (event := connection.read(connection.rpcs.GetExternalEvent, event.id)) is None:
+            event = connection.persist(wait, connection.read, connection.rpcs.GetExternalEvent, event.id)
+            if event is None:
                 return SentEvent.to_run(None, is_new)
     except ClientError as error:  # an exception would make the caller send the event again
         _log.warning("An event was sent, but whether its run can take it is unknown: %s", error)
