@@ -16,16 +16,19 @@ class Relay:
     Attributes:
         loses: A response that contains these bytes is dropped, with everything that follows it on its connection.
         has_lost: Is set when that has happened.
+        refuses: Whether new connections are closed at once.
     """
 
     def __init__(self, target: str = "", delay_seconds: float = 0) -> None:
         self.target = target
         self.loses: bytes | None = None
+        self.refuses = False
         self.has_lost = threading.Event()
         self._delay_seconds = delay_seconds
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self._sockets: set[socket.socket] = set()
+        self._forgotten: set[socket.socket] = set()
         threading.Thread(target=self._accept, daemon=True).start()
 
     def reset(self) -> int:
@@ -34,6 +37,10 @@ class Relay:
         for open_socket in sockets:
             _shut_down(open_socket)
         return len(sockets) // 2
+
+    def forget(self) -> None:
+        """Drops all further data of the present connections, and their ends, as a firewall does. New ones work."""
+        self._forgotten = self._sockets.copy()
 
     def close(self) -> None:
         """Stops listening, and ends all connections."""
@@ -47,6 +54,9 @@ class Relay:
                 threading.Thread(target=self._serve, args=(self._listener.accept()[0],), daemon=True).start()
 
     def _serve(self, client: socket.socket) -> None:
+        if self.refuses:
+            client.close()
+            return
         host, _, port = self.target.rpartition(":")
         with client, contextlib.suppress(OSError), socket.create_connection((host, int(port))) as server:
             self._sockets |= {client, server}
@@ -64,11 +74,12 @@ class Relay:
                 if may_lose and self.loses is not None and self.loses in data:
                     is_losing = True
                     self.has_lost.set()
-                if not is_losing:
+                if not is_losing and source not in self._forgotten:
                     time.sleep(self._delay_seconds)
                     sink.sendall(data)
         _shut_down(source)
-        _shut_down(sink)
+        if source not in self._forgotten:
+            _shut_down(sink)
 
 
 def _shut_down(open_socket: socket.socket) -> None:

@@ -32,12 +32,14 @@ class Work:
 
 
 @contextlib.contextmanager
-def lh_work(folder: Path, *words: str) -> Iterator[Work]:
+def lh_work(folder: Path, *words: str, process_group: int | None = None) -> Iterator[Work]:
     """Runs the command until the block ends; the block begins when it is ready."""
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))}
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     with (folder / "output").open("w") as log:
-        process = subprocess.Popen([LH, "work", *words], cwd=folder, stdout=log, stderr=log, env=environment)
+        process = subprocess.Popen(
+            [LH, "work", *words], cwd=folder, stdout=log, stderr=log, env=environment, process_group=process_group
+        )
     try:
         work = Work(process, folder / "output")
         work.wait_for("Working on")

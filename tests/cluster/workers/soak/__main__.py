@@ -19,6 +19,8 @@ def main() -> int:
     parser.add_argument("--faults", type=int, default=200)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--kills-workers", action="store_true", help="also kill workers, and give the tasks retries")
+    parser.add_argument("--outages", action="store_true", help="add faults that outlast heartbeats and timeouts")
+    parser.add_argument("--retries", action="store_true", help="give the tasks retries; none may finish twice")
     parser.add_argument("--minutes", type=float, default=math.inf, help="begin no further fault after this time")
     plan = Plan(**vars(parser.parse_args()))
     began = time.monotonic()
@@ -27,6 +29,7 @@ def main() -> int:
     outcome = run_soak(plan, folder)
     print(f"{outcome.faults.total()} faults: {dict(outcome.faults)}")
     print(f"{outcome.orders} orders with {outcome.effects} effects, and {outcome.repeated} calls with a repeated key")
+    print(f"{outcome.continued} runs have continued by a late word")
     print("\n".join(outcome.violations) or f"no violation in {time.monotonic() - began:.0f} s")
     if outcome.violations:
         return 1

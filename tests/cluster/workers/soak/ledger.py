@@ -11,6 +11,9 @@ LEDGER = "SOAK_LEDGER"
 WITH_RETRIES = "SOAK_WITH_RETRIES"
 """The environment variable that gives all tasks retries."""
 
+RECORDS_ENDS = "SOAK_RECORDS_ENDS"
+"""The one that does the same, but keeps the default timeout, and has only the calls recorded that finish."""
+
 PARCELS = 3
 STEPS = ["reserve", "charge", *(f"parcel-{number}" for number in range(PARCELS)), "tip", "book"]
 

@@ -2,6 +2,8 @@
 
 No run may fail, and each step must have its effect once. If workers are killed as well, the tasks have retries, and the
 ledger ignores a repeated idempotency key.
+
+Workers that are cut off from running servers count as dead. Their runs may fail, but must then continue by themselves.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from pathlib import Path
 
 import grpc
 
-from littlehorse.client import Client, ClientError, TimedOut, Unreachable
+from littlehorse.client import Client, ClientError, RunFailed, TimedOut, Unreachable
 from littlehorse.config import LHConfig
 from tests.cluster.links import Links
 from tests.cluster.servers import Cluster, cluster
@@ -42,6 +44,9 @@ STUCK_SECONDS = 180.0
 """Longest time without progress."""
 DELAY_SECONDS = 0.005
 """Latency between a worker and a server, during which a reset loses a delivery."""
+BEYOND_HEARTBEATS_SECONDS = 20
+BEYOND_TIMEOUTS_SECONDS = 70
+"""Lengths of outages, for the default heartbeat timeout of 15 s and the default timeout of 60 s."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +56,8 @@ class Plan:
     seed: int
     faults: int
     kills_workers: bool = False
+    outages: bool = False
+    retries: bool = False
     minutes: float = math.inf
     """Time after which no further fault begins."""
 
@@ -63,6 +70,8 @@ class Outcome:
     orders: int = 0
     effects: int = 0
     repeated: int = 0
+    continued: int = 0
+    """Number of the runs that have failed while their workers were cut off, and continued afterwards."""
     violations: list[str] = field(default_factory=list)
 
 
@@ -113,6 +122,20 @@ class _Soak:
             "moved leader or runs": self._move,
             "restarted worker": lambda: self._replace_worker(signal.SIGTERM),
         }
+        self._is_cut_off = False
+        self._open_orders: set[str] = set()
+        self._failed_orders: set[str] = set()
+        if plan.outages:
+            self._faults |= {
+                "long outage": self._kill_servers_for_long,
+                "joint stop": self._stop_everything,
+                "paused worker": self._pause_worker,
+                "dropped connections": self._drop_connections,
+            }
+        if plan.outages and not plan.retries:
+            self._faults["cut-off workers"] = self._cut_off_workers
+        if plan.retries:
+            self._environment[ledger.RECORDS_ENDS] = "1"
         if plan.kills_workers:
             self._environment[ledger.WITH_RETRIES] = "1"
             self._faults["killed worker"] = lambda: self._replace_worker(signal.SIGKILL)
@@ -152,6 +175,7 @@ class _Soak:
         lines = (self._folder / "ledger").read_text().splitlines()
         outcome.violations += ledger.violations(lines, self._orders, ignores_repeated_keys=self._plan.kills_workers)
         outcome.orders = len(self._orders)
+        outcome.continued = len(self._failed_orders)
         outcome.effects = len(set(lines))
         outcome.repeated = len(lines) - outcome.effects
         return outcome
@@ -167,13 +191,36 @@ class _Soak:
                 if self._is_closing.is_set():
                     return
                 order = f"order-{customer}-{number}"
+                self._open_orders.add(order)
                 try:
-                    steps = eventually(partial(_attempt_order, client, order), f"{order} ends", STUCK_SECONDS)
+                    steps = eventually(partial(self._attempt_order, client, order), f"{order} ends", STUCK_SECONDS)
                 except ClientError as error:
                     steps = [str(error)]
                 if steps != ledger.STEPS:
                     self._outcome.violations.append(f"{order} has ended with {steps}")
                 self._orders.append(order)
+                self._open_orders.remove(order)
+
+    def _attempt_order(self, client: Client, order: str) -> list[str] | None:
+        """Returns the result of an order; None if there is none yet. Its keys make it safe to repeat."""
+        try:
+            if order not in self._failed_orders:
+                start = client.workflow("purchase", key=order).prepare(order=order)
+                start.start_with_event("tip", "tip", event_id="tip")
+            return client.run(order).result(list[str], timeout=10)
+        except (Unreachable, TimedOut):
+            return None
+        except RunFailed:
+            if not self._is_cut_off:
+                raise
+            self._failed_orders.add(order)  # another start would replace the run
+            time.sleep(1)
+            return None
+
+    def _finish_open_orders(self) -> None:
+        """Keeps the next fault from adding to the time for which a worker is out of contact."""
+        orders = self._open_orders.copy()
+        eventually(lambda: not orders & self._open_orders, f"{orders} have ended", STUCK_SECONDS, pause=0.1)
 
     def _let_work(self, orders: int) -> None:
         goal = len(self._orders) + orders
@@ -218,6 +265,48 @@ class _Soak:
         assert self._rng.choice(self._servers.servers).terminate() == 0
         self._restore_servers()
 
+    def _kill_servers_for_long(self) -> None:
+        for server in self._servers.servers:
+            server.kill()
+        time.sleep(BEYOND_TIMEOUTS_SECONDS)
+        self._restore_servers()
+
+    def _stop_everything(self) -> None:
+        """Stops servers and workers at the same moment. Nothing kills the workers."""
+        for worker in self._workers:
+            worker.terminate()
+        with ThreadPoolExecutor() as threads:
+            assert set(threads.map(lambda server: server.terminate(), self._servers.servers)) == {0}
+        self._stopped_workers += self._workers
+        self._workers = []
+        time.sleep(self._rng.choice([BEYOND_HEARTBEATS_SECONDS, BEYOND_TIMEOUTS_SECONDS]))
+        self._restore_servers()
+        for _ in range(WORKERS):
+            self._start_worker()
+
+    def _pause_worker(self) -> None:
+        worker = self._rng.choice(self._workers)
+        worker.send_signal(signal.SIGSTOP)
+        time.sleep(BEYOND_HEARTBEATS_SECONDS)
+        worker.send_signal(signal.SIGCONT)
+        self._finish_open_orders()
+
+    def _drop_connections(self) -> None:
+        for relay in self._relays:
+            relay.forget()
+        self._finish_open_orders()
+
+    def _cut_off_workers(self) -> None:
+        self._is_cut_off = True
+        for relay in self._relays:
+            relay.refuses = True
+            relay.reset()
+        time.sleep(BEYOND_HEARTBEATS_SECONDS)
+        for relay in self._relays:
+            relay.refuses = False
+        self._finish_open_orders()
+        self._is_cut_off = False
+
     def _restore_servers(self) -> None:
         self._servers.start_all()
         self._servers.wait_for_voters()
@@ -241,13 +330,3 @@ class _Soak:
         self._stopped_workers.append(worker)
         worker.send_signal(number)
         self._start_worker()
-
-
-def _attempt_order(client: Client, order: str) -> list[str] | None:
-    """Returns the result of an order; None if there is none yet. Its keys make it safe to repeat."""
-    try:
-        start = client.workflow("purchase", key=order).prepare(order=order)
-        run, _ = start.start_with_event("tip", "tip", event_id="tip")
-        return run.result(list[str], timeout=10)
-    except (Unreachable, TimedOut):
-        return None

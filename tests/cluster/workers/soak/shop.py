@@ -7,10 +7,12 @@ import time
 
 from littlehorse.durable import CONTEXT, on, set_task_defaults, task, until, workflow
 from littlehorse.worker import WorkerContext
-from tests.cluster.workers.soak.ledger import LEDGER, PARCELS, WITH_RETRIES
+from tests.cluster.workers.soak.ledger import LEDGER, PARCELS, RECORDS_ENDS, WITH_RETRIES
 
 if WITH_RETRIES in os.environ:
     set_task_defaults(retries=5, timeout=20)
+elif RECORDS_ENDS in os.environ:
+    set_task_defaults(retries=5)
 
 
 def record(order: str, step: str, context: WorkerContext) -> None:
@@ -26,9 +28,13 @@ def pause() -> float:
 
 @task
 async def call(order: str, step: str, context: WorkerContext = CONTEXT) -> str:
-    """Has its effect before it ends, so that a cancellation cannot prevent it."""
-    record(order, step, context)
-    await asyncio.sleep(pause())
+    """Has its effect before it ends, so that a cancellation cannot prevent it, unless only ends are recorded."""
+    if RECORDS_ENDS in os.environ:
+        await asyncio.sleep(pause())
+        record(order, step, context)
+    else:
+        record(order, step, context)
+        await asyncio.sleep(pause())
     return step
 
 
