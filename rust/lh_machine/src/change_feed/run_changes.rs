@@ -128,5 +128,6 @@ pub(super) fn masked_checkpoint(state: &State, tenant: &str, checkpoint: &pb::Ch
     if is_masked().unwrap_or(true) {
         checkpoint.value = checkpoint.value.map(|_| mask::mask_value());
     }
+    checkpoint.value.iter_mut().filter(|value| mask::has_noted_secrets(value)).for_each(mask::mask_structs);
     checkpoint
 }

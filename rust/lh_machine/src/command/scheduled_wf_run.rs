@@ -199,8 +199,11 @@ fn bind_to_spec(
         BTreeMap::new()
     };
     let thread = &spec.wf_spec.entrypoint_thread_name;
+    let masked_fields = crate::schema::masked_fields::MaskedFields::of_inputs(&spec, &state.definitions, tenant);
     let is_masked = |name: &&String| {
-        schedule.masked.contains(name) || spec.declared(thread, name).is_some_and(|declared| declared.masked)
+        masked_fields.is_some_and(|masked| masked.has(name, version))
+            || schedule.masked.contains(name)
+            || spec.declared(thread, name).is_some_and(|declared| declared.masked)
     };
     schedule.masked = request.variables.keys().filter(is_masked).cloned().collect();
     schedule.wf_spec_id.clone_from(&spec.wf_spec.id);

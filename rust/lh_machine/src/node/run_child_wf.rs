@@ -15,7 +15,7 @@ use crate::{
         scope::{RunScope, masking},
         start,
     },
-    schema::entrances,
+    schema::{entrances, masked_fields::MaskedFields},
     spec::CompiledWfSpec,
     state::Context,
     trace,
@@ -59,7 +59,11 @@ fn checked_inputs(
     let invalid = |error: VarSubError| failure::value_failure("VAR_SUB_ERROR", error);
     let spec = spec(run, thread, node, context)?;
     let entrypoint = spec.wf_spec.entrypoint_thread_name.as_str();
-    let inputs = start::evaluate_inputs(run, thread, (&spec, entrypoint), &node.inputs, context).map_err(invalid)?;
+    let mut inputs =
+        start::evaluate_inputs(run, thread, (&spec, entrypoint), &node.inputs, context).map_err(invalid)?;
+    if let Some(masked) = MaskedFields::of_inputs(&spec, context.definitions, &run.tenant) {
+        inputs.values.iter_mut().for_each(|(name, value)| masked.apply(name, value, context.machine_version));
+    }
     let shown = shown_inputs(&inputs, &spec, context);
     let version = context.machine_version;
     let values = match inputs.values {

@@ -189,7 +189,22 @@ pub(super) fn checkpoint(
     if hides_checkpoints(state, tenant, task_run, fetched)? {
         checkpoint.value = checkpoint.value.map(|_| mask::mask_value());
     }
+    if let Some(value) = checkpoint.value.as_mut().filter(|value| crate::value::type_notes::have_secret(value))
+        && !with_run(state, tenant, wf_run_id, fetched, |view| {
+            Ok(view.nodes.values().any(|node| retries(&node, task_run)))
+        })?
+    {
+        mask::mask_structs(value);
+    }
     Ok(checkpoint.encode_to_vec())
+}
+
+/// Returns whether a node is executing a retry of a task, which needs the secrets in its checkpoints (09/E-3102).
+fn retries(node: &internal::NodeRecord, id: &pb::TaskRunId) -> bool {
+    let mut replaced = node.task_state.iter().flat_map(|task_state| &task_state.replaced);
+    let is_rescue = replaced.any(|earlier| earlier.task_run.as_ref() == Some(id));
+    let mut running = node.task_run.iter().filter(|task_run| task_run.status() == pb::TaskStatus::TaskRunning);
+    running.any(|task_run| is_rescue || (task_run.id.as_ref() == Some(id) && task_run.attempts.len() > 1))
 }
 
 /// Returns whether the value of a checkpoint is hidden. For a task with a masked output, it is hidden once the task has

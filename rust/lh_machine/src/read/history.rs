@@ -134,8 +134,16 @@ fn public_history<'a>(
 
 fn public_exception(cause: FailureCause) -> admin::ExceptionDetails {
     let FailureCause { classes, text, fields, is_masked } = cause;
-    let (text, fields) = if is_masked { (mask::MASK.to_owned(), frames_only(&fields)) } else { (text, fields) };
+    let (text, fields) =
+        if is_masked { (mask::MASK.to_owned(), frames_only(&fields)) } else { (text, without_receipt(fields)) };
     admin::ExceptionDetails { classes, text, fields }
+}
+
+/// Removes from the fields of an exception what its task has changed in database rows (03/E-3121).
+fn without_receipt(text: String) -> String {
+    let mut fields = value::json::parse_any(&text).unwrap_or_default();
+    let data = fields.get_mut("_@data").and_then(serde_json::Value::as_object_mut);
+    if data.and_then(|data| data.remove(value::type_notes::RECEIPT_KEY)).is_some() { fields.to_string() } else { text }
 }
 
 /// Returns of the fields of a masked exception those that have no value: the lines of the workflow (03/E-1141).

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     Schemas,
     data::{Data, quoted},
+    masked_fields,
     reader::{Mismatch, MismatchStep, Strictness},
     rule::{Rule, RuleKind, Schema},
     wire::{self, DeclaredType},
@@ -97,7 +98,7 @@ pub fn inputs(
         let Some(value) = values.remove(&field.name).or_else(|| aliases.find_map(|it| values.remove(it))) else {
             continue;
         };
-        let value = match value.value {
+        let mut value = match value.value {
             None if !field.is_required => value, // it stands for the default
             _ => read_named(
                 (schema, &field.rule),
@@ -108,6 +109,9 @@ pub fn inputs(
                 version,
             )?,
         };
+        if let Some(schemas) = schemas {
+            schemas.masked_fields.apply(&field.name, &mut value, version);
+        }
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
     with_defaults(spec, values, definitions, tenant, version)
@@ -197,13 +201,17 @@ pub fn require_bounds(spec: &CompiledWfSpec, values: &Values, version: MachineVe
 pub fn task_input(
     run: &Run,
     (task_def, name): (&str, &str),
-    value: VariableValue,
+    mut value: VariableValue,
     declared: &pb::TypeDefinition,
     context: &Context<'_>,
 ) -> Result<VariableValue, String> {
     let version = context.machine_version;
     let is_container =
         matches!(value.value, Some(Value::JsonObj(_) | Value::JsonArr(_) | Value::Array(_) | Value::Map(_)));
+    if is_container {
+        let schemas = (run.spec.schemas(), context.definitions.task_schemas(&run.tenant, task_def));
+        masked_fields::apply_to_task(schemas, (task_def, name), &mut value, version);
+    }
     let is_unchecked = !run.spec.has_python_rules && task_of_jobs(&run.spec).is_none();
     if !(is_container && is_unchecked && version.reads_schemas_closely()) {
         return Ok(value);
@@ -221,10 +229,13 @@ pub fn task_input(
 pub fn variable(
     spec: &CompiledWfSpec,
     name: &str,
-    value: VariableValue,
+    mut value: VariableValue,
     declared: DeclaredType<'_>,
     version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
+    if let Some(schemas) = spec.schemas() {
+        schemas.masked_fields.apply(name, &mut value, version);
+    }
     let rule = spec.schemas().and_then(|schemas| {
         schemas
             .inputs
@@ -354,6 +365,18 @@ pub fn answer(
 /// # Errors
 /// The message for the failed attempt.
 pub fn task_result(
+    schemas: (Option<&Schemas>, Option<&Schemas>),
+    task_def: &str,
+    output: VariableValue,
+    declared: (Option<&pb::ReturnType>, &dyn StructDefs),
+    version: MachineVersion,
+) -> Result<VariableValue, String> {
+    let mut stored = read_task_result(schemas, task_def, output, declared, version)?;
+    masked_fields::apply_to_task(schemas, (task_def, masked_fields::RESULT), &mut stored, version);
+    Ok(stored)
+}
+
+fn read_task_result(
     (schemas, present): (Option<&Schemas>, Option<&Schemas>),
     task_def: &str,
     output: VariableValue,

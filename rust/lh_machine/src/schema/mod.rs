@@ -12,6 +12,7 @@ mod data;
 mod decimal;
 pub mod entrances;
 mod formats;
+pub mod masked_fields;
 mod reader;
 mod rule;
 mod wire;
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use self::rule::Schema;
+use self::{masked_fields::MaskedFields, rule::Schema};
 use crate::{extensions, pb};
 
 /// The schemas of a version of a workflow, or of a TaskDef. Python's `definitions/spec_schemas.py` describes their text.
@@ -34,6 +35,8 @@ pub struct Schemas {
     forms: BTreeMap<String, Schema>,
     /// For the Structs in the result: the names that their fields have in JSON, by StructDef and field.
     attributes: Json,
+    masked_fields: MaskedFields,
+    masked_task_fields: BTreeMap<String, MaskedFields>,
 }
 
 #[derive(Debug)]
@@ -70,6 +73,10 @@ impl Schemas {
             events: named("events")?,
             forms: named("forms")?,
             attributes: json["attributes"].clone(),
+            masked_fields: MaskedFields::parse(&json),
+            masked_task_fields: members("tasks")
+                .map(|(name, task)| (name.clone(), MaskedFields::parse(task)))
+                .collect(),
         })
     }
 

@@ -29,14 +29,25 @@ const SECRET: u8 = b's';
 /// The key under which notes have a secret.
 const SECRET_KEY: &str = "secret";
 
+/// The key under which a result or an exception has what its task has changed in database rows (03/E-2215).
+pub const RECEIPT_KEY: &str = "saved";
+
 thread_local! {
     /// Whether the batch that this thread applies keeps notes.
     static ARE_KEPT: Cell<bool> = const { Cell::new(true) };
+    /// Whether they can mask fields.
+    static MASK_FIELDS: Cell<bool> = const { Cell::new(true) };
 }
 
 /// Follows a machine version, like [`super::select_limit`].
 pub fn select_version(machine_version: MachineVersion) {
     ARE_KEPT.set(machine_version.keeps_type_notes());
+    MASK_FIELDS.set(machine_version.masks_fields());
+}
+
+/// Returns whether the batch that this thread applies knows masked fields.
+pub fn can_mask_fields() -> bool {
+    MASK_FIELDS.get()
 }
 
 /// Returns the kind of the notes of a value; `None` if it has none. Unknown kinds are required.
@@ -108,4 +119,32 @@ pub fn secrets_of(value: &VariableValue) -> Vec<Json> {
         }
     }
     secrets
+}
+
+/// Adds a line to the notes of a value, which are secret from then on.
+pub fn add_secret_line(value: &mut VariableValue, line: &Json) {
+    let notes = &mut value.type_notes;
+    if notes.len() > 1 {
+        notes[0] = SECRET;
+        notes.push(b'\n');
+    } else {
+        *notes = vec![SECRET];
+    }
+    notes.extend(line.to_string().bytes());
+}
+
+/// Empties the receipt in the notes of a result, which only workers may read (03/E-3121).
+pub fn empty_receipt(value: &mut VariableValue) {
+    let Some(line) = value.type_notes.get(1..).and_then(|lines| lines.split(|byte| *byte == b'\n').next()) else {
+        return;
+    };
+    if !line.windows(RECEIPT_KEY.len()).any(|window| window == RECEIPT_KEY.as_bytes()) {
+        return;
+    }
+    let end = 1 + line.len();
+    let mut note: Json = serde_json::from_slice(line).unwrap_or_default();
+    if let Some(receipt) = note.get_mut(RECEIPT_KEY) {
+        *receipt = Json::Null;
+    }
+    value.type_notes.splice(1..end, note.to_string().into_bytes());
 }

@@ -10,6 +10,7 @@ mod joins;
 mod order;
 mod outages;
 mod up_to_9;
+mod values;
 
 use crate::Stamp;
 

@@ -62,9 +62,11 @@ pub(super) fn finished(
     output: Option<pb::VariableValue>,
     definitions: &Definitions,
 ) -> PendingOutcome {
-    let is_masked = output.as_ref().is_some_and(mask::has_masked_fields)
-        || run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, definitions));
-    let outcome = OperationOutcome { value: output, is_masked, ..outcome(run, node_ref, Kind::Finished) };
+    let is_wholly_masked = run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, definitions));
+    let is_masked = is_wholly_masked || output.as_ref().is_some_and(mask::has_masked_fields);
+    let is_partly_masked = !is_wholly_masked && output.as_ref().is_some_and(mask::has_noted_secrets);
+    let outcome =
+        OperationOutcome { value: output, is_masked, is_partly_masked, ..outcome(run, node_ref, Kind::Finished) };
     PendingOutcome { outcome: Some(outcome), retry: None }
 }
 

@@ -97,8 +97,10 @@ pub(super) fn to_input(request: &ActivationRequest) -> pb::VarNameAndVal {
 pub(super) fn variable(run: &Run, name: &str, is_corrected: bool) -> ActivationVariable {
     let stored = run.variables.get(&VariableRef::new(0, name));
     let value = stored.and_then(|stored| stored.value.clone());
-    let is_masked = stored.is_some_and(|stored| stored.masked) || value.as_ref().is_some_and(mask::has_masked_fields);
-    ActivationVariable { name: name.to_owned(), value, is_masked, is_corrected }
+    let is_wholly_masked = stored.is_some_and(|stored| stored.masked);
+    let is_partly_masked = !is_wholly_masked && value.as_ref().is_some_and(mask::has_noted_secrets);
+    let is_masked = is_wholly_masked || value.as_ref().is_some_and(mask::has_masked_fields);
+    ActivationVariable { name: name.to_owned(), value, is_masked, is_partly_masked, is_corrected }
 }
 
 /// Adds the written variables, and then the outcomes, as far as they fit. A failure does not follow other outcomes,

@@ -426,7 +426,8 @@ fn return_to(
 
 /// Restores the variables that the undone activations had got, unless a client has corrected them since.
 fn restore_variables(run: &mut Run, variables: Vec<ActivationVariable>, context: &mut Context<'_>) {
-    for ActivationVariable { name, value, is_masked, is_corrected } in variables.into_iter().rev() {
+    for ActivationVariable { name, value, is_masked, is_partly_masked, is_corrected } in variables.into_iter().rev() {
+        let is_masked = is_masked && !is_partly_masked;
         if !activations_mut(run).written.contains_key(&name) {
             activations_mut(run).written.insert(name.clone(), is_corrected);
             let value = ComputedValue { value: value.unwrap_or_default(), is_masked };

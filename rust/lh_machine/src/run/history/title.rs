@@ -74,6 +74,11 @@ fn parts_of(run: &Run, definition: &pb::ThreadVarDef, shows_nested_values: bool)
     let name = name_of(definition);
     let variable = run.variables.get(&VariableRef::new(0, name)).filter(|variable| !variable.masked);
     let Some(value) = variable.and_then(|variable| variable.value.as_ref()) else { return Vec::new() };
+    let mut shown = std::borrow::Cow::Borrowed(value);
+    if crate::value::mask::has_noted_secrets(value) {
+        crate::value::mask::mask_structs(shown.to_mut());
+    }
+    let value = shown.as_ref();
     let part = |field: &str, values: Values| {
         let text = values.texts.join(SEPARATOR);
         (!text.is_empty()).then(|| TitlePart { variable: name.to_owned(), field: field.to_owned(), text })

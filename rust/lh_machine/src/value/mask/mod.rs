@@ -1,5 +1,7 @@
 //! Masks values in responses to clients (section 13).
 
+pub mod fields;
+
 use crate::pb::{VariableValue, variable_value::Value};
 
 use super::{json, of, text, type_notes};
@@ -55,6 +57,7 @@ impl Secrets {
     /// Adds all parts of a masked value, or the masked fields of another one.
     pub fn add(&mut self, value: &VariableValue, is_masked: bool) {
         type_notes::secrets_of(value).iter().for_each(|secret| self.add_json(secret));
+        fields::contents(value).iter().for_each(|secret| self.add_json(secret));
         match &value.value {
             Some(Value::Struct(structure)) => {
                 for field in structure.r#struct.iter().flat_map(|inline| inline.fields.values()) {
@@ -136,6 +139,7 @@ fn insert_secret(secrets: &mut Vec<String>, text: &str) {
 /// Returns whether a masked value, or a masked field of another one, is the mask itself, as in the response to a read.
 pub fn contains_mask(value: &VariableValue, is_masked: bool) -> bool {
     match &value.value {
+        _ if fields::contents(value).iter().any(|content| content == MASK) => true,
         Some(Value::Str(text)) => is_masked && text == MASK,
         Some(Value::Struct(structure)) => {
             let mut fields = structure.r#struct.iter().flat_map(|inline| inline.fields.values());
@@ -169,8 +173,11 @@ pub fn apply(value: &mut VariableValue, is_masked: bool) {
 
 /// Returns whether a struct in the value has a masked field, or its notes have a secret (03/E-2205).
 pub fn has_masked_fields(value: &VariableValue) -> bool {
+    type_notes::have_secret(value) || has_masked_struct(value)
+}
+
+fn has_masked_struct(value: &VariableValue) -> bool {
     match &value.value {
-        _ if type_notes::have_secret(value) => true,
         Some(Value::Struct(structure)) => {
             let mut fields = structure.r#struct.iter().flat_map(|inline| inline.fields.values());
             fields.any(|field| field.masked || field.value.as_ref().is_some_and(has_masked_fields))
@@ -181,12 +188,19 @@ pub fn has_masked_fields(value: &VariableValue) -> bool {
     }
 }
 
+/// Returns whether the notes of a value tell a worker which of its parts are secret (03/E-3111).
+pub fn has_noted_secrets(value: &VariableValue) -> bool {
+    type_notes::have_secret(value) && type_notes::can_mask_fields() && !has_masked_struct(value)
+}
+
 /// Replaces the value of every masked struct field, including those inside arrays, maps and other structs (MSK-2,
-/// MSK-3). It also removes notes that have a secret.
+/// MSK-3). It also replaces the masked fields of JSON, and removes the notes that only workers may read.
 pub fn mask_structs(value: &mut VariableValue) {
     if type_notes::have_secret(value) {
+        fields::take(value);
         value.type_notes = Vec::new();
     }
+    type_notes::empty_receipt(value);
     match &mut value.value {
         Some(Value::Struct(structure)) => {
             for field in structure.r#struct.iter_mut().flat_map(|inline| inline.fields.values_mut()) {
