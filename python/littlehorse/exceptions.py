@@ -2,7 +2,7 @@
 
 import math
 from datetime import timedelta
-from typing import Self
+from typing import Any, Self
 
 from littlehorse.model.type_definition_pb2 import VariableValue
 
@@ -34,15 +34,15 @@ class SerdeException(Exception):
 class LHTaskException(Exception):
     """Raised by a task function to report a business exception that the workflow can handle (PY-34).
 
-    Parameters: `exception_name` is the name that handlers match; `message` is for people; `content` is passed to the
-    handler (None = an empty value). Not to be confused with the protobuf message `littlehorse.model.LHTaskException`.
+    Parameters: `exception_name` is the name that handlers match; `message` is for people; `content` is any value for
+    the handler (None = an empty value). It differs from the protobuf message `littlehorse.model.LHTaskException`.
     """
 
-    def __init__(self, exception_name: str, message: str, content: VariableValue | None = None) -> None:
+    def __init__(self, exception_name: str, message: str, content: Any = None) -> None:
         super().__init__(message)
         self.exception_name = exception_name
         self.message = message
-        self.content = VariableValue() if content is None else content
+        self.content: Any = VariableValue() if content is None else content
 
     def __reduce__(self) -> tuple[type[Self], tuple[str, str, VariableValue]]:
         """Supports pickling, e.g. to return the exception from another process."""

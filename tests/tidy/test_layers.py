@@ -26,6 +26,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "shard web_settings",
         "pydantic_ai outbox",
         "client",
+        "integrations",
         "durable",
         "workflow",
         "worker",
@@ -80,7 +81,18 @@ LAYERS: dict[str, Sequence[str]] = {
         "settings",
     ),
     "runs.": ("display failed_handlers versions titles", "calls", "story", "fallback"),
-    "values.": ("compiled", "readers", "schemas", "passing", "notes", "registry", "converter"),
+    "values.": (
+        "compat",
+        "compiled",
+        "readers",
+        "schemas",
+        "passing",
+        "borders",
+        "notes",
+        "registry",
+        "converter",
+        "classes errors",
+    ),
     "web.": (
         "__main__ in_process arguments",
         "application",
@@ -123,6 +135,9 @@ LAYERS: dict[str, Sequence[str]] = {
 PROGRAMS = ("web.dashboard.__main__",)
 # Packages whose `__init__.py` exports names of their parts.
 FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
+FACADES = ("durable.__init__", "durable.compiler.__init__")
+# The table of libraries, which imports nothing. Any layer may read it, and loads the modules beside it by name.
+TABLE = "integrations.__init__"
 # Imports that may point up, because what users hold has methods that the higher layers implement.
 UPWARD = {
     "durable.definitions": {
@@ -164,7 +179,7 @@ def package_imports() -> Imports:
 
 def ordered_imports() -> Imports:
     """Returns the imports that must point down."""
-    imports = {module: others - UPWARD.get(module, set()) for module, others in package_imports().items()}
+    imports = {module: others - UPWARD.get(module, set()) - {TABLE} for module, others in package_imports().items()}
     for facade in FACADES:
         folder = facade.removesuffix("__init__")
         imports[facade] = {other for other in imports[facade] if not other.startswith(folder)}

@@ -20,7 +20,7 @@ from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.values.converter.type_hints import has_type, value_writer
-from littlehorse.values.notes.annotations import accepts_anything, is_passable
+from littlehorse.values.notes.annotations import accepts_anything, has_aliases, is_passable
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
@@ -236,7 +236,7 @@ def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
     if annotation is Any or isinstance(value, VariableValue):
         return to_request_value(value, input.name, declared)
     write = value_writer(annotation, declared)
-    if is_passable(annotation) and not is_checked(annotation):
+    if is_passable(annotation) and (has_aliases(annotation) or not is_checked(annotation)):
         write = partial(send_to_other_program, annotation=annotation, declared=declared)
     try:
         return written_with_numbers(write, value, annotation)

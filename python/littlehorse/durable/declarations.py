@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakValueDictionary
 
 from littlehorse.durable.awaited_calls import require_await
+from littlehorse.values.classes import claim_package_of
 
 _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _numbers = itertools.count()
@@ -23,6 +24,7 @@ called_as_function: ContextVar[Any] = ContextVar("called_as_function", default=N
 def declare(definition: object) -> None:
     """Records a task or a workflow for as long as it exists."""
     _declared[next(_numbers)] = definition
+    claim_package_of(definition)
 
 
 def declared() -> list[Any]:

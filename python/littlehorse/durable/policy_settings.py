@@ -23,6 +23,7 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.policies import LibraryFunction, options_in, package_of
+from littlehorse.integrations import RETRY_ENGINE
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -55,7 +56,7 @@ def _is_data(value: object) -> bool:
     """Returns whether an option has no function, class or instance of the program."""
     if isinstance(value, (list, tuple)):
         return all(map(_is_data, value))
-    if package_of(value) == "tenacity" and type(value) is not FunctionType:
+    if package_of(value) == RETRY_ENGINE and type(value) is not FunctionType:
         return all(map(_is_data, vars(value).values()))
     return isinstance(value, _SCALARS) and not isinstance(value, Enum)
 

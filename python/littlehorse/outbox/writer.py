@@ -24,8 +24,8 @@ from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
 from littlehorse.model import TaskDef, TaskDefId, VariableDef
 from littlehorse.outbox.message import Kind, Message
-from littlehorse.values.notes import orm
-from littlehorse.values.notes.rows import unsaved_attributes, written_rows
+from littlehorse.values.notes.rows import written_rows
+from littlehorse.values.registry.hooks import orm
 from littlehorse.worker.task_definition import require_name, task_inputs
 
 P = ParamSpec("P")
@@ -59,7 +59,7 @@ class Draft:
     def refresh(self) -> None:
         """Converts the values again after a flush."""
         self.message.values = self.build().values
-        self.unsaved_rows = [row for row in self.unsaved_rows if orm.identity_of(row) is None]
+        self.unsaved_rows = [row for row in self.unsaved_rows if orm().identity_of(row) is None]
         _require_sizes(self.message)
 
 
@@ -198,7 +198,7 @@ class OutboxWriter:
             written_rows.reset(token)
         require_name(message.name, message.kind.removeprefix("run-"))
         _require_sizes(message)
-        unsaved = [row for row in rows if orm.identity_of(row) is None or unsaved_attributes(row)]
+        unsaved = [row for row in rows if orm().identity_of(row) is None or orm().unsaved_values(row)]
         if unsaved and self._add_draft is not None:
             # Everything but the rows keeps the value that it has now.
             shared = {id(part): part for row in rows for part in (row, *vars(row).values())}

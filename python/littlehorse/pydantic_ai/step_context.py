@@ -56,7 +56,7 @@ class StepContext(WorkerContext):
         result = callable(context)
         if inspect.isawaitable(result):
             result = await result
-        value, kind = stored_form(result, return_annotation(callable), self._scheduled_task)
+        value, kind = stored_form(result, return_annotation(callable), self._scheduled_task, keeps_secrets=False)
         record = {"value": value.SerializeToString().hex(), **({"kind": kind} if kind else {})}
         await self._in_worker_loop(self._steps.write(context.log_output, {"end": key, "record": record}))
         return result

@@ -85,8 +85,11 @@ def _keys_of_module(module: str) -> list[str]:
     return [key for key in similar if stable_module_name(key) == module]
 
 
-def is_installed(cls: type) -> bool:
-    """Returns whether a class belongs to Python or to a library, rather than to the project."""
+def has_library_folder(cls: type) -> bool:
+    """Returns whether a class lies in a folder of libraries. Stored versions depend on this answer.
+
+    Everything else asks `values.classes.is_installed`.
+    """
     file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
     return cls.__module__.partition(".")[0] in sys.stdlib_module_names or "-packages" in file
 

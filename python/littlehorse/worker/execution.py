@@ -20,14 +20,14 @@ from littlehorse.logs import Log, current_task
 from littlehorse.model.common_enums_pb2 import LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskException, VarNameAndVal
-from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.utils import sendable
-from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.values.passing.saved_rows import ReceivedRows, current_rows
+from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
-from littlehorse.worker.calling.masked_texts import MaskedTexts
+from littlehorse.worker.calling.masked_texts import MaskedTexts, has_secret
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.calling.task_log import TaskLog, current_log
 from littlehorse.worker.calling.unknown_members import lacks_member, require_deployed_function
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
 
 _log = Log("worker", former="LHTaskWorker")
-_ANY_TYPE = TypeDefinition()
 _LASTING_CODES = grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT
 """Refusals that another attempt would get, too."""
 _CALLERS = (str(Path(__file__).parent), str(Path(concurrent.futures.__file__).parent))
@@ -136,7 +135,7 @@ async def _execute(
     """Sets the attempt's `output`, or returns the report of another outcome (PY-34)."""
     rows = None
     if task.may_get_rows:
-        rows = ReceivedRows(is_masked=any(variable.masked for variable in variables))
+        rows = ReceivedRows(any(map(has_secret, variables)), is_retry=attempt.task.attempt_number > 0)
         current_rows.set(rows)
     try:
         arguments = task.inputs.read(variables) if rows is None else rows.read(task.inputs.read, variables)
@@ -210,7 +209,7 @@ def _report_exception(attempt: RunningAttempt, exception: BusinessException) -> 
     """Returns the report of a business exception. Its content is converted like a result."""
     scheduled_task, report = attempt.task, new_report(attempt.task)
     try:
-        content = to_typed_value(exception.content, _ANY_TYPE)
+        content = send_for_display(exception.content)
         name, message = sendable(str(exception.exception_name)), sendable(str(exception.message))
         message = truncate_text(MaskedTexts(scheduled_task.variables).mask(message), settings.ERROR_MAX_BYTES)
         report.exception.CopyFrom(LHTaskException(name=name, message=message, content=content))

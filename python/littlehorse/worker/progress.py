@@ -19,15 +19,13 @@ import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.model.type_definition_pb2 import TypeDefinition
-from littlehorse.values.converter.type_hints import to_typed_value
+from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 
 if TYPE_CHECKING:
     from littlehorse.connection.admin.admin_pb2 import TaskProgress
 
 _log = Log("worker", former="LHTaskWorker")
-_ANY_TYPE = TypeDefinition()
 
 CHANNEL = "progress"
 
@@ -191,7 +189,7 @@ class TaskProgressStream:
             task_run_id=self._task.task_run_id,
             attempt_number=self._task.attempt_number,
             number=self._last_number + 1,
-            value=None if value is None else to_typed_value(value, _ANY_TYPE),
+            value=None if value is None else send_for_display(value),
             fraction=fraction,
         )
         message.time.FromNanoseconds(time.time_ns())

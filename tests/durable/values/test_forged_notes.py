@@ -71,7 +71,7 @@ _seen: list[list[str]] = []
 
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
-    is_own_import = event == "import" and arguments[0].startswith("littlehorse.values.registry.")
+    is_own_import = event == "import" and arguments[0].startswith("littlehorse.integrations.")
     is_time_zone = event in ("import", "os.listdir") and "tzdata" in str(arguments[0])
     if _seen and not (is_own_import or is_time_zone) and (event == "import" or event.startswith(_EFFECTS)):
         _seen[-1].append(f"{event} {arguments[:1]}")
@@ -111,7 +111,7 @@ def read(annotation: Any, message: VariableValue) -> str:
 @pytest.fixture(scope="module", autouse=True)
 def _loaded_table() -> None:
     """A name in the table may load its own library."""
-    importlib.import_module("littlehorse.values.registry.libraries.loguru")
+    importlib.import_module("littlehorse.integrations.loguru")
     importlib.import_module("importlib.readers")  # with which Python looks for a time zone
 
 

@@ -53,6 +53,7 @@ from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
+from littlehorse.values.errors import stand_in_class
 from littlehorse.worker.calling.activations import CannotExecute
 
 Namespace = dict[str, object]
@@ -408,13 +409,7 @@ class Entries(Table):
         bases = tuple(map(self.entry, base_names))
         if not all(issubclass(base, BaseException) for base in bases):
             raise LookupError(f"{name} is no exception")
-        members: Namespace = {"__module__": name.rpartition(".")[0] or "builtins"}
-        for member in replaced:
-            if member in ("__str__", "__repr__"):
-                members[member] = lambda error, member=member: vars(error)[f"_lh_{member}"]
-            elif not member.startswith("_"):
-                members[member] = None  # hides the property of a base class from the attribute of the instance
-        cls: type = self._entries.setdefault(entry, type(name.rpartition(".")[2], bases, members))
+        cls: type = self._entries.setdefault(entry, stand_in_class(name, bases, replaced))
         self.names[id(cls)] = entry
         return cls
 

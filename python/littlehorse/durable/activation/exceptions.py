@@ -19,7 +19,6 @@ import importlib.util
 import json
 import re
 import sys
-import types
 from asyncio import CancelledError
 from pathlib import Path
 from typing import Any
@@ -33,23 +32,21 @@ from littlehorse.durable.format.bundle import RELIED_ON
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.state.instances import INSTANCE, new_exception
+from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import flat, pairs
 from littlehorse.exceptions import LHTaskException
+from littlehorse.integrations import LIBRARIES
 from littlehorse.model import VariableValue
-from littlehorse.text.class_names import is_installed, loaded_class
-from littlehorse.values.converter.type_hints import json_value
+from littlehorse.text.class_names import loaded_class
+from littlehorse.values.classes import former_names, is_installed, is_library_module
+from littlehorse.values.compat.contents import caught_content
+from littlehorse.values.errors import LINKS, TEXT, has_text, new_exception, run_enders, set_attributes
 from littlehorse.values.notes.exceptions import exception_builders
+from littlehorse.values.notes.responses import WITHHELD_PATH, url_text
+from littlehorse.values.notes.stand_ins import BASES, stand_in
 from littlehorse.values.registry import form_named
-from littlehorse.worker.calling.exception_data import (
-    CONTAINERS,
-    MISSING,
-    RECEIVED,
-    SELF,
-    TEXT_FORMS,
-    former_names,
-    is_record,
-)
+from littlehorse.values.registry.hooks import UnsupportedLibrary, load_library
+from littlehorse.worker.calling.exception_data import CONTAINERS, MISSING, RECEIVED, SELF, TEXT_FORMS, is_record
 from littlehorse.worker.calling.exception_libraries import RESPONSE_MARK
 
 _ALWAYS_KNOWN = {
@@ -68,12 +65,12 @@ def _copy(part: object, what: str, /, **attributes: object) -> Copy:
 _SELF = _copy(MISSING, "the exception inside itself")
 
 
-def _restore_last_attempt(attributes: dict[str, object]) -> None:
-    """Rebuilds the failed attempt in tenacity's `RetryError`, whose exception has arrived as the cause."""
-    number = getattr(attributes.get("last_attempt"), "__dict__", {}).get("attempt_number")
-    cause = attributes.get("__cause__")
-    if number is not None and isinstance(cause, BaseException) and "tenacity" in sys.modules:
-        attributes["last_attempt"] = sys.modules["tenacity"].Future.construct(number, cause, True)
+def _complete_by_libraries(names: list[str], attributes: dict[str, object]) -> None:
+    """Lets the imported libraries to which an exception's classes belong complete its attributes."""
+    for package in {name.partition(".")[0] for name in names}:
+        with contextlib.suppress(UnsupportedLibrary):  # the attribute then fails when it is used
+            if package in sys.modules and (complete := load_library(package).complete_error):
+                complete(names, attributes)
 
 
 def _split(name: str) -> tuple[list[str], list[str]]:
@@ -96,7 +93,9 @@ def _may_have_moved(own: str, received: str) -> bool:
         return False
     spec = None if module[0] in sys.modules else importlib.util.find_spec(module[0])
     file = spec.origin if spec else getattr(sys.modules.get(module[0]), "__file__", None)
-    return "-packages" not in (file or "") and not (ours and file and _defines(Path(file), module[1:], qualified[0]))
+    return not is_library_module(module[0], file) and not (
+        ours and file and _defines(Path(file), module[1:], qualified[0])
+    )
 
 
 def _defines(package_file: Path, inner_modules: list[str], name: str) -> bool:
@@ -125,22 +124,10 @@ def _with_self(value: object, error: BaseException) -> object:
 def _has_text(error: BaseException, text: str) -> bool:
     fault = scope.fault
     try:
-        return str(error) == text
-    except (Exception, Fault):  # it needs an attribute that has not arrived
+        return has_text(error, text)
+    except Fault:  # it needs an attribute that has not arrived
         scope.fault = fault
         return False
-
-
-def _set(error: BaseException, name: str, value: object) -> None:
-    """Sets an attribute without running a property."""
-    slot = getattr(type(error), name, None)
-    if name in ("__cause__", "__context__") and isinstance(value, Copy):
-        value = Exception("This exception did not fit into the report of the failure")
-    if name == "args" or name in ("__cause__", "__context__") or type(slot) is types.MemberDescriptorType:
-        with contextlib.suppress(AttributeError, TypeError):  # a group has its members, and a number may be masked
-            object.__setattr__(error, name, (value,) if name == "args" and type(value) is not tuple else value)
-    else:
-        vars(error)[name] = value
 
 
 def _own_fields(cls: type, attributes: dict[str, object]) -> dict[str, object]:
@@ -173,7 +160,7 @@ class ExceptionReader:
             fields["exceptions"] = tuple(map(self.read, fields["exceptions"]))
         if class_name(LHTaskException) in failure["classes"]:
             given = {"exception_name": failure["name"], "message": failure["text"]}
-            fields = given | fields | {"content": json_value(failure.get("content"))}
+            fields = given | fields | {"content": caught_content(failure.get("content"))}
         return self._error(failure["classes"], failure["text"], failure["fields"].get(EXCEPTION_DATA, {}), fields)
 
     def _known_name(self, name: str) -> str:
@@ -203,25 +190,27 @@ class ExceptionReader:
         title = received[0].rpartition(".")[2]
         names = self._known_names(received)
         attributes = self._fields(data.get("attributes", {}), title)
-        if isinstance(attributes.get("exceptions"), Copy) and "exceptions" in fields:
-            del attributes["exceptions"]
+        for name in ("exceptions", "content"):
+            if isinstance(attributes.get(name), Copy) and name in fields:
+                del attributes[name]
         attributes = {"args": (text,) if text else (), **fields, **attributes}
-        if "tenacity.RetryError" in received:
-            _restore_last_attempt(attributes)
+        _complete_by_libraries(received, attributes)
         if names[0] == _VALIDATION_ERROR and self._needs_validation_error(attributes):
             return self._validation_error(attributes.get("__errors__"), title, text)
         known = [self._classes[name] for name in names if name in self._classes and name != _VALIDATION_ERROR]
         known = [cls for cls in known if issubclass(cls, BaseException)] or [Exception]
         group = self._group(attributes, title) if BaseExceptionGroup in known else None
         replaced = self._add_members(attributes, data.get("members", {}), title)
+        for link in LINKS:
+            if isinstance(attributes.get(link), Copy):
+                attributes[link] = Exception("This exception did not fit into the report of the failure")
         # The `__str__` of a known class is only replaced if it gives another text than the task's exception had.
         for own_text in ([], ["__str__"]):
             cls = self._program.stand_in_class(names[0], _most_specific(known), replaced + own_text)
             error: BaseException = new_exception(cls, group)
-            for name, value in attributes.items():
-                _set(error, name, _with_self(value, error))
+            set_attributes(error, {name: _with_self(value, error) for name, value in attributes.items()})
             if cls not in known:
-                vars(error).update({RECEIVED: json.dumps([received, data.get("members", {})]), "_lh___str__": text})
+                vars(error).update({RECEIVED: json.dumps([received, data.get("members", {})]), TEXT: text})
             if _has_text(error, text):
                 break
         error.__context__ = error.__context__ or error.__cause__
@@ -283,6 +272,8 @@ class ExceptionReader:
                 case [tag, *parts] if tag in CONTAINERS:
                     items = [self._value(item, f"{what}[...]") for item in parts]
                     return CONTAINERS[tag](pairs(items) if tag == "dict" else items)
+                case ["stand-in", owner, refused, plain] if type(content := self._value(plain, what)) in BASES:
+                    return stand_in(content, owner, refused)
                 case ["content", message]:
                     return ParseDict(message, VariableValue())
                 case ["error", names, text, data]:
@@ -298,8 +289,11 @@ class ExceptionReader:
                     return _copy(part, what, name=name, value=value, _lh_text=text)
                 case ["object", owner, parts]:
                     attributes = self._fields(parts, what)
-                    if owner.startswith("httpx") and isinstance(attributes.get("url"), str):
+                    library = LIBRARIES.get(owner.partition(".")[0])
+                    if library and library.has_url_objects and isinstance(attributes.get("url"), str):
                         attributes["url"] = Url(attributes["url"])
+                    elif isinstance(url := attributes.get("url"), str) and url.endswith(WITHHELD_PATH):
+                        attributes["url"] = url_text(url)
                     return self._object(self._classes.get(self._known_name(owner)), attributes, part, what)
         return _copy(MISSING, what)
 
@@ -325,4 +319,10 @@ def _passed_exception(names: list[str], text: str, attributes: dict[str, Any]) -
     return ExceptionReader(program)._error(names, text, {}, attributes)
 
 
+def _end_run(reason: str) -> None:
+    if getattr(scope, "host", None) is not None:
+        raise Fault(reason)
+
+
+run_enders.append(_end_run)
 exception_builders.append(_passed_exception)

@@ -17,13 +17,15 @@ from __future__ import annotations
 import logging
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Any, cast
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
+from littlehorse.durable.activation.field_masks import partial_mask, without_columns
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle
-from littlehorse.durable.format.flows import Source
+from littlehorse.durable.format.flows import FIELD_SEPARATOR, ITSELF, Flows, Source
 from littlehorse.durable.format.notes import Fingerprint, Notes
 from littlehorse.durable.machine.operations import ASK, CHILD, EMIT, SEND
 from littlehorse.durable.machine.scope import Fault, scope
@@ -31,11 +33,16 @@ from littlehorse.durable.options import RESULT
 from littlehorse.durable.state import tracebacks
 from littlehorse.model import VariableValue
 from littlehorse.values.converter import json_text
+from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.notes.secrets import parts_at, secret_contents, with_masked_paths, with_stars
 from littlehorse.worker.calling.exception_data import text_of
 from littlehorse.worker.calling.masked_texts import MASK
 
 MASKED_FAILURE = "_lh_is_masked"
 """Attribute of an exception that an operation has raised: whether its failure was masked."""
+
+SourcesIn = Callable[[Flows], Iterable[Source] | None]
+"""Looks up the sources of one value; None stands for any."""
 
 _EVERYTHING = "*"
 """The source of a masked value whose place is unknown."""
@@ -94,6 +101,19 @@ def _at_any_place(source: Source) -> Source:
     return source.rstrip("0123456789")
 
 
+def _sources_of_lines(lines: list[str], flows: Flows) -> list[Source] | None:
+    """Returns what the first line of frozen code among these computes with."""
+    return next((flows["lines"][line] for line in lines if line in flows["lines"]), None)
+
+
+def _sources_of_result(flows: Flows) -> list[Source]:
+    return flows["results"].get(str(scope.return_line), flows["results"][""])
+
+
+def _sources_of_variable(name: str, flows: Flows) -> list[Source] | None:
+    return flows["variables"].get(name)
+
+
 class Masks:
     """What is masked in one run. `notes` are stored with it."""
 
@@ -103,7 +123,7 @@ class Masks:
         self._flows = program.bundle.lines["flows"]
         self._declared = program.facts["masked"]
         self._sources: set[str] = set()
-        self.is_active = bool(self._declared) or "masked" in notes or "texts" in notes
+        self.is_active = bool(self._declared) or "masked" in notes or "texts" in notes or "columns" in notes
         """False while nothing is masked, so that the activation need not ask about each value."""
         if self.is_active:
             self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
@@ -118,8 +138,33 @@ class Masks:
     def _add(self, *sources: str) -> None:
         self.is_active = True
         self._sources.update(sources)
+        for source in sources:
+            self._notes.get("partly", {}).pop(source, None)
         self._notes["masked"] = sorted(self._sources)
         self._notes["masked_in"] = self._program.bundle.code_digest
+
+    def _add_partly(self, source: Source, value: VariableValue) -> bool:
+        """Records a source whose value has masked fields. Returns False if it must be masked as a whole."""
+        earlier = self._notes.get("partly", {}).get(source)
+        if "by_field" not in self._flows or (source in self._sources and earlier is None):
+            return False
+        mask = partial_mask(source, value, self._flows["by_field"], earlier)
+        if mask is not None:
+            self._add(source)  # which is all that a worker of an earlier release sees
+            self._notes.setdefault("partly", {})[source] = mask
+            self._add_texts(secret_contents(value))
+        return mask is not None
+
+    def hide_columns(self, names: set[str]) -> None:
+        """Records columns whose values have come back from a task, although no code has passed them."""
+        if names:
+            self.is_active = True
+            self._notes["columns"] = sorted(names.union(self._notes.get("columns", ())))
+
+    def on_masked_fields(self, name: str, value: VariableValue) -> None:
+        """Records that an input or a variable with masked fields has arrived."""
+        if not self._add_partly(name, value):
+            self.on_variable(name, value)
 
     def _add_texts(self, value: object) -> None:
         known = self._notes.setdefault("texts", [])
@@ -148,6 +193,9 @@ class Masks:
             self.on_public(outcome.value)
             return
         sources = self._sources_of_outcome(outcome)
+        is_known = len(sources) == 1 and sources[0] in self._flows["arguments"]
+        if outcome.is_partly_masked and is_known and self._add_partly(sources[0], outcome.value):
+            return
         has_failed = outcome.kind != OperationOutcome.FINISHED
         if not has_failed and set(sources).isdisjoint(self._flows.get("partly_masked", ())):
             self._add_texts(outcome.value)
@@ -166,23 +214,74 @@ class Masks:
         named = f"{facts['target']}#{place}"
         return named if named in self._flows["arguments"] else f"#{place}"
 
-    def _hides(self, sources: Iterable[str] | None, value: object, shown: bytes | None = None) -> bool:
-        """Returns whether a value with these sources is masked; None stands for any.
-
-        If the value has no JSON text, the serialized VariableValue that people are `shown` is searched. Without that,
-        the value is masked.
-        """
-        masked = self._sources
-        if not masked or sources is None or _EVERYTHING in masked:
-            return bool(masked)
-        if any(source in masked or ("#" in source and _at_any_place(source) in masked) for source in sources):
+    def _is_masked(self, source: Source) -> bool:
+        """Returns whether a source, or a field of one, has had a secret."""
+        root = source.removeprefix(ITSELF).partition(FIELD_SEPARATOR)[0]
+        if "#" in root and _at_any_place(root) in self._sources:
             return True
+        mask = self._notes.get("partly", {}).get(root)
+        return root in self._sources and (mask is None or source not in mask["public"])
+
+    def _derives_from_masked(self, sources: Iterable[Source] | None) -> bool:
+        return sources is None or _EVERYTHING in self._sources or any(map(self._is_masked, sources))
+
+    def _hides(self, sources_in: SourcesIn, value: object, shown: bytes | None = None) -> bool:
+        """Returns whether a value is masked. The derivation by fields can only clear one that the other suspects."""
+        if not self._sources:
+            return False
+        by_field = self._flows.get("by_field") if self._notes.get("partly") else None
+        derivations = filter(None, (self._flows, by_field))
+        is_derived = all(self._derives_from_masked(sources_in(flows)) for flows in derivations)
+        return is_derived or self._has_masked_text(value, shown)
+
+    def _has_masked_text(self, value: object, shown: bytes | None = None) -> bool:
+        """Searches the JSON of a value, or else the serialized VariableValue that people are `shown`."""
         if not (fingerprints := self._notes.get("texts")):
             return False
         text = _json(value)
         if text is None and shown is not None:
             text = _shown_text(shown)
         return text is None or any(_occurs(fingerprint, text) for fingerprint in fingerprints)
+
+    def _with_masked_fields(self, sources_in: SourcesIn, written: bytes) -> bytes | None:
+        """Returns a serialized value with the masked fields of the sources that it is; None if that is not enough."""
+        masks = {ITSELF + root: mask for root, mask in self._notes.get("partly", {}).items()}
+        sources = sources_in(self._flows["by_field"]) if masks and "by_field" in self._flows else None
+        if sources is None:
+            return None
+        own = {
+            source
+            for source in sources
+            if source in masks and not ("#" in source and _at_any_place(source[1:]) in self._sources)
+        }
+        if self._derives_from_masked(set(sources) - own):
+            return None
+        paths = [path for source in sorted(own) for path in masks[source]["hidden"]]
+        data = data_of_message(VariableValue.FromString(written))
+        has_other_shape = data is not None and not all(list(parts_at(data, path)) for path in paths)
+        return (
+            None
+            if has_other_shape or self._has_masked_text(with_stars(data, paths))
+            else with_masked_paths(written, paths)
+        )
+
+    def masked_argument(self, node: str, name: str, written: bytes) -> tuple[bytes, bool]:
+        """Returns a serialized argument that `hides_argument`, and whether it must be masked as a whole."""
+        partly = self._with_masked_fields(partial(self._sources_of_argument, node, name), written)
+        return (written, True) if partly is None else (partly, False)
+
+    def _sources_of_argument(self, node: str, name: str | int, flows: Flows) -> list[Source] | None:
+        by_line = flows["arguments"].get(self._source_of(node), {})
+        if not by_line:
+            return None
+        line = self._line_of_workflow()
+        calls = [by_line[line]] if line in by_line else by_line.values()
+        sources: list[Source] = []
+        for parameters in calls:
+            for parameter, its_sources in parameters.items():
+                if parameter == name or name not in parameters:
+                    sources += its_sources
+        return sources
 
     def hides_argument(self, node: str, name: str | int, value: object) -> bool:
         """Returns whether an argument of an operation is masked."""
@@ -207,27 +306,28 @@ class Masks:
         frame: Any = scope.task.coroutine
         return str(self._program.line(frame.step.__code__, frame.pc)) if hasattr(frame, "pc") else None
 
-    def _sources_of_lines(self, lines: Iterable[str]) -> list[Source] | None:
-        """Returns what the first line of frozen code among these computes with."""
-        by_line = self._flows["lines"]
-        return next((by_line[line] for line in lines if line in by_line), None)
-
-    def hides_variable(self, name: str, value: object, shown: bytes) -> bool:
-        """Returns whether a variable of the workflow function is masked. It then stays so."""
-        if name in self._sources:
+    def shown_variable(self, name: str, value: object, shown: bytes) -> tuple[bytes, bool]:
+        """Returns a serialized variable with its masked fields, and whether all of it is masked. It then stays so."""
+        if "columns" in self._notes:
+            shown = without_columns(value, shown, self._notes["columns"])
+        if name in self._sources and name not in self._notes.get("partly", ()):
             self._add_texts(value if name in self._declared else None)
-        elif self._hides(self._flows["variables"].get(name), value, shown):
+            return shown, True
+        sources_in = partial(_sources_of_variable, name)
+        if not self._hides(sources_in, value, shown):
+            return shown, False
+        partly = self._with_masked_fields(sources_in, shown)
+        if partly is None:
             self._add(name)
-        return name in self._sources
+        return (shown, True) if partly is None else (partly, False)
 
     def hides_result(self, value: object) -> bool:
         """Returns whether the result of the run is masked."""
-        results = self._flows["results"]
-        return RESULT in self._declared or self._hides(results.get(str(scope.return_line), results[""]), value)
+        return RESULT in self._declared or self._hides(_sources_of_result, value)
 
     def hides_text(self, lines: Iterable[str], text: str) -> bool:
         """Returns whether a logged text is masked. `lines` has the running ones as FILE:LINE, the innermost first."""
-        return self._hides(self._sources_of_lines(lines), text)
+        return self._hides(partial(_sources_of_lines, list(lines)), text)
 
     def is_in_source(self, text: str) -> bool:
         """Returns whether the code of the workflow has a text, which is then no secret."""
@@ -240,11 +340,11 @@ class Masks:
         if not self._sources:
             return False
         places = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
-        sources = self._sources_of_lines(places)
+        sources = partial(_sources_of_lines, list(places))
         # The text of a Fault has no values, and the machine raises these others without any.
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
         said = [text_of(error), *(part for part in (*error.args, *vars(error).values()) if isinstance(part, str))]
-        return bool(vars(error).get(MASKED_FAILURE)) or self._hides(() if is_plain else sources, said)
+        return bool(vars(error).get(MASKED_FAILURE)) or self._hides((lambda _: ()) if is_plain else sources, said)
 
 
 def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) -> Iterator[str]:

@@ -27,7 +27,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.values.passing.contents import content_of, form_name
-from littlehorse.values.passing.saved_rows import take_receipt, take_receipt_of_failure
+from littlehorse.values.passing.saved_rows import after_failure, after_result
 
 # Each lookup in the class of a message is slow.
 _FINISHED = OperationOutcome.FINISHED
@@ -226,7 +226,7 @@ class Delivery:
             try:
                 value = outcome.value
                 if operation.detail:
-                    value = take_receipt(value, touch(operation.detail), outcome.is_masked)
+                    value = after_result(value, touch(operation.detail), outcome.is_masked, self._masks.hide_columns)
                 result = self._program.plan.result_reader(operation.target)(value)
             except Exception as error:
                 self._refuse_result(operation, error, outcome.is_masked)
@@ -246,17 +246,22 @@ class Delivery:
 
     def _settle_unfinished(self, operation: Operation, outcome: OperationOutcome) -> None:
         if outcome.kind == _CANCELLED:
+            self._update_arguments(operation, outcome)
             operation.end_cancelled()
         elif outcome.kind != _FAILED:
             self.needed_repairs().redirect(operation, outcome)
         elif self.needed_repairs().postpones(operation):
             self._postponed.append((operation, outcome))
         else:
-            if operation.kind == kinds.TASK and operation.detail:
-                fields = data_of_message(outcome.value)["fields"]
-                take_receipt_of_failure(fields.get(EXCEPTION_DATA, {}), touch(operation.detail))
+            self._update_arguments(operation, outcome)
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
             operation.set_exception(failures.exception_of(outcome, form, self._program))
+
+    def _update_arguments(self, operation: Operation, outcome: OperationOutcome) -> None:
+        """Tells the arguments of a task that it has ended without a result."""
+        if operation.kind == kinds.TASK and operation.detail:
+            fields = data_of_message(outcome.value)["fields"] if outcome.kind == _FAILED else {}
+            after_failure(fields.get(EXCEPTION_DATA, {}), touch(operation.detail), self._masks.hide_columns)
 
     def _refuse_result(self, operation: Operation, error: Exception, is_masked: bool) -> NoReturn:
         """Raises a Fault for a result that cannot be read. A rescue then retries an external task (03/E-1373)."""

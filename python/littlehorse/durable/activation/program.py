@@ -49,11 +49,7 @@ class Program(Entries):
 
     @functools.cached_property
     def uses_context(self) -> bool:
-        """Whether its code uses context variables, or a library that has registered some. Django gets its own here."""
-        if "django" in self.packages:
-            from littlehorse.durable.machine.django_locale import keep_with_runs
-
-            keep_with_runs()
+        """Whether its code uses context variables, or a library that has registered some."""
         has_library = load_context_variables(self.packages)
         return bool(self._inner_names or self.facts["uses_context"] or has_library)
 

@@ -18,9 +18,12 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.placeholders import Lost
 from littlehorse.model import VariableValue
+from littlehorse.values.classes import is_installed
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.messages import passed_form
+from littlehorse.values.notes.records import is_record_class
+from littlehorse.values.notes.stand_ins import StandIn, base_value, object_stand_in
 from littlehorse.worker.calling.exception_data import is_record, text_of
 
 _DEPTH_MAX = 32
@@ -61,6 +64,8 @@ class _Rendering:
     def data(self, value: Any, around: tuple[int, ...] = ()) -> Any:
         """Returns the data of a value inside those with some ids."""
         self._remaining -= 1
+        if issubclass(type(value), StandIn):
+            value = base_value(value)
         cls = type(value)
         if value is None or cls is str or cls is bool or (cls is float and math.isfinite(value)):
             return value
@@ -99,6 +104,8 @@ class _Rendering:
             if form := passed_form(cls):
                 return form.to_data(value)
             data = to_json_step(value)
+            if is_installed(cls) and not is_record_class(cls) and data is getattr(value, "__dict__", None):
+                return object_stand_in(value)
         except Exception as error:  # it has no attributes, or the serializer of a model has failed
             _log_description(cls.__name__, type(error).__name__, is_record(cls))
             return f"<{cls.__name__}>"

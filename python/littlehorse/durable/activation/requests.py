@@ -18,6 +18,7 @@ from littlehorse.durable.activation.plan import CallPlan, VersionPlan
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request
+from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.assignments import argument, literal
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
@@ -30,7 +31,7 @@ from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.contents import form_name, recipient
-from littlehorse.values.passing.saved_rows import SentChanges, SentRows
+from littlehorse.values.passing.saved_rows import SentChanges, SentRows, write_for_other_run
 from littlehorse.values.passing.sending import send_from_workflow
 from littlehorse.worker.calling.masked_texts import MASK
 
@@ -68,7 +69,7 @@ def _run(call: Call, context: RequestContext) -> Request:
     plan = context.plan.call(call.kind, call.target, call.place)
     inputs = {
         name: argument(VariableValue.FromString(value), is_masked)
-        for name, value, is_masked in _inputs(call, plan, context.masks)
+        for name, value, is_masked in write_for_other_run(touch, _inputs, call, plan, context.masks)
     }
     key = dict(call.target.options).get("key")
     node = Node(run_child_wf={"inputs": inputs, "child_id": key and literal(VariableValue(str=key))})
@@ -84,9 +85,12 @@ def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, 
     for parameter, value in zip(plan.arguments, values):  # noqa: B905  # the lengths were compared
         is_masked = masks.is_active and masks.hides_argument(plan.node, parameter.name, value)
         try:
-            inputs.append((parameter.input_name, parameter.write(value), is_masked))
+            written = parameter.write(value)
         except Exception as error:
             raise_conversion_fault(error, f"{parameter.description} cannot be stored", is_masked)
+        if is_masked:
+            written, is_masked = masks.masked_argument(plan.node, parameter.name, written)
+        inputs.append((parameter.input_name, written, is_masked))
     return inputs
 
 

@@ -8,6 +8,8 @@ from urllib.parse import unquote, urlsplit
 
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.scope import Fault
+from littlehorse.values.notes.responses import URL_REST, WITHHELD_PATH, readable_header
+from littlehorse.values.notes.stand_ins import add_plain_subclass, refuse_withheld
 from littlehorse.values.registry.forms import add_state_form
 
 
@@ -15,14 +17,14 @@ class Headers(dict[str, str]):
     """The headers of a response, whose names are stored in lower case."""
 
     def __getitem__(self, name: str) -> str:
-        return super().__getitem__(name.lower())
+        return readable_header(name, super().__getitem__(name.lower()))
 
     def __contains__(self, name: object) -> bool:
         return isinstance(name, str) and super().__contains__(name.lower())
 
     def get(self, name: str, default: Any = None) -> Any:
         """Returns a header by its name in any case."""
-        return super().get(name.lower(), default)
+        return self[name] if name in self else default  # noqa: SIM401
 
 
 class Url(str):
@@ -47,7 +49,9 @@ class Url(str):
 
     @property
     def path(self) -> str:
-        """The decoded path; `/…` if the text of the exception does not show it."""
+        """The decoded path, if the text of the exception shows it."""
+        if self.endswith(WITHHELD_PATH):
+            refuse_withheld(URL_REST)
         return unquote(urlsplit(self).path) or "/"
 
     def __getattr__(self, name: str) -> Any:
@@ -87,5 +91,6 @@ def response_copy(attributes: dict[str, Any]) -> ResponseCopy:
 
 
 add_state_form("littlehorse.response", ResponseCopy, lambda response: dict(vars(response)), response_copy)
+add_plain_subclass(Url)
 add_state_form("littlehorse.url", Url, str, Url)
 add_state_form("littlehorse.headers", Headers, dict, Headers)

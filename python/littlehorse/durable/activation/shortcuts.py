@@ -371,7 +371,10 @@ class Shortcuts:
             is_scalar = any(member in _SCALARS[1:] for member in members_of(annotation))
             if size > _BYTES_MAX or differences(value, again) or (is_scalar and type(value) not in _SCALARS):
                 raise _Inexact
-            operand = ActivationVariable(name=stored, is_masked=self._masks.hides_variable(name, value, written))
+            is_masked = False
+            if self._masks.is_active:
+                written, is_masked = self._masks.shown_variable(name, value, written)
+            operand = ActivationVariable(name=stored, is_masked=is_masked)
             operand.value.MergeFromString(written)
             operands.append(operand)
         return operands

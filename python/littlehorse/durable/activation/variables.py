@@ -71,7 +71,8 @@ class Variables:
                 leave_to_newer_worker(error, what, variable.annotation)
                 raise_reading_fault(error, what, variable.annotation, written.is_masked)
         if written.is_masked:
-            self._masks.on_variable(variable.name, written.value)
+            record = self._masks.on_masked_fields if written.is_partly_masked else self._masks.on_variable
+            record(variable.name, written.value)
             self._received[variable.name] = None
         else:
             if self._masks.is_active:
@@ -155,7 +156,9 @@ class Variables:
         if len(shown) > space or len(shown) > _VALUE_BYTES_MAX:
             shown = _described(value, "too large to show")
         self._total_bytes += len(shown)
-        is_masked = self._masks.is_active and self._masks.hides_variable(variable.name, value, shown)
+        is_masked = False
+        if self._masks.is_active:
+            shown, is_masked = self._masks.shown_variable(variable.name, value, shown)
         at_server = self._received.get(variable.name, None if self._state.id else b"")
         if is_forced or is_masked or shown != at_server:
             added = result.variables.add()

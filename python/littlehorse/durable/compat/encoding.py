@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 from littlehorse.definitions.spec_extensions import TYPE_TAG
 from littlehorse.durable.compat.checks import checked_json
 from littlehorse.exceptions import SerdeException
+from littlehorse.values.compat.losses import lost_in_text, not_json
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for
 from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.values.passing.annotations import (
@@ -29,7 +30,7 @@ from littlehorse.values.passing.annotations import (
 )
 from littlehorse.values.passing.contents import read_data
 from littlehorse.values.passing.differences import differences
-from littlehorse.values.passing.losses import Unstorable, lost_in_text, not_json
+from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.types import ANY, JSON, NUMBERS, SETS, Kind, Type
 
 TAG = TYPE_TAG

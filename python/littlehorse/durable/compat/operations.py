@@ -23,8 +23,9 @@ from zoneinfo import ZoneInfo
 
 from littlehorse.durable.compat.checks import passed
 from littlehorse.durable.values.failures import failure_of_class
+from littlehorse.values.compat.losses import lost_in_timestamp
 from littlehorse.values.converter.json_values import to_json_value
-from littlehorse.values.passing.losses import Unstorable, lost_in_timestamp
+from littlehorse.values.passing.losses import Unstorable
 
 Function = Callable[..., Any]
 

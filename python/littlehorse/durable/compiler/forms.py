@@ -13,11 +13,11 @@ import contextlib
 import sys
 from dataclasses import replace
 
-from littlehorse.durable.compiler.freezing.installed import is_in_library_folder
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
 from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
+from littlehorse.text.installed import is_in_library_folder
 
 
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:

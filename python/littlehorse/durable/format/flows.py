@@ -11,6 +11,16 @@ Source = str
 """
 
 
+FIELD_SEPARATOR = "|"
+"""Joins a source and the keys that are read from it: `order|lines|*|sku`."""
+
+INSIDE = "?"
+"""As the last key, it stands for anything inside the value before it."""
+
+ITSELF = "="
+"""Precedes a source if a value may be that source itself, and not just derive from it."""
+
+
 class Flows(TypedDict):
     """A value is masked if one of its sources was masked in this run."""
 
@@ -24,5 +34,7 @@ class Flows(TypedDict):
     """Everything that each `FILE:LINE` computes with, which an exception from there may quote."""
     unnamed: list[Source]
     """The operations whose results a shortcut may keep outside the variables."""
+    by_field: NotRequired["Flows"]
+    """The same with the sources of `compiler/masking/fields.py`, if the workflow gets values with masked fields."""
     partly_masked: NotRequired[list[Source]]
     """The operations that are masked only because a masked variable derives from them (03/E-1285)."""

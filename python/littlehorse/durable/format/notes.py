@@ -11,6 +11,15 @@ Fingerprint = list[str | int]
 """Recognises a text without showing it: its first and its last character, its length and its CRC-32."""
 
 
+class PartialMask(TypedDict):
+    """What is known about a source of which only some fields were masked (03/E-3111)."""
+
+    hidden: list[list[str]]
+    """Their paths."""
+    public: list[Source]
+    """The fields that the code reads, as far as they had no secret."""
+
+
 class Notes(TypedDict, total=False):
     """Numbers of operations are those of `rt:Operation`."""
 
@@ -22,6 +31,10 @@ class Notes(TypedDict, total=False):
     """The sources that were masked."""
     masked_in: str
     """The digest of the code whose places these name. After a migration, all places of their targets count."""
+    partly: dict[Source, PartialMask]
+    """Those among the masked sources that have only masked fields."""
+    columns: list[str]
+    """The columns whose values have only come back from tasks, and which Variables do not show (03/E-3121)."""
     texts: list[Fingerprint]
     """Masked texts, which are also recognised inside other values."""
 

@@ -13,7 +13,6 @@
 | `starts.py` | notes where branches start, for the tree of calls |
 | `copies.py` | what stands for an object of a task in the attributes of its exception |
 | `clock.py` | the time and the random numbers of a run |
-| `django_locale.py` | gives each branch its own active language and time zone of Django |
 | `runtime.py` | the names by which frozen code and stored rows refer to all this |
 
 Stored runs have these objects by the names of their slots, and frozen code calls them. So a name in `runtime.py`, a

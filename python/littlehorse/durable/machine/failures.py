@@ -11,6 +11,7 @@ from littlehorse.durable.values.failures import failure_of_class
 from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
 from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker.calling.exception_data import classes_of, text_of
 
 UNREADABLE = "_lh_unreadable"
@@ -33,7 +34,7 @@ def own_failure(error: BaseException) -> dict[str, Any]:
     failure = failure_of_class(type(error), text) | {"classes": classes_of(error)}
     if isinstance(error, LHTaskException):
         given = {"name": sendable(str(error.exception_name)), "message": sendable(str(error.message))}
-        return failure | given | {"content": data_of_message(error.content)}
+        return failure | given | {"content": data_of_message(send_for_display(error.content))}
     if isinstance(error, BaseExceptionGroup):
         first = error.exceptions[0]
         failure["message"] = f"{text}: {classes_of(first)[0]}: {text_of(first)}"

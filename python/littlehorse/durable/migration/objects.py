@@ -26,7 +26,7 @@ from littlehorse.durable.migration.annotations import field_annotations, fits
 from littlehorse.durable.migration.versions import Version
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import flat, pairs
-from littlehorse.values.converter.codec_builder import aliases_of
+from littlehorse.values.classes import aliases_of
 from littlehorse.values.schemas.comparison import reused_names
 from littlehorse.worker.calling.exception_data import RECEIVED
 

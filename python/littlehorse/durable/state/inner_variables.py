@@ -17,7 +17,7 @@ from types import BuiltinMethodType, FunctionType, MemberDescriptorType, MethodT
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
-from littlehorse.text.class_names import is_installed
+from littlehorse.values.classes import is_installed
 
 INNER = "inner:"
 
@@ -86,4 +86,4 @@ def _members(owner: Any) -> dict[str, object]:
 
 def _is_of_project(definition: Any) -> bool:
     module = definition.__module__  # the class of a proxy has a property there
-    return type(module) is str and not module.startswith("littlehorse.") and not is_installed(definition)
+    return type(module) is str and not is_installed(definition)

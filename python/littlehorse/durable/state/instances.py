@@ -11,7 +11,6 @@ attributes, `tuple` or `str` for an immutable value with attributes.
 from __future__ import annotations
 
 import abc
-import builtins
 import contextlib
 import decimal
 import enum
@@ -33,16 +32,17 @@ from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 from littlehorse.durable.state.shapes.registered import REGISTERED, held_form
 from littlehorse.text.class_names import cached_by_class
-from littlehorse.values.notes import orm, records
+from littlehorse.values.classes import (
+    is_declarative_class,
+    is_row_class,
+)
+from littlehorse.values.errors import new_exception
+from littlehorse.values.notes import records
+from littlehorse.values.registry.hooks import is_collection_class, orm
 
 LOCAL = "__lh_local__"
 """Attribute of a class that was loaded from a row."""
 
-# Among the attributes of a model with a table, these names stand for what SQLAlchemy knows about it.
-_IDENTITY = "<identity>"
-_ASSIGNED = "<assigned>"
-_UNLOADED = "<unloaded>"
-_PREVIOUS = "<previous>"
 
 # Bits of `type.__flags__`.
 _IMMUTABLE_TYPE = 1 << 8
@@ -201,15 +201,6 @@ def _exception_parts(error: BaseException) -> list[object]:
     return [type(error), group, error.args, *links, entries, known, *_attributes(error)]
 
 
-def new_exception(cls: Any, group: Any = None) -> Any:
-    """Creates an exception without calling its constructor. `group` has the message and the members of a group."""
-    if not issubclass(cls, BaseException):
-        raise ValueError(f"{cls.__name__} is no exception")
-    base: Any = _native_base(cls)
-    base = next(ancestor for ancestor in base.__mro__ if vars(builtins).get(ancestor.__name__) is ancestor)
-    return base.__new__(cls, *group or ())
-
-
 def _fill_exception(error: BaseException, parts: list[Any]) -> None:
     _, _, error.args, *links, entries, special = parts[:8]
     for name, link in zip(("__cause__", "__context__", "__suppress_context__"), links, strict=True):
@@ -293,12 +284,7 @@ def _message(name: str, serialized: bytes) -> Message:
 
 def _mapped_parts(model: Any) -> list[object]:
     """Returns the loaded attributes and the changes of a model with a table. It is stored without its session."""
-    fields = orm.loaded_columns(model) | orm.loaded_relationships(model)
-    previous = orm.previous_values(model)
-    fields[_IDENTITY] = orm.identity_of(model)
-    fields[_UNLOADED] = tuple(sorted(orm.unloaded_columns(model)))
-    fields[_ASSIGNED] = tuple(sorted(name for name, value in previous.items() if value is orm.UNKNOWN))
-    fields |= {_PREVIOUS + name: value for name, value in previous.items() if value is not orm.UNKNOWN}
+    fields = orm().held_attributes(model)
     return [type(model), tuple(sorted(getattr(model, "__pydantic_fields_set__", ()))), *flat(fields)]
 
 
@@ -309,18 +295,13 @@ def _mapped_model(cls: type) -> object:
 
 
 def _fill_mapped(model: object, parts: list[Any]) -> None:
-    fields = dict(pairs(parts, 2))
-    identity = fields.pop(_IDENTITY, None)
-    orm.expire(model, fields.pop(_UNLOADED, ()))
-    previous = dict.fromkeys(fields.pop(_ASSIGNED, ()), orm.UNKNOWN)
-    for name in [name for name in fields if name.startswith(_PREVIOUS)]:
-        previous[name.removeprefix(_PREVIOUS)] = fields.pop(name)
-    for name in orm.loaded_relationships(model).keys() - fields.keys():
-        del vars(model)[name]
-    vars(model).update(fields)
-    if not orm.is_declarative_class(type(model)):
+    orm().fill_held(model, dict(pairs(parts, 2)))
+    if not is_declarative_class(type(model)):
         object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
-    orm.set_history(model, identity, previous)
+
+
+def _blank_related(row: object, name: str | None, is_default: bool) -> object:
+    return orm().blank_collection(row, name, is_default)
 
 
 def _related_parts(collection: list[object]) -> list[object]:
@@ -349,7 +330,7 @@ def _message_parts(message: Message) -> list[object]:
 
 
 MAPPED_MODEL = Shape("mapped-model", _mapped_parts, _mapped_model, _fill_mapped, head=1)
-RELATED_MODELS = Shape("related-models", _related_parts, orm.blank_collection, _fill_related, head=3)
+RELATED_MODELS = Shape("related-models", _related_parts, _blank_related, _fill_related, head=3)
 INSTANCE = Shape("instance", _class_and_attributes, _blank, _fill_instance, head=1)
 CONTAINER = Shape("container", _container_parts, _native_new, _fill_container, head=1, is_hashing=True)
 IMMUTABLE = Shape("immutable", _immutable_parts, _native_new, _fill_immutable, head=2)
@@ -368,9 +349,9 @@ BY_TAG.update((shape.tag, shape) for shape in (MAPPED_MODEL, RELATED_MODELS, *_P
 
 def shape_of_class(cls: type) -> Shape:
     """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
-    if orm.is_row_class(cls):
+    if is_row_class(cls):
         return MAPPED_MODEL
-    if orm.is_collection_class(cls):
+    if is_collection_class(cls):
         return RELATED_MODELS
     form = None if issubclass(cls, (type, enum.Enum, BaseException)) else held_form(cls)
     if form is None:

@@ -33,9 +33,9 @@ from littlehorse.durable.state.inner_variables import INNER
 from littlehorse.durable.state.instances import INSTANCE, described, is_local_class, shape_of_class
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
 from littlehorse.text.class_names import class_name
+from littlehorse.values.classes import has_declared_fields, origin_of
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.notes.classes import find_class
-from littlehorse.values.notes.records import has_declared_fields, origin_of
 from littlehorse.values.registry.contexts import name_of_variable, variable_named
 
 _DATA_MODULES = frozenset((
@@ -75,8 +75,6 @@ def _decimal_variable() -> Any:
 _FIRST_TOKENS = contextvars.ContextVar[dict[Any, Any]]("first_tokens")
 """In a context that was loaded, the tokens that unset its variables."""
 
-_UNDECLARED = (INNER, "context:structlog:")
-"""Prefixes of the context variables for whose storage nobody has asked. They may hold what a run cannot store."""
 
 _RUNTIME["rt:decimal"] = _decimal_variable()
 RUNTIME_NAMES = {id(value): name for name, value in _RUNTIME.items()}
@@ -274,12 +272,18 @@ class Table:
 
     def _keeps(self, variable: contextvars.ContextVar[object], value: object) -> bool:
         name = self.name_of(variable)
-        if name is None or not name.startswith(_UNDECLARED) or type(value) in _BUILT_IN:
+        if name is None or not _is_undeclared(name) or type(value) in _BUILT_IN:
             return name is not None
         try:
             return bool(self.name_of(value) or self.shape_of(type(value)) is not INSTANCE or self.name_of(type(value)))
         except NotStorable:  # such as a connection
             return False
+
+
+def _is_undeclared(name: str) -> bool:
+    """Returns whether nobody has asked to store a context variable, which may then hold what a run cannot store."""
+    is_of_family = name.startswith("context:") and name.count(":") > 1
+    return is_of_family or name.startswith(INNER)
 
 
 def _generic_model(origin: Any, *arguments: Any) -> Any:

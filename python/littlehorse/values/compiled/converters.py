@@ -17,7 +17,7 @@ from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import unreadable_value, value_reader, value_writer
-from littlehorse.values.notes.annotations import codecs_in, declared_type, full_codec_for, is_passable
+from littlehorse.values.notes.annotations import codecs_in, declared_type, full_codec_for, has_aliases, is_passable
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.notes.records import computes_fields
 from littlehorse.values.notes.restoring import Rules
@@ -105,10 +105,12 @@ class Converter:
         It raises SerdeException, TypeError or ValueError.
         """
         write: Callable[[Any], VariableValue]
-        if declared is None and self._is_typed and self._needs_general_writer():
+        if declared is None and self._is_typed:
             declared = declared_type(self.annotation)
             write = functools.partial(send_to_other_program, annotation=self.annotation, declared=declared)
-            return lambda value: write(value).SerializeToString()
+            if self._needs_general_writer():
+                return lambda value: write(value).SerializeToString()
+            return self._writer(Form.UNCHECKED, write)
         declared = declared_type(self.annotation) if declared is None else declared
         write = value_writer(self.annotation, declared)
         if self._is_declared_as(declared) and (is_checked(self.annotation) or not self._is_typed):
@@ -118,9 +120,8 @@ class Converter:
     def _needs_general_writer(self) -> bool:
         """Returns whether the values have parts that the writer of functions without `@task` lacks."""
         classes = (cls for codec in codecs_in(self._codec or ANYTHING) for cls in codec.classes())
-        return not is_checked(self.annotation) or any(
-            is_pydantic_model(cls) and computes_fields(cls) for cls in classes
-        )
+        has_computed_fields = any(is_pydantic_model(cls) and computes_fields(cls) for cls in classes)
+        return has_computed_fields or has_aliases(self.annotation) or not is_checked(self.annotation)
 
     def run_result_writer(self, what: str) -> Writer:
         """Returns the writer for the result of a run, which is JSON without a declared type. It raises Unstorable.

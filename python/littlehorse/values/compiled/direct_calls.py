@@ -18,7 +18,7 @@ from littlehorse.values.notes.annotations import declared_type, is_passable
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.differences import SEQUENCES, SETS, field_names
 from littlehorse.values.passing.losses import Unstorable
-from littlehorse.values.passing.saved_rows import ReceivedRows, SentRows, mark_saved
+from littlehorse.values.passing.saved_rows import ReceivedRows, SentRows
 
 _rejections: ContextVar[list[Unstorable] | None] = ContextVar("rejections", default=None)
 """The errors for the values that the workflow of the current direct call could not pass."""
@@ -74,8 +74,10 @@ def as_task(call: partial[Any], signature: Signature, name: str) -> Iterator[par
     changes = sent.changes()
     try:
         yield call
-    finally:
-        mark_saved(changes, received.saved, received.updates)
+    except BaseException:
+        received.update_caller(changes, has_failed=True)
+        raise
+    received.update_caller(changes, has_failed=False)
 
 
 def with_passed_arguments(

@@ -9,12 +9,13 @@ import types
 import typing
 from datetime import datetime
 from enum import Enum
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, TypeVar, get_args, get_origin
 
 from littlehorse.lh_struct import fields_of, is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.values.classes import aliases_in, aliases_of
 from littlehorse.values.converter.codec import (
     TEXTS,
     BytesCodec,
@@ -39,7 +40,6 @@ from littlehorse.values.converter.records import (
 )
 from littlehorse.values.converter.reflection import (
     Container,
-    aliases_in,
     container_of,
     field_annotations,
     hints_of,
@@ -85,6 +85,8 @@ def codec_for(annotation: Any) -> TypeCodec:
 
 class CodecBuilder:
     """Builds one codec with all its parts. Classes may refer to themselves."""
+
+    _struct_codec: type[StructCodec] = StructCodec
 
     def __init__(self) -> None:
         self._classes: dict[Any, TypeCodec] = {}
@@ -137,7 +139,7 @@ class CodecBuilder:
             if issubclass(kind, Enum):
                 return enum_codec(kind)
             if is_lh_struct(kind):
-                return self._with_fields(plain, _struct_class(kind), {})
+                return self._with_fields(plain, self._struct_codec(kind, partial(_new_struct, kind)), {})
             if is_pydantic_model(kind):
                 return self._with_fields(plain, PydanticCodec(kind, definition_of_model(kind)), {})
             if is_named_tuple(kind):
@@ -281,24 +283,14 @@ def all_aliases_of(kind: Any, field: dataclasses.Field[Any]) -> list[str]:
     return [*aliases_of(field), *aliases_in(getattr(kind, "__pydantic_fields__", {}).get(field.name), *metadata)]
 
 
-def aliases_of(field: dataclasses.Field[Any]) -> list[str]:
-    """Returns the former names of a field, from `field(metadata={"formerly": ...})`."""
-    given = field.metadata.get("formerly", ())
-    return [given] if isinstance(given, str) else list(given)
-
-
 def _is_optional(annotation: Any) -> bool:
     plain = get_args(annotation)[0] if get_origin(annotation) is typing.Annotated else annotation
     return is_union(plain) and types.NoneType in get_args(plain)
 
 
-def _struct_class(kind: Any) -> StructCodec:
-    """Returns the codec of a struct class, without its fields. It creates instances like `deserialize_struct`."""
-
-    def make(values: dict[str, Any]) -> Any:
-        instance = object.__new__(kind)
-        for field in fields_of(kind):
-            setattr(instance, field.python_name, values.get(field.python_name, field.default_or_none))
-        return instance
-
-    return StructCodec(kind, make)
+def _new_struct(kind: type, values: dict[str, object]) -> object:
+    """Creates an instance of a struct class, like `deserialize_struct`."""
+    instance: object = object.__new__(kind)
+    for field in fields_of(kind):
+        setattr(instance, field.python_name, values.get(field.python_name, field.default_or_none))
+    return instance

@@ -18,6 +18,7 @@ from uuid import UUID
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse.model.object_id_pb2 import WfRunId
+from littlehorse.values.classes import is_pydantic_model as is_pydantic_model
 
 _DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 _LONG_NUMBER = b"0" * 19
@@ -109,11 +110,6 @@ _JSON_WRITERS: tuple[tuple[type, Callable[[Any], Any]], ...] = (
     (Enum, lambda member: member.value),
     (WfRunId, MessageToDict),
 )
-
-
-def is_pydantic_model(kind: Any) -> bool:
-    """Returns whether this is a pydantic model class. Does not import pydantic."""
-    return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate_json")
 
 
 def is_record(value: Any) -> bool:

@@ -14,6 +14,7 @@ from littlehorse.lh_struct import deserialize_struct, get_struct_def_name
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import StructDefId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.values.classes import aliases_in
 from littlehorse.values.converter.codec import (
     ChoiceCodec,
     TypeCodec,
@@ -21,7 +22,7 @@ from littlehorse.values.converter.codec import (
     ValueMismatch,
     item_from_json,
 )
-from littlehorse.values.converter.reflection import aliases_in, is_typeddict
+from littlehorse.values.converter.reflection import is_typeddict
 
 
 class ObjectCodec(TypeCodec):

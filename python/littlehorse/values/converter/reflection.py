@@ -10,6 +10,8 @@ from collections import abc
 from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
 from littlehorse.utils import unwrap_annotation
+from littlehorse.values.classes import is_named_tuple as is_named_tuple
+from littlehorse.values.classes import is_typeddict as is_typeddict
 from littlehorse.values.converter.codec import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import is_pydantic_model
 
@@ -53,16 +55,6 @@ def is_union(annotation: Any) -> bool:
 def is_alias(annotation: Any) -> bool:
     """Returns whether this is `type X = ...`, of Python 3.12 or of `typing_extensions`."""
     return type(annotation).__name__ == "TypeAliasType"
-
-
-def is_typeddict(annotation: Any) -> bool:
-    """Returns whether this is a TypedDict of `typing`, or of `typing_extensions`, which Pydantic asks for."""
-    return isinstance(annotation, type) and issubclass(annotation, dict) and hasattr(annotation, "__required_keys__")
-
-
-def is_named_tuple(annotation: Any) -> bool:
-    """Returns whether this is the class of a named tuple."""
-    return isinstance(annotation, type) and issubclass(annotation, tuple) and hasattr(annotation, "_fields")
 
 
 def unqualified(annotation: Any) -> Any:
@@ -119,9 +111,3 @@ def field_annotations(cls: Any) -> dict[str, Any]:
         return hints_of(cls) if isinstance(cls, type) and dataclasses.is_dataclass(cls) else {}
     except UnsupportedAnnotation:  # the converter reports it, unless the dataclass is a part of a model
         return {}
-
-
-def aliases_in(*metadata: Any) -> list[str]:
-    """Returns the other names that the results of Pydantic's `Field` among some objects give a field."""
-    aliases = (getattr(each, "validation_alias", None) for each in metadata)
-    return [it for each in aliases for it in getattr(each, "choices", [each]) if isinstance(it, str)]

@@ -13,7 +13,10 @@ by reading the JSON in the same way, and comparing. Most values need none.
 | `parts.py` | the steps from a value to its parts, which both must take alike |
 | `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
 | `rows.py` | the identities, relationships and changes of the rows of an ORM in a value |
-| `orm.py` | the same for one row, as SQLAlchemy keeps them |
+| `stand_ins.py` | subclasses of JSON's classes, and what arrives if a class cannot |
+| `credentials.py` | recognises what may be a credential in the objects of libraries |
+| `responses.py` | the form that the responses of all HTTP clients share |
+| `secrets.py` | the secrets and the masked fields that notes name |
 | `exceptions.py` | the form of an exception that is passed as a value |
 | `classes.py` | the only ways from a name in a note to a class |
 """

@@ -13,7 +13,7 @@ import importlib
 import inspect
 import json
 import typing
-from datetime import date, datetime
+from datetime import UTC, date, datetime
 from enum import Enum
 from types import GenericAlias, NoneType
 from typing import Any, get_args, get_origin
@@ -24,11 +24,20 @@ from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.text.class_names import class_name
+from littlehorse.values.classes import (
+    attributes_of,
+    declared_fields,
+    has_declared_fields,
+    is_attrs_class,
+    is_base_model,
+    is_declarative_class,
+    is_root_model,
+)
 from littlehorse.values.converter.codec import TypeCodec, UnsupportedAnnotation, ValueMismatch
 from littlehorse.values.converter.codec_builder import ANYTHING, CodecBuilder, substitute, type_arguments_of
 from littlehorse.values.converter.containers import DictCodec
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, invalid_fields
+from littlehorse.values.converter.records import ObjectCodec, PydanticCodec, RecordCodec, StructCodec, invalid_fields
 from littlehorse.values.converter.reflection import (
     Container,
     hints_of,
@@ -39,7 +48,7 @@ from littlehorse.values.converter.reflection import (
     unwrapped,
 )
 from littlehorse.values.converter.unions import UnionCodec
-from littlehorse.values.notes import orm, records
+from littlehorse.values.notes import records
 from littlehorse.values.notes.classes import class_form
 from littlehorse.values.notes.derived import derived_form, remember_metadata, require_pydantic, schema_annotation
 from littlehorse.values.notes.exceptions import EXCEPTION_FORM
@@ -120,8 +129,30 @@ class EnumCodec(TypeCodec):
         return (self.kind,)
 
 
+class _ZonedStructCodec(StructCodec):
+    """A struct class whose times are read in UTC. The published client gives them no zone (03/E-3130)."""
+
+    def read(self, value: VariableValue) -> object:
+        struct = super().read(value)
+        return _in_utc(struct) if value.HasField("struct") else struct
+
+
+def _in_utc(value: object) -> object:
+    if isinstance(value, datetime):
+        return value.replace(tzinfo=value.tzinfo or UTC)
+    if type(value) is list:
+        return list(map(_in_utc, value))
+    if type(value) is dict:
+        return {_in_utc(key): _in_utc(item) for key, item in value.items()}
+    for name, field in attributes_of(value).items() if is_lh_struct(type(value)) else ():
+        object.__setattr__(value, name, _in_utc(field))
+    return value
+
+
 class _Builder(CodecBuilder):
     """Finds a codec where the builder for plain JSON gives up."""
+
+    _struct_codec = _ZonedStructCodec
 
     def __init__(self) -> None:
         super().__init__()
@@ -196,9 +227,9 @@ class _Builder(CodecBuilder):
             return self._form(class_form(*map(unwrapped, arguments[:1])), ())
         if form is not None and form.cls is Message:
             return self._form(message_form(kind), ())
-        if form is EXCEPTION_FORM and not records.has_declared_fields(kind):
+        if form is EXCEPTION_FORM and not has_declared_fields(kind):
             return self._form(form, ())
-        if records.is_base_model(kind):
+        if is_base_model(kind):
             return UnionCodec([ANYTHING])
         if kind.__module__ == "pydantic.types" and kind.__name__ in _PYDANTIC_TIMES:
             return self.codec(_PYDANTIC_TIMES[kind.__name__])
@@ -217,7 +248,7 @@ class _Builder(CodecBuilder):
             return self._form(form, arguments)
         if is_pydantic_model(kind):
             return self._model(plain, kind)
-        if records.has_declared_fields(kind):
+        if has_declared_fields(kind):
             return self._record(plain, kind, arguments)
         if found := derived_form(kind) or (form if form is not None and form.is_passed else None):
             return self._form(found, arguments)
@@ -239,7 +270,7 @@ class _Builder(CodecBuilder):
         """Pydantic is the authority on a model. Its fields have codecs only for the parts that need notes."""
         require_pydantic(kind)
         codec = self._classes[plain] = PydanticCodec(kind, TypeDefinition(primitive_type=VariableType.JSON_OBJ))
-        if records.is_root_model(kind) or kind.__pydantic_decorators__.model_serializers:
+        if is_root_model(kind) or kind.__pydantic_decorators__.model_serializers:
             written_as = schema_annotation(kind, dict)
             codec.definition = self.codec(written_as).definition
             codec.stands_alone = written_as is not Any
@@ -253,8 +284,8 @@ class _Builder(CodecBuilder):
         return codec
 
     def _record(self, plain: Any, kind: Any, arguments: tuple[Any, ...]) -> TypeCodec:
-        declared = records.declared_fields(kind)
-        if not records.is_attrs_class(kind):
+        declared = declared_fields(kind)
+        if not is_attrs_class(kind):
             try:
                 return super()._class(plain, kind, arguments)
             except UnsupportedAnnotation as error:
@@ -271,8 +302,8 @@ class _Builder(CodecBuilder):
 
     def _field_annotations(self, kind: Any) -> dict[str, Any]:
         hints = _readable_hints(kind)
-        if records.is_attrs_class(kind):
-            return {name: hints.get(name, field.type or Any) for name, field in records.declared_fields(kind).items()}
+        if is_attrs_class(kind):
+            return {name: hints.get(name, field.annotation) for name, field in declared_fields(kind).items()}
         return {name: hints.get(name, Any) for name in self._field_names(kind, hints)}
 
     def _record_field(self, codec: ObjectCodec, name: str, annotation: Any) -> TypeCodec:
@@ -290,7 +321,7 @@ def _is_later_addition(codec: TypeCodec) -> bool:
     if isinstance(codec, FormCodec):
         return codec.form.is_later_addition
     if isinstance(codec, ObjectCodec):
-        return orm.is_declarative_class(codec.kind) or records.is_plain_standard_class(codec.kind)
+        return is_declarative_class(codec.kind) or records.is_plain_standard_class(codec.kind)
     return not isinstance(codec, UnionCodec) and any(map(_is_later_addition, codec.parts()))
 
 
@@ -396,3 +427,10 @@ def has_secrets(annotation: Any) -> bool:
     is_known = is_passable(annotation) and annotation is not inspect.Signature.empty
     codecs = codecs_in(full_codec_for(annotation)) if is_known else []
     return any(isinstance(codec, FormCodec) and codec.form.is_secret for codec in codecs)
+
+
+def has_aliases(annotation: object) -> bool:
+    """Returns whether an annotation has a field that other languages get under another name. Raises nothing."""
+    is_known = is_passable(annotation) and annotation is not inspect.Signature.empty
+    classes = [cls for codec in codecs_in(full_codec_for(annotation)) for cls in codec.classes()] if is_known else []
+    return any(field.alias for cls in classes for field in declared_fields(cls).values())

@@ -8,8 +8,10 @@ from enum import Enum
 from typing import Any
 
 from littlehorse.text.class_names import class_name, is_frozen, loaded_class
+from littlehorse.values.classes import origin_of
 from littlehorse.values.converter.reflection import is_named_tuple
-from littlehorse.values.notes.records import is_record_class, origin_of
+from littlehorse.values.notes.records import is_record_class
+from littlehorse.values.notes.stand_ins import can_rebuild
 from littlehorse.values.registry.forms import TypeForm, add_form
 
 class_sources: list[Callable[[], Mapping[str, type]]] = []
@@ -36,7 +38,9 @@ def _family(cls: type) -> Iterator[type]:
 
 def _may_be_named(cls: type) -> bool:
     has_finalizer = any("__del__" in vars(base) for base in cls.__mro__)
-    return (is_record_class(cls) or issubclass(cls, Enum) or is_named_tuple(cls)) and not has_finalizer
+    return (
+        is_record_class(cls) or issubclass(cls, Enum) or is_named_tuple(cls) or can_rebuild(cls)
+    ) and not has_finalizer
 
 
 def is_kind_of(cls: type, annotated: Sequence[type]) -> bool:

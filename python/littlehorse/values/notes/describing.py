@@ -13,14 +13,21 @@ from enum import Enum
 from types import NoneType
 from typing import Any
 
+from littlehorse.lh_struct import fields_of as struct_fields
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.text.class_names import class_name
+from littlehorse.values.classes import (
+    attributes_of,
+    is_row_class,
+    origin_of,
+)
 from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
-from littlehorse.values.notes import orm, records
+from littlehorse.values.notes import records, stand_ins
 from littlehorse.values.notes.annotations import FormCodec, full_codec_for
 from littlehorse.values.notes.classes import name_of_class
 from littlehorse.values.notes.exceptions import EXCEPTION_FORM
@@ -36,7 +43,8 @@ from littlehorse.values.notes.messages import (
 )
 from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import RowNumbers, UnpassableRow
-from littlehorse.values.registry import TypeForm
+from littlehorse.values.notes.stand_ins import accepts_objects, original_of
+from littlehorse.values.registry import TypeForm, form_named
 from littlehorse.values.registry.standard import is_plain_zone
 
 _SCALARS = (NoneType, bool, int, float, str)
@@ -150,9 +158,13 @@ class Describer:
             return self._member(value, part)
         if value is part.current and isinstance(value, type):
             return None
+        if cls not in _JSON_CLASSES and not part.form_codec(class_name(cls)) and (original := original_of(value)):
+            return self._subclass(value, original, part)
         if (form := passed_form(cls)) is not None:
             return self._registered(form, value, part)
-        if cls in (WfRunId, VariableValue) or is_lh_struct(cls):  # the contract decides what is kept of them
+        if is_lh_struct(cls):
+            return self._struct(value, part)
+        if cls in (WfRunId, VariableValue):  # the contract decides what is kept of them
             return None
         if records.is_record_class(cls):
             return self._record(value, part)
@@ -164,12 +176,57 @@ class Describer:
             return self._items(value, part)
         if type(part.current) is cls:  # the serializer and the validator of a model know it
             return None
+        if accepts_objects.get():
+            return self.describe(stand_ins.object_stand_in(value), part)
         return json_data(value)  # type: ignore[no-any-return]  # raises the error for its class
 
     def _embedded(self, value: Any, codec: TypeCodec = ANYTHING) -> list[Any]:
         data = json_data(value)
         note = self.describe(value, Part(data, codec, data))
         return [data] if note is None else [data, note]
+
+    def _subclass(self, value: object, original: stand_ins.Original, part: Part) -> Note:
+        """Describes a stand-in, or an instance of a subclass of a class that JSON has."""
+        cls = type(value)
+        plain = stand_ins.base_value(value)
+        arrived = original_of(part.current)
+        if arrived is not None and arrived.name == original.name:
+            return self.describe(plain, part._replace(current=stand_ins.base_value(part.current)))
+        inner = self.describe(plain, part)
+        is_own = stand_ins.can_rebuild(cls)
+        matters = original.compares_differently or (is_own and bool(original.refused))
+        if not (part.is_any or (matters and type(part.current) is type(plain))):  # it is converted to its annotation
+            return inner
+        self._depends(Kind.OPTIONAL)
+        note: dict[str, object] = {"type": inner} if isinstance(inner, str) else dict(inner or {})
+        note["original"] = original
+        if is_own:
+            name_of_class(cls)
+            state = (
+                self._attributes(attributes_of, value, None, Kind.OPTIONAL)
+                if getattr(value, "__dict__", None) is not value
+                else None
+            )
+            if state is not None and state.keys() == attributes_of(value).keys():
+                note["state"] = state
+        return note
+
+    def _struct(self, struct: object, part: Part) -> Note:
+        """Describes the times in a Struct, which has them in UTC. Its StructDef decides about everything else."""
+        if not is_lh_struct(type(part.current)):
+            return None
+        notes: dict[str, Note] = {}
+        for field in struct_fields(type(struct)):
+            value = getattr(struct, field.python_name, None)
+            arrived = getattr(part.current, field.python_name, None)
+            if isinstance(value, datetime) and isinstance(arrived, datetime) and value.tzinfo != arrived.tzinfo:
+                notes[field.python_name] = {"with": Describer()._embedded(form_named("datetime").details(value))}
+            elif is_lh_struct(type(value)):
+                notes[field.python_name] = self._struct(value, Part(MISSING, ANYTHING, arrived))
+        times = {name: note for name, note in notes.items() if note}
+        if times:
+            self._depends(Kind.OPTIONAL)
+        return _shortest({"times": times})
 
     # ---- Single values
 
@@ -344,11 +401,11 @@ class Describer:
         is_hint = self._gives_hints and part.is_any
         if is_hint:
             part = Part(part.data, _codec_of(cls))
-        is_read = records.origin_of(type(part.current)) is records.origin_of(cls)
+        is_read = origin_of(type(part.current)) is origin_of(cls)
         if part.data is MISSING and not is_read:
             raise _NotInJson
         whole = part.as_record(cls)
-        is_raw = records.origin_of(type(whole.current)) is not records.origin_of(cls)
+        is_raw = origin_of(type(whole.current)) is not origin_of(cls)
         if is_raw or not (is_read or is_hint):
             self._depends()
         note: dict[str, Any] = {"class": None if is_read else name_of_class(cls), "raw": is_raw}
@@ -362,7 +419,7 @@ class Describer:
             if extra != list(records.extra_fields(arrived)) or (is_raw and cls.model_config.get("extra") == "allow"):
                 self._depends()
                 note["extra"] = {"names": extra}
-        if self._rows is not None and orm.is_row_class(cls):
+        if self._rows is not None and is_row_class(cls):
             note["row"] = [self._rows.number(record)]
         note["attributes"] = self._attributes(records.other_attributes, record, arrived, Kind.OPTIONAL)
         note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)

@@ -14,17 +14,19 @@ from enum import Enum
 from types import BuiltinFunctionType, MemberDescriptorType, NoneType
 from typing import Any
 
-from littlehorse.text.class_names import class_name, is_installed, loaded_class
+from littlehorse.text.class_names import class_name, loaded_class
+from littlehorse.values import errors
+from littlehorse.values.classes import (
+    has_declared_fields,
+    is_installed,
+)
+from littlehorse.values.errors import RECEIVED
 from littlehorse.values.notes import records
 from littlehorse.values.registry.forms import TypeForm, add_form, form_of
-
-RECEIVED = "_lh_received"
-"""Attribute of what has been rebuilt without its class: the JSON text of what it passes on about it."""
 
 exception_builders: list[Callable[[list[str], str, dict[str, Any]], BaseException | None]] = []
 """Functions that take precedence over `_rebuild`, such as one with the classes of the version that is executed."""
 
-_TEXT = "_lh___str__"
 _OS_ATTRIBUTES = ("errno", "strerror", "filename", "filename2")
 _DEPTH_MAX = 8
 """Nesting from which an attribute stays behind. It also ends the walk through one that contains itself."""
@@ -37,7 +39,7 @@ def _is_data(value: Any, depth: int = 0) -> bool:
         return True
     if cls in (list, tuple, set, frozenset, dict):
         parts = value.items() if cls is dict else value
-    elif records.has_declared_fields(cls) and records.is_record_class(cls) and not is_installed(cls):
+    elif has_declared_fields(cls) and records.is_record_class(cls) and not is_installed(cls):
         parts = records.fields_of(value).values()
     else:
         form = form_of(cls)
@@ -68,10 +70,7 @@ def _details(error: BaseException) -> list[Any]:
     return [_class_names(error)[1:], attributes]
 
 
-@functools.lru_cache(maxsize=1024)
-def _stand_in_class(name: str, base: type) -> type:
-    module, _, own_name = name.rpartition(".")
-    return type(own_name, (base,), {"__module__": module or "builtins", "__str__": lambda error: vars(error)[_TEXT]})
+_stand_in_class = functools.lru_cache(maxsize=1024)(errors.stand_in_class)
 
 
 def _new_exception(cls: type, attributes: dict[str, Any]) -> BaseException:
@@ -87,13 +86,6 @@ def _new_exception(cls: type, attributes: dict[str, Any]) -> BaseException:
     return error
 
 
-def _has_text(error: BaseException, text: str) -> bool:
-    try:
-        return str(error) == text
-    except Exception:  # its `__str__` needs an attribute that has stayed behind
-        return False
-
-
 def _rebuild(names: list[str], text: str, attributes: dict[str, Any]) -> BaseException:
     """Returns an instance of the loaded class, or else of a stand-in that derives from the nearest loaded base."""
     for name in names:
@@ -103,9 +95,9 @@ def _rebuild(names: list[str], text: str, attributes: dict[str, Any]) -> BaseExc
         base: type = cls
         with contextlib.suppress(TypeError):  # a base class can do without its constructor
             error = _new_exception(cls, attributes)
-            if name != names[0] or not _has_text(error, text):
-                error = _new_exception(_stand_in_class(names[0], base), attributes)
-                vars(error).update({RECEIVED: json.dumps([names, {}]), _TEXT: text})
+            if name != names[0] or not errors.has_text(error, text):
+                error = _new_exception(_stand_in_class(names[0], (base,), ("__str__",)), attributes)
+                vars(error).update({RECEIVED: json.dumps([names, {}]), errors.TEXT: text})
             return error
     raise ValueError("it names no class of exceptions")
 

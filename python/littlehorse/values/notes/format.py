@@ -16,6 +16,9 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `key`, `keys` | the note of all keys of a dict, or the embedded keys by their texts |
 | `rows`, `row` | in a whole note, the embedded table of `rows.py`; in that of a record, its number there |
 | `saved` | in the whole note of a task's result, the embedded receipt of `passing/saved_rows.py` |
+| `original`, `state` | the class and the refused members for `stand_ins.py`, and the attributes of an own subclass |
+| `times` | the zones of the times in a Struct, by attribute |
+| `masked` | in a line of its own, the paths of the fields that clients must not see (`secrets.py`) |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.
@@ -43,6 +46,7 @@ AS_WRITTEN = "json"
 """The type of a scalar that is what its JSON says, although its annotation reads that as something else."""
 NUMBER_KEY = "number"
 """The type of a key whose text is the JSON of a number, a boolean or null."""
+MASKED = "masked"
 LONG_INT = "int"
 NOT_FINITE = ("nan", "inf", "-inf")
 SCALARS = (AS_WRITTEN, LONG_INT, *NOT_FINITE)

@@ -14,9 +14,15 @@ from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.type_definition_pb2 import Array, Map, TypeDefinition, VariableValue
 from littlehorse.utils import extract_value, to_variable_value
+from littlehorse.values.classes import (
+    declared_fields,
+    has_declared_fields,
+    is_root_model,
+)
 from littlehorse.values.converter.json_values import dump_json, is_pydantic_model, to_json_value
 from littlehorse.values.notes import records
 from littlehorse.values.notes.derived import derived_form, known_derived_form
+from littlehorse.values.notes.stand_ins import StandIn, accepts_objects, base_value, object_stand_in
 from littlehorse.values.registry import TypeForm, form_of
 from littlehorse.values.registry.standard import local_offset
 
@@ -54,7 +60,7 @@ def passed_form(cls: type) -> TypeForm | None:
     """Returns the form in which the values of a class are passed; None for JSON's classes, records and enums."""
     if cls in _SCALARS or cls in (list, tuple, set, frozenset, dict) or issubclass(cls, Enum):
         return None
-    if records.has_declared_fields(cls) and records.is_record_class(cls):
+    if has_declared_fields(cls) and records.is_record_class(cls):
         return None
     form = form_of(cls)
     if form is not None and form.is_passed:
@@ -94,12 +100,19 @@ class ComputedFields(Enum):
 class JsonWriter:
     """Turns values into JSON data. Numbers that JSON lacks become null or text.
 
-    Only an external task gets a value that `shows_secrets`.
+    Only an external task gets a value that `shows_secrets` and `uses_aliases`.
     """
 
-    def __init__(self, computed_fields: ComputedFields = ComputedFields.NONE, *, shows_secrets: bool = False) -> None:
+    def __init__(
+        self,
+        computed_fields: ComputedFields = ComputedFields.NONE,
+        *,
+        shows_secrets: bool = False,
+        uses_aliases: bool = False,
+    ) -> None:
         self._computed_fields = computed_fields
         self._shows_secrets = shows_secrets
+        self._uses_aliases = uses_aliases
 
     def data(self, value: Any, depth: int = 0) -> Any:
         """Returns the data of a value. Raises Unpassable."""
@@ -118,6 +131,8 @@ class JsonWriter:
             )
         if isinstance(value, Enum):
             return self.data(value.value, depth + 1)
+        if isinstance(value, StandIn):
+            return self.data(base_value(value), depth + 1)
         if (form := passed_form(cls)) is not None:
             return self.data(self._simpler(form, value), depth + 1)
         if is_lh_struct(cls) or cls is WfRunId:
@@ -130,6 +145,8 @@ class JsonWriter:
             return self._entries(value, depth + 1)
         if isinstance(value, ITEMS):
             return [self._item(item, index, depth + 1) for index, item in enumerate(value)]
+        if accepts_objects.get():
+            return self.data(object_stand_in(value), depth + 1)
         raise Unpassable(
             f"a value of the class {cls.__qualname__} cannot be passed: pass the data that you need from it, "
             "or describe the class with register_type()"
@@ -164,17 +181,20 @@ class JsonWriter:
         if is_pydantic_model(cls) and not self._shows_secrets:
             for is_round_trip in (False, True) if self._computed_fields.are_written(cls) else (True,):
                 try:
-                    dumped = record.model_dump(mode="json", round_trip=is_round_trip, warnings=False)
+                    dumped = record.model_dump(
+                        mode="json", round_trip=is_round_trip, by_alias=self._uses_aliases or None, warnings=False
+                    )
                 except Exception:  # its fields are written one by one below, which names the cause
                     continue
                 return self.data(dumped, depth - 1)
         data = {}
         for name, value in fields.items():
+            field = declared_fields(cls).get(name) if self._uses_aliases else None
             try:
-                data[name] = self.data(value, depth)
+                data[(field and field.alias) or name] = self.data(value, depth)
             except Unpassable as error:
                 raise error.in_field(name) from None
-        return data["root"] if records.is_root_model(cls) else data
+        return data["root"] if is_root_model(cls) else data
 
     def message(self, value: Any, definition: TypeDefinition) -> VariableValue:
         """Returns a value in a type of the contract, as far as it has that. With no type, its own one decides."""

@@ -8,12 +8,15 @@ from __future__ import annotations
 import contextlib
 from typing import Any, NamedTuple
 
+from littlehorse.values.classes import (
+    is_root_model,
+    origin_of,
+)
 from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation, ValueMismatch
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.records import ObjectCodec
 from littlehorse.values.converter.unions import UnionCodec
-from littlehorse.values.notes import records
 from littlehorse.values.notes.annotations import FormCodec, full_codec_for
 from littlehorse.values.notes.classes import is_kind_of
 from littlehorse.values.registry import TypeForm
@@ -99,13 +102,13 @@ class Part(NamedTuple):
 
     def as_record(self, cls: type) -> Part:
         """Returns the part as that of a record. Only a class that the annotation names reads it."""
-        origin = records.origin_of(cls)
+        origin = origin_of(cls)
         members = (member for member in _members(self.codec) if isinstance(member, ObjectCodec))
-        codec: TypeCodec | None = next((member for member in members if records.origin_of(member.kind) is origin), None)
+        codec: TypeCodec | None = next((member for member in members if origin_of(member.kind) is origin), None)
         if codec is None and self.names(cls):
             with contextlib.suppress(UnsupportedAnnotation):  # its fields may still hold what can be passed
                 codec = full_codec_for(cls)
-        if records.origin_of(type(self.current)) is origin:
+        if origin_of(type(self.current)) is origin:
             return Part(self.data, codec or ANYTHING, self.current)
         if codec is None:
             return Part(self.data, ANYTHING, Failed(ValueMismatch(f"it is no {cls.__qualname__}")))
@@ -113,7 +116,7 @@ class Part(NamedTuple):
 
     def field(self, cls: type, name: str, read_fields: dict[str, Any] | None) -> Part:
         """Returns the part of a record's field. Without `read_fields`, it is taken from the JSON as it is."""
-        if records.is_root_model(cls):
+        if is_root_model(cls):
             data = self.data
         else:
             data = self.data.get(name, MISSING) if isinstance(self.data, dict) else MISSING

@@ -3,37 +3,34 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
+import gc
 import types
-from abc import ABC
-from collections import abc
+from collections import abc, deque
 from collections.abc import Collection, Iterator
 from enum import Enum
-from typing import Any, Generic, Protocol
+from typing import Any
 
+from littlehorse.integrations import ORM
 from littlehorse.lh_struct import is_lh_struct
-from littlehorse.text.class_names import cached_by_class, is_installed
+from littlehorse.text.class_names import cached_by_class
+from littlehorse.values.classes import (
+    NEUTRAL_BASES,
+    attributes_of,
+    declared_fields,
+    has_declared_fields,
+    is_declarative_class,
+    is_installed,
+    is_root_model,
+    is_row_class,
+)
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.notes import orm
 from littlehorse.values.registry import form_of
-
-_NEUTRAL_BASES = (object, ABC, Generic, Protocol)
+from littlehorse.values.registry.hooks import orm
 
 _TYPE_ERRORS = ("_type", "_parsing", "missing", "literal_error", "enum", "extra_forbidden", "int_from_float")
 _OTHER_TYPE_ERRORS = ("union_tag_invalid", "union_tag_not_found", "is_instance_of", "finite_number", "none_required")
 """Pydantic's errors for a value of another type, as opposed to one that breaks a bound or a validator."""
-
-
-def is_attrs_class(cls: Any) -> bool:
-    """Returns whether this is a class of the package attrs."""
-    return isinstance(cls, type) and hasattr(cls, "__attrs_attrs__")
-
-
-def has_declared_fields(cls: type) -> bool:
-    """Returns whether a class is a dataclass, a model or an attrs class."""
-    is_dataclass = dataclasses.is_dataclass(cls) and not orm.is_declarative_class(cls)
-    return is_pydantic_model(cls) or is_dataclass or is_attrs_class(cls)
 
 
 def is_plain_standard_class(cls: type) -> bool:
@@ -43,15 +40,14 @@ def is_plain_standard_class(cls: type) -> bool:
 
 def is_plain_class(cls: type) -> bool:
     """Returns whether a class of the project has instances that are nothing but their attributes."""
-    if orm.is_declarative_class(cls) or is_plain_standard_class(cls):
+    if is_declarative_class(cls) or is_plain_standard_class(cls):
         return True
-    bases = [base for base in cls.__mro__ if base not in _NEUTRAL_BASES]
-    is_own = not any(is_installed(base) or base.__module__.partition(".")[0] == "littlehorse" for base in bases)
+    bases = [base for base in cls.__mro__ if base not in NEUTRAL_BASES]
+    is_own = not any(map(is_installed, bases))
     has_behaviour = any(name in vars(base) for base in bases for name in ("__call__", "__del__", "__getattr__"))
     return bool(bases) and is_own and not has_behaviour and not issubclass(cls, type)
 
 
-@cached_by_class
 def _is_record_class(cls: type) -> bool:
     if is_lh_struct(cls) or issubclass(cls, (Enum, BaseException)):
         return False
@@ -62,21 +58,6 @@ def is_record_class(cls: type) -> bool:
     """Returns whether the instances of a class are passed by their fields. A registered form takes precedence."""
     form = form_of(cls)
     return _is_record_class(cls) and not (form is not None and form.is_passed and _is_record_class(form.cls))
-
-
-def origin_of(cls: type) -> type:
-    """Returns a generic model without its type arguments, and any other class itself."""
-    return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
-
-
-def is_base_model(cls: type) -> bool:
-    """Returns whether a class is Pydantic's `BaseModel` itself, which stands for any model."""
-    return (cls.__module__, cls.__name__) == ("pydantic.main", "BaseModel")
-
-
-def is_root_model(cls: type) -> bool:
-    """Returns whether the JSON of a model is that of its only field."""
-    return bool(getattr(cls, "__pydantic_root_model__", False))
 
 
 @cached_by_class
@@ -97,35 +78,19 @@ def computes_fields(model: Any) -> list[Any]:
     return found
 
 
-@cached_by_class
-def declared_fields(cls: Any) -> dict[str, Any]:
-    """Returns the objects that describe the fields of a class, by name; nothing for a plain class."""
-    if is_pydantic_model(cls):
-        return dict(cls.__pydantic_fields__)
-    if is_attrs_class(cls):
-        return {field.name: field for field in cls.__attrs_attrs__}
-    return {field.name: field for field in dataclasses.fields(cls)} if has_declared_fields(cls) else {}
-
-
-def _own_attributes(record: Any) -> dict[str, Any]:
-    found = dict(getattr(record, "__dict__", {}))
-    for cls in type(record).__mro__:
-        slots = [name for name, member in vars(cls).items() if type(member) is types.MemberDescriptorType]
-        found |= {name: getattr(record, name) for name in slots if name[:2] != "__" and hasattr(record, name)}
-    return found
-
-
 def fields_of(record: Any) -> dict[str, Any]:
     """Returns the fields that have a value, including the extra ones of a model."""
     cls = type(record)
+    if is_declarative_class(cls):
+        return orm().columns_of(record)
     if not has_declared_fields(cls):
-        return orm.loaded_columns(record) if orm.is_row_class(cls) else _own_attributes(record)
+        return attributes_of(record)
     if not is_pydantic_model(cls):
         return {name: getattr(record, name) for name in declared_fields(cls) if hasattr(record, name)}
     own = record.__dict__
-    # An ORM loads an expired column when it is read, or raises an error that says why it cannot.
-    readable = [name for name in declared_fields(cls) if name in own or hasattr(cls, name)]
-    return {name: own[name] if name in own else getattr(record, name) for name in readable} | extra_fields(record)
+    if is_row_class(cls):
+        own = own | orm().columns_of(record)
+    return {name: own[name] for name in declared_fields(cls) if name in own} | extra_fields(record)
 
 
 def extra_fields(record: Any) -> dict[str, Any]:
@@ -171,8 +136,8 @@ def set_field(record: Any, name: str, value: Any) -> None:
         holder = record.__dict__ if is_declared else record.__pydantic_extra__
         if holder is not None:
             holder[name] = value
-    elif orm.is_row_class(cls):
-        if name in orm.column_names(record):
+    elif is_row_class(cls):
+        if name in orm().column_names(record):
             record.__dict__[name] = value
     elif name in declared_fields(cls):
         object.__setattr__(record, name, value)
@@ -186,10 +151,7 @@ def set_field(record: Any, name: str, value: Any) -> None:
 
 def blank_record(cls: Any) -> Any:
     """Returns an instance without fields. No constructor or validator runs."""
-    manager = vars(cls).get("_sa_class_manager")  # SQLAlchemy's state must exist before any column
-    if manager is not None:
-        manager.registry.configure(cascade=True)  # otherwise the first constructor or query does that
-    record = object.__new__(cls) if manager is None else manager.new_instance()
+    record = orm().blank_row(cls) if ORM.mapped_attribute in vars(cls) else object.__new__(cls)
     if is_pydantic_model(cls):
         private = dict(_private_defaults(cls)) if cls.__private_attributes__ else None
         object.__setattr__(record, "__pydantic_fields_set__", set())
@@ -215,32 +177,16 @@ def add_missing_defaults(record: Any) -> None:
     is_model = is_pydantic_model(cls)
     for name, field in declared_fields(cls).items():
         has_value = name in record.__dict__ if is_model else hasattr(record, name)
-        if has_value or (orm.is_row_class(cls) and name in orm.expired_columns(record)):
+        if has_value or (is_row_class(cls) and name in orm().expired_columns(record)):
             continue
-        if is_model and not field.is_required():
-            set_field(record, name, field.get_default(call_default_factory=True, validated_data=record.__dict__))
-        elif not is_model:
-            for default in _defaults_of(field, record):
-                set_field(record, name, default)
-
-
-def _defaults_of(field: Any, record: Any) -> list[Any]:
-    """Returns the default of a field of a dataclass or an attrs class, if it has one."""
-    if isinstance(field, dataclasses.Field):
-        if field.default_factory is not dataclasses.MISSING:
-            return [field.default_factory()]
-        return [] if field.default is dataclasses.MISSING else [field.default]
-    if hasattr(field.default, "takes_self"):
-        factory = field.default.factory
-        return [factory(record) if field.default.takes_self else factory()]
-    return [] if type(field.default).__name__ == "_Nothing" else [field.default]
+        if field.default_for is not None:
+            set_field(record, name, field.default_for(record))
 
 
 def construct(cls: Any, fields: dict[str, Any]) -> Any:
     """Calls the constructor of a dataclass or an attrs class with those of the fields that it takes."""
-    declared = declared_fields(cls)
-    given = {name: value for name, value in fields.items() if name in declared and declared[name].init}
-    return cls(**{getattr(declared[name], "alias", None) or name: value for name, value in given.items()})
+    given = (field for field in declared_fields(cls).values() if field.name in fields)
+    return cls(**{field.parameter: fields[field.name] for field in given if field.parameter})
 
 
 def require_valid(record: Any, unchecked: Collection[str]) -> None:
@@ -272,7 +218,24 @@ def require_valid(record: Any, unchecked: Collection[str]) -> None:
 
 def _is_unset_default(model: Any, name: str) -> bool:
     field = declared_fields(type(model)).get(name)
-    if field is None or field.is_required() or name in model.__pydantic_fields_set__:
+    if field is None or field.default_for is None or name in model.__pydantic_fields_set__:
         return False
-    default = field.get_default(call_default_factory=True, validated_data=model.__dict__)
+    default = field.default_for(model)
     return type(default) is type(model.__dict__[name]) and default == model.__dict__[name]
+
+
+def objects_in(value: object) -> Iterator[object]:
+    """Yields a value, and each object in its containers and records once. No code of their classes runs."""
+    seen = set()
+    pending = [value]
+    while pending:
+        part = pending.pop()
+        cls = type(part)
+        if cls in (str, int, float, bool, types.NoneType) or id(part) in seen:
+            continue
+        seen.add(id(part))
+        yield part
+        if issubclass(cls, (dict, list, tuple, set, frozenset, deque, types.SimpleNamespace)):
+            pending += gc.get_referents(part)
+        elif _is_record_class(cls):
+            pending += attributes_of(part).values()

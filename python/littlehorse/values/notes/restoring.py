@@ -6,22 +6,43 @@ code of a class that runs is that of a class which the annotation names, apart f
 
 from __future__ import annotations
 
+import contextlib
 import json
 from dataclasses import dataclass
+from datetime import datetime
 from enum import Enum, Flag
 from typing import Any
 
+from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.classes import (
+    attributes_of,
+    declared_fields,
+    has_declared_fields,
+    is_root_model,
+    is_row_class,
+    origin_of,
+)
 from littlehorse.values.converter import TypeCodec, ValueMismatch
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
-from littlehorse.values.notes import orm, records
+from littlehorse.values.notes import records, stand_ins
 from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.derived import derived_form_named
-from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, SCALARS, Kind, decode_notes
+from littlehorse.values.notes.format import (
+    AS_WRITTEN,
+    CONTAINERS,
+    LONG_INT,
+    MASKED,
+    NUMBER_KEY,
+    SCALARS,
+    Kind,
+    decode_notes,
+)
 from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
-from littlehorse.values.notes.rows import Entry, RowLinker, earlier_rows, received_tickets
+from littlehorse.values.notes.rows import Table, earlier_rows, received_tickets
 from littlehorse.values.registry import TypeForm, form_named
+from littlehorse.values.registry.hooks import orm
 
 _EMBEDDED_BYTES_MAX = 64 << 20
 """Size of all embedded values of one value. A note for each of many items could otherwise multiply its own."""
@@ -46,6 +67,8 @@ def restore(notes: bytes, part: Part, rules: Rules) -> Any:
     is_optional = notes[:1] in (Kind.UNSET_FIELDS.value, Kind.OPTIONAL.value)
     try:
         for note in decode_notes(notes):
+            if isinstance(note, dict) and note.keys() == {MASKED}:  # it is only for the server
+                note = None
             is_hint = isinstance(note, dict) and "hints" in note
             own_rules = Rules(
                 rules.checks_records,
@@ -90,11 +113,11 @@ class _Restorer:
             self._rows = earlier_rows(self._table(note))
         value = self.restore(note, part)
         if self._rows:
-            RowLinker(self._table(note), self._rows).link()
+            orm().link(self._table(note), self._rows)
         return value
 
-    def _table(self, note: dict[str, Any]) -> list[Entry]:
-        table: list[Entry] = _Restorer(Rules(is_lenient=self._rules.is_lenient))._embedded(note["rows"])
+    def _table(self, note: dict[str, Any]) -> Table:
+        table: Table = _Restorer(Rules(is_lenient=self._rules.is_lenient))._embedded(note["rows"])
         return table
 
     def restore(self, note: Any, part: Part) -> Any:
@@ -103,6 +126,10 @@ class _Restorer:
         if note is None or part.data is MISSING:
             return _as_read(part)
         note = {"type": note} if isinstance(note, str) else note
+        if "original" in note:
+            return self._subclass(note, part)
+        if "times" in note:
+            return self._struct(note["times"], _as_read(part))
         try:
             target = self._target(note, part)
         except LookupError as error:
@@ -116,6 +143,35 @@ class _Restorer:
         if target is not None and issubclass(target, Enum):
             return self._member(target, note, part)
         return self._composite(target, note, part)
+
+    def _subclass(self, note: dict[str, Any], part: Part) -> object:
+        """Returns an instance of a subclass of the program's own, or else a stand-in."""
+        inner = {key: content for key, content in note.items() if key not in ("original", "state")}
+        value = self.restore(inner or None, part)
+        original = stand_ins.Original(*note["original"])
+        is_converted = self._rules.prefers_annotation and not part.is_any and not original.compares_differently
+        if type(value) not in stand_ins.BASES or is_converted:
+            return value
+        with contextlib.suppress(LookupError):  # the stand-in names the class if that is needed
+            state = note["state"]
+            cls = find_class(original.name, ())
+            if stand_ins.can_rebuild(cls) and issubclass(cls, type(value)):
+                instance = stand_ins.rebuilt(cls, value)
+                for name, embedded in state.items():
+                    records.set_field(instance, name, self._embedded(embedded))
+                return instance
+        return stand_ins.stand_in(value, *original)
+
+    def _struct(self, times: dict[str, Any], struct: object) -> object:
+        """Gives the times in a Struct their zones."""
+        fields = attributes_of(struct) if is_lh_struct(type(struct)) else {}
+        for name in times.keys() & fields.keys():
+            if isinstance(moment := fields[name], datetime):
+                details = self._embedded(times[name]["with"])
+                object.__setattr__(struct, name, form_named("datetime").build(moment.isoformat(), details))
+            else:
+                self._struct(times[name].get("times", {}), fields[name])
+        return struct
 
     def _target(self, note: dict[str, Any], part: Part) -> Any:
         """Returns the form, the class or the scalar type that a note names; None if what was read has the right one."""
@@ -145,7 +201,7 @@ class _Restorer:
 
     def _require_unchecked(self, part: Part, cls: type) -> None:
         """Raises ValueMismatch if an argument would have another class in place of a record, and so skip its checks."""
-        named = [named for named in part.codec.classes() if records.has_declared_fields(named)]
+        named = [named for named in part.codec.classes() if has_declared_fields(named)]
         if named and self._rules.checks_records:
             reason = f"it is a {cls.__qualname__}, but must be a {named[0].__qualname__}"
             raise ValueMismatch(f"{reason}: convert it, or change the annotation")
@@ -233,14 +289,14 @@ class _Restorer:
         whole = part.as_record(cls)
         # The fields of another class of the same shape are only hints.
         is_raw = bool(note.get("raw")) and "class" in note and note["class"] == name_of_class(cls)
-        is_read = records.origin_of(type(whole.current)) is records.origin_of(cls)
+        is_read = origin_of(type(whole.current)) is origin_of(cls)
         record = records.blank_record(cls) if is_raw and not is_read else _as_read(whole)
         read_fields = None if is_raw else records.fields_of(record)
         notes = dict(note.get("parts", {}))
         if "each" in note and type(part.data) is dict:  # it was sent as a dict
             notes = dict.fromkeys(part.data, note["each"][0])
         if is_raw:
-            notes = dict.fromkeys(["root"] if records.is_root_model(cls) else _keys_of(part.data)) | notes
+            notes = dict.fromkeys(["root"] if is_root_model(cls) else _keys_of(part.data)) | notes
         for written_name, inner_note in notes.items():
             name = _current_name(cls, whole.codec, written_name)
             inner = whole.field(cls, written_name, read_fields)
@@ -255,7 +311,7 @@ class _Restorer:
         self._complete(record, whole.codec, note, is_raw)
         if (is_raw or own) and self._rules.checks_records and part.names(cls):
             records.require_valid(record, own.keys())
-        if "row" in note and orm.is_row_class(cls) and note.get("class", name_of_class(cls)) == name_of_class(cls):
+        if "row" in note and is_row_class(cls) and note.get("class", name_of_class(cls)) == name_of_class(cls):
             return self._shared_row(record, *note["row"])
         return record
 
@@ -296,7 +352,7 @@ def _scalar(name: str, data: Any) -> Any:
 
 def _current_name(cls: type, codec: TypeCodec, written_name: str) -> str:
     """Returns the name of a field that its sender may know by a former one, which the class keeps as an alias."""
-    if written_name in records.declared_fields(cls):
+    if written_name in declared_fields(cls):
         return written_name
     former_names: dict[str, str] = getattr(codec, "aliases", {})
     return former_names.get(written_name, written_name)

@@ -4,13 +4,13 @@
 |---|---|
 | `sending.py` | writes and reads any value with its type notes |
 | `contents.py` | does the same for events and forms, whose senders do not know the annotation |
-| `row_updates.py` | finds and applies what a task has changed in those rows that it has saved |
+| `masked_fields.py` | finds the paths of the fields that the server must mask |
 | `saved_rows.py` | tells a caller which of its database rows a task has saved |
 | `arguments.py` | converts a value to its annotation |
 | `conditions.py` | checks bounds and validators outside a model |
 | `booleans.py` | sends `True` as a number where one is declared |
 | `factories.py` | stores the defaults that vary |
 | `passage.py` | which annotations need no notes, and the error for a result |
-| `differences.py`, `losses.py`, `unions.py` | what JSON alone would lose, for shortcuts and checkpoints |
+| `differences.py`, `losses.py`, `unions.py` | what JSON alone would lose, for shortcuts |
 | `types.py`, `annotations.py` | the type of an annotation, of a field, and of a value |
 """

@@ -11,6 +11,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.classes import origin_of
 from littlehorse.values.converter.json_values import is_pydantic_model
 
 SEQUENCES = (list, tuple, deque)
@@ -72,11 +73,7 @@ def _in_content(before: Any, after: Any) -> Sequence[Difference]:
 
 def has_same_origin(before: Any, after: Any) -> bool:
     """Returns whether two values have the same class, apart from the type arguments of a generic model."""
-    return type(before) is type(after) or _origin(type(before)) is _origin(type(after))
-
-
-def _origin(cls: type) -> type:
-    return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
+    return type(before) is type(after) or origin_of(type(before)) is origin_of(type(after))
 
 
 def is_equal(before: Any, after: Any) -> bool:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any
 
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.classes import declared_fields
 from littlehorse.values.converter import TypeCodec
-from littlehorse.values.converter.json_values import is_pydantic_model, is_record, json_text
+from littlehorse.values.converter.json_values import is_record, json_text
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 
@@ -48,13 +48,9 @@ def _complete_json(data: Any, value: Any) -> bool:
     return is_changed
 
 
-def _omitted(data: dict[str, Any], record: Any) -> Iterator[tuple[str, Any]]:
+def _omitted(data: dict[str, Any], record: object) -> Iterator[tuple[str, object]]:
     """Yields the fields that a factory has filled, with the result of another call."""
-    if is_pydantic_model(type(record)):
-        for name, field in type(record).model_fields.items():
-            if field.default_factory and name not in record.model_fields_set and name not in data:
-                yield name, field.get_default(call_default_factory=True, validated_data=vars(record))
-        return
-    for each in dataclasses.fields(record):
-        if each.init and each.default_factory is not dataclasses.MISSING and each.name not in data:
-            yield each.name, each.default_factory()
+    given = {*data, *getattr(record, "__pydantic_fields_set__", ())}
+    for name, field in declared_fields(type(record)).items():
+        if field.factory and field.default_for and field.parameter and name not in given:
+            yield name, field.default_for(record)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterator
-from enum import Enum, auto
 from inspect import Signature
 from typing import Any
 
@@ -12,6 +12,18 @@ from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
+from littlehorse.values.borders import (
+    ARGUMENT_RULES as ARGUMENT_RULES,
+)
+from littlehorse.values.borders import (
+    CLIENT_RULES as CLIENT_RULES,
+)
+from littlehorse.values.borders import (
+    RESULT_RULES as RESULT_RULES,
+)
+from littlehorse.values.borders import (
+    Border as Border,
+)
 from littlehorse.values.converter import TypeCodec
 from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.type_hints import has_type, json_value, to_typed_value, value_writer
@@ -20,7 +32,6 @@ from littlehorse.values.notes.annotations import full_codec_for, has_secrets, is
 from littlehorse.values.notes.describing import Describer, is_kept
 from littlehorse.values.notes.format import Kind, encode_notes, notes_of, with_notes
 from littlehorse.values.notes.messages import (
-    ComputedFields,
     JsonWriter,
     Unpassable,
     data_of_message,
@@ -30,37 +41,13 @@ from littlehorse.values.notes.messages import (
 )
 from littlehorse.values.notes.parts import Failed, Part
 from littlehorse.values.notes.restoring import Rules, restore
-from littlehorse.values.notes.rows import UnpassableRow
+from littlehorse.values.notes.stand_ins import accepts_objects
 from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import is_checked
 
-ARGUMENT_RULES = Rules(checks_records=True)
-RESULT_RULES = Rules()
-CLIENT_RULES = Rules(prefers_annotation=True, is_lenient=True)
-"""A client may read a result by another annotation than the workflow's, and may lack its classes."""
-
 _NO_TYPE = TypeDefinition()
 _CONVERSION_ERRORS = (SerdeException, TypeError, ValueError, RecursionError)
-
-
-class Border(Enum):
-    """The places at which a value leaves its program."""
-
-    ARGUMENT = auto()
-    PARAMETER = auto()
-    """The Variable of a parameter, which the workflow may have changed in any way."""
-    TASK_RESULT = auto()
-    RUN_RESULT = auto()
-    """It is JSON, without a declared type."""
-
-
-_COMPUTED_FIELDS = {
-    Border.ARGUMENT: ComputedFields.NONE,
-    Border.PARAMETER: ComputedFields.NONE,
-    Border.TASK_RESULT: ComputedFields.IF_IGNORED,
-    Border.RUN_RESULT: ComputedFields.ALL,
-}
 
 
 def is_wrapped(codec: TypeCodec) -> bool:
@@ -97,8 +84,8 @@ class Sender:
         self._border = border
         self._codec = full_codec_for(self._annotation)
         self._definition = _NO_TYPE if self._codec is ANYTHING else self._codec.definition
-        self._writer = JsonWriter(_COMPUTED_FIELDS[border])
-        self._rules = ARGUMENT_RULES if border is Border.ARGUMENT else RESULT_RULES
+        self._writer = JsonWriter(border.value.computed_fields)
+        self._rules = border.value.rules
 
     def send(self, value: Any, declared: TypeDefinition | None = None) -> VariableValue:
         """Returns a value with its notes. A TaskDef may have `declared` another type. Raises Unstorable."""
@@ -107,8 +94,9 @@ class Sender:
         if not self._has_annotation and self._border is Border.TASK_RESULT:
             return send_unannotated(value, declared or _NO_TYPE, self._what)
         try:
-            message = self._message(value, declared)
-            return _with_notes(value, message, self._codec, Describer(), self._rules)
+            with _accepting_objects(self._border.value.accepts_objects):
+                message = self._message(value, declared)
+                return _with_notes(value, message, self._codec, Describer(), self._rules)
         except Unpassable as error:
             raise Unstorable(f"{self._what}{', ' if error.path else ': '}{error}") from None
         except Unstorable:
@@ -130,6 +118,15 @@ class Sender:
             for misfit in _misfits(value, message, self._definition):
                 raise Unstorable(f"{self._what} is declared as {_name_of(self._annotation)}, but {misfit}")
         return message if declared is None else self._writer.message(value, declared)
+
+
+@contextlib.contextmanager
+def _accepting_objects(accepts: bool) -> Iterator[None]:
+    token = accepts_objects.set(accepts)
+    try:
+        yield
+    finally:
+        accepts_objects.reset(token)
 
 
 def _with_notes(
@@ -186,7 +183,7 @@ def _misfits(value: Any, written: VariableValue, definition: TypeDefinition, pat
 def send_unannotated(value: Any, declared: TypeDefinition, what: str) -> VariableValue:
     """Returns the result of a task without an annotation. Raises Unstorable."""
     try:
-        return _send_as_before(value, declared, gives_hints=False)
+        return _send_as_before(value, declared, Border.UNANNOTATED_RESULT)
     except _CONVERSION_ERRORS as error:
         raise Unstorable(f"{what}{', ' if getattr(error, 'path', '') else ': '}{error}") from error
 
@@ -198,7 +195,7 @@ def send_content(value: Any, declared: TypeDefinition = _NO_TYPE) -> VariableVal
     """
     if value is None or type(value) in (str, bool, float, int, VariableValue):
         return to_typed_value(value, declared)
-    return _send_as_before(value, declared, gives_hints=True)
+    return _send_as_before(value, declared, Border.CONTENT)
 
 
 def send_from_workflow(value: Any) -> VariableValue:
@@ -207,27 +204,35 @@ def send_from_workflow(value: Any) -> VariableValue:
     return json_value(value) if is_native else send_content(value)
 
 
-def _send_as_before(value: Any, declared: TypeDefinition, gives_hints: bool) -> VariableValue:
+def send_for_display(value: object) -> VariableValue:
+    """Like `send_content`, without any secret: for progress, and for the content of a business exception."""
+    message = send_content(value)
+    if notes_of(message).startswith(Kind.SECRET.value):
+        message.DiscardUnknownFields()
+    return message
+
+
+def _send_as_before(value: object, declared: TypeDefinition, border: Border) -> VariableValue:
     """Writes a value that earlier releases have sent unchecked. What they could send goes on to reach every worker."""
-    try:
-        without_notes = to_typed_value(value, declared)
-    except _CONVERSION_ERRORS:
-        without_notes = None
-    describer = Describer(gives_hints)
-    try:
-        message = JsonWriter(ComputedFields.IF_IGNORED).message(value, declared)
-        note = describer.describe_whole(
-            value, whole_part(message, ANYTHING, data_of_message if gives_hints else ANYTHING.read)
-        )
-    except _CONVERSION_ERRORS as error:
-        if without_notes is None or isinstance(error, UnpassableRow):
-            raise
-        return without_notes  # an object of a library arrives as its attributes
+    crossing = border.value
+    was_sendable = _is_sendable_without_notes(value, declared)
+    describer = Describer(crossing.gives_hints)
+    with _accepting_objects(crossing.accepts_objects and was_sendable):
+        message = JsonWriter(crossing.computed_fields).message(value, declared)
+        read = data_of_message if crossing.gives_hints else ANYTHING.read
+        note = describer.describe_whole(value, whole_part(message, ANYTHING, read))
     if note is None:
         return message
-    is_optional = without_notes is not None and describer.kind is Kind.REQUIRED
-    kind = Kind.OPTIONAL if is_optional else describer.kind
-    return with_notes(message, encode_notes(kind, {"hints": note} if gives_hints else note))
+    kind = Kind.OPTIONAL if was_sendable and describer.kind is Kind.REQUIRED else describer.kind
+    return with_notes(message, encode_notes(kind, {"hints": note} if crossing.gives_hints else note))
+
+
+def _is_sendable_without_notes(value: object, declared: TypeDefinition) -> bool:
+    try:
+        to_typed_value(value, declared)
+    except _CONVERSION_ERRORS:
+        return False
+    return True
 
 
 def default_value(value: Any, annotation: Any, declared: TypeDefinition) -> VariableValue:
@@ -239,7 +244,12 @@ def default_value(value: Any, annotation: Any, declared: TypeDefinition) -> Vari
 
 def send_to_other_program(value: Any, annotation: Any, declared: TypeDefinition) -> VariableValue:
     """Returns an argument of an external task: the contract's value alone, with its secrets. Raises ValueError."""
-    writer = JsonWriter(ComputedFields.ALL, shows_secrets=has_secrets(annotation))
-    if value is not None and is_wrapped(full_codec_for(annotation)):
-        return json_message({WRAPPER: writer.data(value)})
-    return writer.message(value, declared)
+    writer = JsonWriter(
+        Border.OTHER_LANGUAGE.value.computed_fields, shows_secrets=has_secrets(annotation), uses_aliases=True
+    )
+    if is_checked(annotation):
+        value_writer(annotation, declared)(value)  # refuses what only notes could express, such as NaN
+    with _accepting_objects(is_checked(annotation)):
+        if value is not None and is_wrapped(full_codec_for(annotation)):
+            return json_message({WRAPPER: writer.data(value)})
+        return writer.message(value, declared)

@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection
 from contextvars import ContextVar
 from typing import Any, NamedTuple
 
-from littlehorse.values.registry.forms import load_library
+from littlehorse.integrations import LIBRARIES
+from littlehorse.values.registry.hooks import load_library
 
-_BUILT_IN_PACKAGES = frozenset(("django", "loguru", "opentelemetry", "structlog"))
-"""The packages whose modules in `libraries/` register context variables."""
+_BUILT_IN_PACKAGES = frozenset(package for package, library in LIBRARIES.items() if library.has_contexts)
 
 
 class VariableFamily(NamedTuple):
@@ -50,7 +50,8 @@ def load_context_variables(packages: Collection[str]) -> bool:
     built_in = _BUILT_IN_PACKAGES.intersection(packages)
     for package in built_in:
         with contextlib.suppress(ImportError):  # the workflow cannot set the variables of a missing package
-            load_library(package)
+            if before_workflow := load_library(package).before_workflow:
+                before_workflow()
     return bool(built_in) or any(name.partition(".")[0] in packages for name in list(_variables))
 
 

@@ -3,37 +3,15 @@
 from __future__ import annotations
 
 import functools
-import importlib
 import typing
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from littlehorse.text.class_names import class_name, is_frozen
+from littlehorse.values.registry.hooks import load_library
 
 T = TypeVar("T")
-
-LIBRARIES = {
-    "dateutil": "dateutil",
-    "django": "django",
-    "httpx": "httpx",
-    "httpx2": "httpx2",
-    "loguru": "loguru",
-    "numpy": "numpy",
-    "opentelemetry": "opentelemetry",
-    "pandas": "pandas",
-    "pendulum": "pendulum",
-    "pydantic": "pydantic",
-    "pydantic_core": "pydantic",
-    "pytz": "pytz",
-    "requests": "requests",
-    "sqlalchemy": "sqlalchemy",
-    "sqlite3": "sqlite3",
-    "stripe": "stripe",
-    "structlog": "structlog",
-    "tenacity": "tenacity",
-}
-"""The module in `libraries/` for each package. Data can have nothing else imported."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +35,8 @@ class TypeForm:
     """The form for the state of a run, if that keeps more than is passed."""
     is_later_addition: bool = False
     """Whether released programs ran without it. It then changes neither a union's type nor what exceptions reveal."""
+    serves_exceptions: bool = True
+    """False if the attributes of a raised exception must not use it."""
 
     def details(self, value: Any) -> Any:
         """Returns the details of a value, or None."""
@@ -130,12 +110,6 @@ def _result_annotation(function: Callable[..., Any]) -> Any:
         return typing.get_type_hints(function).get("return", Any)
     except (NameError, TypeError):  # it names a later class, or it is a built-in function
         return Any
-
-
-def load_library(package: str) -> None:
-    """Registers the types of a package in `LIBRARIES`. Raises ImportError if it is not installed."""
-    if package in LIBRARIES:
-        importlib.import_module(f"littlehorse.values.registry.libraries.{LIBRARIES[package]}")
 
 
 @functools.lru_cache(maxsize=4096)

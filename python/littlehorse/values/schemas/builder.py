@@ -21,6 +21,7 @@ from typing import Any, get_args, get_origin
 from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.classes import is_base_model, is_declarative_class
 from littlehorse.values.converter import UnsupportedAnnotation, json_text
 from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
@@ -51,8 +52,6 @@ from littlehorse.values.converter.reflection import (
     row_of,
     unqualified,
 )
-from littlehorse.values.notes.orm import is_declarative_class
-from littlehorse.values.notes.records import is_base_model
 from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators, unions_in
 from littlehorse.values.schemas.constraints import constrained, notes

@@ -9,6 +9,7 @@ A *part* is a JSON scalar or a list that begins with a tag:
 | `["enum", class, name, value, text]` | a member of an enumeration |
 | `["object", class, attributes]` | a record or any other object; a renamed field is there under each name |
 | `["registered", name, data, details]` | a value of a registered type |
+| `["stand-in", class, refused, part]` | a subclass that looks up or compares in its own way (`stand_ins.py`) |
 | `["self"]` | the exception that has the part |
 | `["content", message]` | a `VariableValue` |
 | `["error", classes, text, data]` | an exception; see `_Writer.data` |
@@ -38,11 +39,11 @@ from google.protobuf.json_format import MessageToDict
 
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names
 from littlehorse.model import VariableValue
-from littlehorse.text.class_names import is_installed
 from littlehorse.utils import sendable
+from littlehorse.values.classes import declared_fields, former_names, is_installed
 from littlehorse.values.compiled.checks import is_plain_json
-from littlehorse.values.converter.codec_builder import aliases_of
-from littlehorse.values.notes.exceptions import RECEIVED as RECEIVED
+from littlehorse.values.errors import RECEIVED as RECEIVED
+from littlehorse.values.notes.stand_ins import BASES, StandIn, base_value, original_of
 from littlehorse.values.registry import form_of
 from littlehorse.worker.calling.exception_libraries import library_attributes
 from littlehorse.worker.reports import truncate_text
@@ -57,8 +58,6 @@ _ABSENT = object()
 _VALIDATION_ERRORS_MAX = 20
 """Number of the errors of a ValidationError that are sent if not all of them fit."""
 
-_UNUSED_FORMS = ("pydantic", "stripe")
-"""A URL of Pydantic may have a password, and `exception_libraries.py` sends the error objects of Stripe."""
 
 _WITHHELD = len
 """Stands for a value that stays in the task. Like any function, it is missing."""
@@ -125,19 +124,9 @@ def is_record(cls: type) -> bool:
     return dataclasses.is_dataclass(cls) or any(hasattr(cls, it) for it in ("_fields", "__pydantic_fields_set__"))
 
 
-def former_names(cls: type) -> dict[str, str]:
-    """Returns the present names of the fields of a record by their former ones, which no field has now."""
-    aliases = {it.name: aliases_of(it) for it in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else {}
-    for name, field in getattr(cls, "__pydantic_fields__", {}).items():
-        choices = getattr(field.validation_alias, "choices", [field.validation_alias])
-        aliases[name] = [*aliases.get(name, ()), *(it for it in choices if isinstance(it, str) and it != field.alias)]
-    return {old: name for name, each in aliases.items() for old in each if old not in aliases}
-
-
 def attributes_of(cls: type) -> set[str]:
     """Returns the fields of a class, and the attributes that its methods assign."""
-    found = {*getattr(cls, "__pydantic_fields__", ()), *getattr(cls, "_fields", ())}
-    found |= {each.name for each in dataclasses.fields(cls)} if dataclasses.is_dataclass(cls) else set()
+    found = {*declared_fields(cls), *getattr(cls, "_fields", ())}
     methods = (it for each in cls.__mro__ if not is_installed(each) for it in vars(each).values())
     steps = (
         step for each in filter(inspect.isfunction, methods) for step in dis.get_instructions(inspect.unwrap(each))
@@ -294,6 +283,10 @@ class _Writer:
             return [*head, self._part(value.value), self._spend(str(value))]
         if cls is VariableValue:
             return self._spend(["content", MessageToDict(value)])
+        if (original := original_of(value)) and isinstance(value, (*BASES, StandIn)):
+            plain = self._part(base_value(value))
+            is_needed = original.compares_differently or isinstance(value, StandIn)
+            return [*self._spend(["stand-in", *original]), plain] if is_needed else plain
         for tag, (base, write, _) in TEXT_FORMS.items():
             if isinstance(value, base):
                 return self._spend([tag, write(value)])
@@ -306,7 +299,8 @@ class _Writer:
             form is not None
             and form.is_passed
             and not form.is_later_addition
-            and not form.name.startswith(_UNUSED_FORMS)
+            and form.serves_exceptions
+            and not form.name.startswith("pydantic")  # its URLs may have passwords
         ):
             data = self._part(form.to_data(value))
             head = self._spend(["registered", form.name])

@@ -10,7 +10,10 @@ from typing import Any
 from littlehorse.connection.admin.admin_pb2 import ExceptionDetails, ReportExtension
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, TASK_FRAMES, new_failure
 from littlehorse.exceptions import LHTaskException
+from littlehorse.model import VariableValue
 from littlehorse.utils import sendable
+from littlehorse.values.compiled.checks import is_plain_json
+from littlehorse.values.notes.stand_ins import original_of
 from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.calling.exception_data import MISSING, classes_of, exception_data, text_of
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
@@ -49,7 +52,8 @@ def fields_of(
     # JSON has no enums, and the members of a group have data of their own.
     own = vars(error)
     sent = {name for name in fields.keys() & own.keys() if repr(json.loads(json.dumps(own[name]))) == repr(own[name])}
-    sent |= {"content"} if isinstance(error, LHTaskException) else set()
+    if isinstance(error, LHTaskException) and (is_plain_json(error.content) or error.content == VariableValue()):
+        sent.add("content")  # the failure has its JSON
     data = exception_data(error, sent, _DETAILS_BYTES_MAX - used_bytes - len(json.dumps(fields)), has_causes)
     return fields | {EXCEPTION_DATA: data} if data else fields
 
@@ -99,7 +103,7 @@ def public_attributes(error: BaseException) -> dict[str, Any]:
     kept: dict[str, Any] = {}
     remaining = _PUBLIC_BYTES_MAX
     for name, value in attributes.items():
-        if name.startswith("_"):
+        if name.startswith("_") or ((original := original_of(value)) and original.compares_differently):
             continue
         try:
             text = json.dumps({name: value}, allow_nan=False)

@@ -10,7 +10,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from littlehorse.utils import sendable
-from littlehorse.values.registry.responses import SECRET_HEADERS, shown_url
+from littlehorse.values.notes.credentials import SECRET_HEADERS, suggests_secret
+from littlehorse.values.notes.responses import (
+    WITHHELD_HEADER,
+    shown_url,
+)
+from littlehorse.values.registry import form_of
+from littlehorse.values.registry.hooks import load_library
 from littlehorse.worker.reports import truncate_text
 
 RESPONSE_MARK = "lh_is_response"
@@ -29,8 +35,9 @@ _SIMPLE = (int, float, enum.Enum, type(None))
 def library_attributes(value: Any, attributes: Mapping[str, Any], error_text: str) -> dict[str, Any]:
     """Returns the attributes of an object that may leave the task, given its own ones and the exception's text."""
     sent = {name: part for name, part in attributes.items() if not name.startswith("_") and isinstance(part, _SIMPLE)}
-    if type(value).__module__.partition(".")[0] == "stripe" and hasattr(value, "to_dict"):
-        return dict(value.to_dict(recursive=False))  # a part of the answer, which the exception has as JSON anyway
+    own_attributes = load_library(type(value).__module__.partition(".")[0]).error_attributes
+    if own_attributes is not None and (found := own_attributes(value)) is not None:
+        return found
     if isinstance(attributes.get("status_code"), int) and hasattr(value, "headers"):
         return sent | _response_attributes(value, error_text)
     if isinstance(attributes.get("method"), str) and "url" in attributes:
@@ -41,10 +48,13 @@ def library_attributes(value: Any, attributes: Mapping[str, Any], error_text: st
 def _response_attributes(response: Any, error_text: str) -> dict[str, Any]:
     """Returns those of a response of httpx or requests. A body that nobody has read is not fetched."""
     found = {name: getattr(response, name) for name in _RESPONSE_ATTRIBUTES if hasattr(response, name)}
+    form = form_of(type(response.headers))  # that of a passed response refuses to list what has stayed behind
+    headers = response.headers if form is None else form.to_data(response.headers)
     found["headers"] = {
-        name.lower(): text
-        for name, text in response.headers.items()
-        if len(text) <= _HEADER_LENGTH_MAX and not any(part in name.lower() for part in SECRET_HEADERS)
+        name.lower(): WITHHELD_HEADER
+        if len(text) > _HEADER_LENGTH_MAX or suggests_secret(name, SECRET_HEADERS)
+        else text
+        for name, text in headers.items()
     }
     if (request := vars(response).get("_request") or vars(response).get("request")) is not None:
         found |= {"request": request, "url": shown_url(request.url, error_text)}

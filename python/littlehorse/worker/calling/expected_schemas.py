@@ -12,11 +12,12 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.text.class_names import loaded_class
 from littlehorse.utils import extract_value
+from littlehorse.values.classes import former_names
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.calling.activations import CannotExecute
-from littlehorse.worker.calling.exception_data import attributes_of, former_names
+from littlehorse.worker.calling.exception_data import attributes_of
 
 _CALLERS_MAX = 64
 """Number of the other schemas for which a worker keeps its decision."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
@@ -44,11 +43,7 @@ def call_with_hooks(hooks: Iterable[Hook], info: TaskInfo, call: Callable[[], An
             if isinstance(manager, AbstractContextManager):
                 stack.enter_context(manager)
         try:
-            result = call()
-            # Results are written in the event loop, where a lazy QuerySet of Django cannot send its query.
-            queries = sys.modules.get("django.db.models.query")
-            is_lazy = isinstance(result, getattr(queries, "QuerySet", ()))
-            return list(result) if is_lazy else result
+            return call()
         except BaseException as error:
             failure = error
             raise

@@ -14,6 +14,7 @@ from typing import Any
 from urllib.parse import quote, quote_plus
 
 from littlehorse.model import VariableValue, VarNameAndVal
+from littlehorse.values.notes.secrets import has_secret_notes, secret_contents
 
 MASK = "*****"
 
@@ -72,11 +73,17 @@ class MaskedTexts:
         return masked if isinstance(data, str) else data if masked == text else MASK
 
 
+def has_secret(variable: VarNameAndVal) -> bool:
+    """Returns whether an input is masked, or has a secret field."""
+    return variable.masked or has_secret_notes(variable.value)
+
+
 def _pattern_of(text: str) -> str:
     return re.escape(text) if len(text) > _WORD_LENGTH_MAX else rf"(?<![^\W_]){re.escape(text)}(?![^\W_])"
 
 
 def _texts_in(value: VariableValue, is_masked: bool) -> Iterator[str]:
+    yield from _forms_of(secret_contents(value))
     match kind := value.WhichOneof("value"):
         case "struct":
             for field in value.struct.struct.fields.values():

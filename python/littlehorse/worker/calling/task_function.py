@@ -14,6 +14,7 @@ from inspect import Parameter
 from typing import Any
 
 from littlehorse.values.passing.saved_rows import current_rows
+from littlehorse.values.registry.hooks import with_lazy_parts_loaded
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
 from littlehorse.worker.calling.processes import ProcessPool
@@ -133,7 +134,7 @@ def _call_plain(function: Callable[..., Any], arguments: list[Any]) -> Any:
     A Future rejects a StopIteration, so awaiting it would never end. A GeneratorExit would close those that await it.
     """
     try:
-        return function(*arguments)
+        return with_lazy_parts_loaded(function(*arguments))
     except (StopIteration, GeneratorExit) as error:
         raise RuntimeError(f"the task function raised {type(error).__name__}") from error
 

@@ -23,5 +23,5 @@ name from the workflow function on, and decides for each object how a later work
 | `origins.py` | decides whether a global is a constant, is computed at import, or changes |
 | `settings.py` | finds the computed constants that should be the worker's instead |
 | `sources.py` | reads the source of the project |
-| `installed.py`, `shared_packages.py` | decide which modules belong to it |
+| `shared_packages.py` | decides which installed modules belong to it |
 """

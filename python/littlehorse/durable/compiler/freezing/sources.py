@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterator, Mapping
 from types import FunctionType
 from typing import NamedTuple, TypeGuard
 
-from littlehorse.durable.compiler.freezing.installed import installed_with, is_in_library_folder
 from littlehorse.durable.compiler.syntax.names import Function, first_line, imported_name
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
+from littlehorse.text.installed import installed_with, is_in_library_folder
 
 Namespace = Mapping[str, object]
 """The globals of a module, or the variables of a closure."""

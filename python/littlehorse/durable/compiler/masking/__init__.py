@@ -11,6 +11,7 @@ A run cannot tell where a text has come from, so the compiler lists for each val
 | `derivation.py` | interprets statements and expressions: begin there |
 | `derived_calls.py` | interprets calls |
 | `derived_values.py` | the abstract values on which both work |
+| `fields.py` | does so again for single fields |
 | `library_effects.py` | what a call of code that is not frozen may do |
 | `masked_sources.py` | the reverse direction: masks the operations from which a masked variable derives |
 """

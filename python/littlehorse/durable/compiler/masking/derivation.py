@@ -52,7 +52,7 @@ from littlehorse.durable.compiler.syntax.trees import children, line_of, walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import DEADLINE, SLEEP
-from littlehorse.text.class_names import is_installed
+from littlehorse.text.class_names import has_library_folder
 
 _DISPLAYS = (ast.List, ast.Set, ast.Dict, ast.ListComp, ast.SetComp, ast.DictComp)
 
@@ -75,12 +75,14 @@ def derive(
     variables: Collection[str],
 ) -> Derivation:
     """Interprets a workflow whose code is not lowered yet. `main` is the tree inside the decorators of `function`."""
-    interpreter = _Interpreter(table, places, main)
+    interpreter = Interpreter(table, places, main)
     interpreter.run(function, variables)
     return Derivation(interpreter.flows(), interpreter.returned_sources(), interpreter.parameter_sources)
 
 
-class _Interpreter(Calls):
+class Interpreter(Calls):
+    """Interprets the statements and expressions of one workflow."""
+
     def __init__(self, table: UnitTable, places: Mapping[ast.AST, Place], main: NamedFunction) -> None:
         super().__init__(table, places)
         self._main = main
@@ -119,25 +121,31 @@ class _Interpreter(Calls):
                     calls += list(self._calls.values())[len(calls) :]
 
     def flows(self) -> Flows:
+        """Returns the sources of all values that leave a run."""
         arguments: dict[Source, dict[str, dict[str, list[Source]]]] = {}
         for argument in sorted(self._arguments):
             by_parameter = arguments.setdefault(argument.operation, {}).setdefault(argument.line, {})
-            by_parameter[argument.parameter] = sources_of(self._arguments[argument])
-        results = {line: sources_of(self._returns[line]) for line in sorted(self._returns)}
+            by_parameter[argument.parameter] = self._sources_of(self._arguments[argument])
+        results = {line: self._sources_of(self._returns[line]) for line in sorted(self._returns)}
         return Flows(
-            results=results | {"": sources_of(self._result)},
-            variables={name: sources_of(value) for name, value in self._variables.items()},
+            results=results | {"": self._sources_of(self._result)},
+            variables={name: self._sources_of(value) for name, value in self._variables.items()},
             arguments=arguments,
-            lines={line: sources_of(self._lines[line]) for line in sorted(self._lines)},
+            lines={line: self._sources_of(self._lines[line]) for line in sorted(self._lines)},
             unnamed=sorted(self._unnamed),
         )
 
+    def _sources_of(self, value: Value) -> list[Source]:
+        return sources_of(value)
+
     def parameter_sources(self, name: str) -> set[Source]:
+        """See `Derivation`."""
         calls = (call for call in self._calls.values() if not self._is_main(call))
         values = [call.variables[name] for call in calls if name in parameter_names(call.function.node.args)]
         return set(sources_of(set().union(*values)))
 
     def returned_sources(self) -> set[Source]:
+        """See `Derivation`."""
         held: Value = set()
         more = self._result
         while more:
@@ -457,4 +465,4 @@ def _has_star(*nodes: ast.expr) -> bool:
 
 
 def _is_own_class(value: object) -> bool:
-    return isinstance(value, type) and not is_installed(value)
+    return isinstance(value, type) and not has_library_folder(value)

@@ -48,6 +48,7 @@ from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.notes.annotations import has_aliases
 from littlehorse.worker.task_definition import input_name
 
 _SECONDS_MAX = 1e10
@@ -153,6 +154,8 @@ def inputs_of(step: Step) -> dict[str, Input]:
     def operand(parameter: Parameter, node: ast.expr, path: Path) -> Term:
         # Without a worker, a literal has no other place than the WfSpec.
         if parameter.name in (hidden if path.is_standalone else masked):
+            raise Unsupported
+        if getattr(callee, "is_external", False) and has_aliases(parameter.annotation):  # the server has the names
             raise Unsupported
         return passed(node, parameter.annotation, path)
 

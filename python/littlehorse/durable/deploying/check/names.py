@@ -23,7 +23,8 @@ from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, RELIED_ON, Bundle, ReliedOn
 from littlehorse.durable.format.units import LiveUnit, unit_entry
-from littlehorse.worker.calling.exception_data import attributes_of, former_names, is_record
+from littlehorse.values.classes import former_names
+from littlehorse.worker.calling.exception_data import attributes_of, is_record
 
 _words_of_library: dict[tuple[str, str], set[str]] = {}
 """The names in the definitions of `library/`, by their modules and qualified names."""

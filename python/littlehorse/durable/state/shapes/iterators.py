@@ -13,7 +13,7 @@ from typing import Any
 
 from littlehorse.durable.machine.cursors import VIEWS, Selections
 from littlehorse.durable.state.shapes.registry import Shape, add, attributes
-from littlehorse.values.notes.orm import is_collection_class
+from littlehorse.values.registry.hooks import is_collection_class
 
 
 def _owner(value: object) -> dict[object, object]:

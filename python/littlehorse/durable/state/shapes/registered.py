@@ -44,7 +44,7 @@ def _restored(part: Any) -> Any:
 def held_form(cls: type) -> TypeForm | None:
     """Returns the form in which a run holds the instances of a class. A form that cannot restore them is of no use."""
     form = form_of(cls)
-    if form is not None and form.from_data is None:
+    if form is not None and (form.from_data is None or form.held_as is not None):
         return form.held_as
     return form
 

@@ -28,6 +28,7 @@ from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
 from littlehorse.server.search.run_index import RunIndex, whole_record
 from littlehorse.shard.scan import FORMAT, View
+from littlehorse.values.notes.secrets import has_secret_notes
 
 TITLE_VALUES_MAX = 4
 """More do not fit into a row of a list."""
@@ -152,7 +153,7 @@ def _masked(task: UserTaskRun) -> UserTaskRun:
 
 def _is_simple(variable: Variable) -> bool:
     """Returns whether a variable is masked as a whole, or a row has its value unchanged."""
-    has_parts = variable.value.WhichOneof("value") in ("struct", "array", "map")
+    has_parts = variable.value.WhichOneof("value") in ("struct", "array", "map") or has_secret_notes(variable.value)
     return variable.masked or (not has_parts and variable.value.ByteSize() <= _SIMPLE_BYTES_MAX)
 
 

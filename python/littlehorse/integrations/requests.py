@@ -2,13 +2,48 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import requests
 from requests.structures import CaseInsensitiveDict
 
+from littlehorse.values.notes.responses import (
+    WITHHELD_HEADER,
+    ResponseParts,
+    readable_header,
+    shown_url,
+    url_text,
+)
+from littlehorse.values.notes.stand_ins import withheld
 from littlehorse.values.registry.forms import add_later_form, add_state_form
-from littlehorse.values.registry.responses import ResponseParts, shown_url
+
+
+class _PartialHeaders(CaseInsensitiveDict):  # type: ignore[type-arg]
+    """Headers of which some have stayed behind."""
+
+    def __getitem__(self, name: str) -> str:
+        return readable_header(name, super().__getitem__(name))
+
+    def __contains__(self, name: object) -> bool:
+        return str(name).lower() in map(str.lower, self)
+
+    def copy(self) -> _PartialHeaders:
+        return _PartialHeaders(_header_data(self))
+
+    def __repr__(self) -> str:
+        return repr(_header_data(self))
+
+
+def _header_data(headers: Mapping[str, str]) -> dict[str, str]:
+    if isinstance(headers, _PartialHeaders):
+        return {name: CaseInsensitiveDict.__getitem__(headers, name) for name in headers}
+    return dict(headers)
+
+
+def _headers(data: dict[str, str]) -> CaseInsensitiveDict[str]:
+    is_partial = any(WITHHELD_HEADER in str(text) for text in data.values())
+    return _PartialHeaders(data) if is_partial else CaseInsensitiveDict(data)
 
 
 def _own_data(response: requests.Response) -> dict[str, Any]:
@@ -16,7 +51,7 @@ def _own_data(response: requests.Response) -> dict[str, Any]:
     parts = ResponseParts(
         response.status_code,
         response.reason,
-        list(response.headers.items()),
+        list(_header_data(response.headers).items()),
         None if content is False else content or b"",
         response.encoding,
         response.elapsed,
@@ -33,13 +68,15 @@ def _response(data: dict[str, Any]) -> requests.Response:
     response = requests.Response()
     response.status_code = parts.status_code
     response.reason = parts.reason
-    response.headers.update(parts.headers)
+    response.headers = _headers(dict(parts.headers))
+    if "set-cookie" in response.headers:
+        response.cookies = withheld("A cookie of a response")
     response.encoding = parts.encoding
     response.elapsed = parts.elapsed
     response.history = list(map(_response, data.get("history", ())))
     vars(response).update(_content=False if parts.content is None else parts.content, _content_consumed=True)
     if data.get("url"):
-        response.url = data["url"]
+        response.url = url_text(data["url"])
         response.request = _request([data.get("method"), data["url"]])
     return response
 
@@ -50,11 +87,13 @@ def _request_data(request: requests.PreparedRequest) -> list[str | None]:
 
 def _request(data: list[str | None]) -> requests.PreparedRequest:
     request = requests.PreparedRequest()
-    request.method, request.url = data
-    request.headers = CaseInsensitiveDict()
+    request.method = data[0]
+    request.url = url_text(data[1] or "")
+    request.headers = withheld("A header of a response's request")
+    request.body = withheld("The body of a response's request")
     return request
 
 
 add_later_form("requests.Response", requests.Response, _response_data, _response, dict[str, Any])
 add_state_form("requests.PreparedRequest", requests.PreparedRequest, _request_data, _request)
-add_state_form("requests.CaseInsensitiveDict", CaseInsensitiveDict, dict, CaseInsensitiveDict)
+add_later_form("requests.CaseInsensitiveDict", CaseInsensitiveDict, _header_data, _headers, dict[str, Any])

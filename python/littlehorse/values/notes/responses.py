@@ -3,27 +3,23 @@
 from __future__ import annotations
 
 import base64
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import unquote, urlsplit
 
-SECRET_HEADERS = ("auth", "cookie", "key", "location", "secret", "session", "signature", "token")
-"""Parts of the names of the headers that stay in the task."""
-
-_SECRET_PARAMETERS = (*SECRET_HEADERS, "appid", "credential", "pass", "sig")
-_PUBLIC_PHRASES = re.compile(
-    r"(continuation|next|page)[-_]?(token|key)|(cache|idempotency|partition|row|surrogate)[-_]?key"
-    r"|-authenticate|keyword|(limit|remaining|reset|input|output)-tokens"
-)
-"""The phrases for cursors, identifiers, challenges and quotas. The rest of a name may still suggest a secret."""
-
-_GRANT_PARAMETERS = ("code", "hmac", "jwt", "otp", "samlart", "samlresponse", "ticket")
-"""Whole names of further parameters with which a redirection grants access."""
+from littlehorse.values.notes.credentials import SECRET_HEADERS, SECRET_PARAMETERS, is_public_url, suggests_secret
+from littlehorse.values.notes.stand_ins import refuse_withheld, withheld
 
 _CREDENTIAL_LENGTH_MIN = 8
 """Length from which a credential is searched in the headers of a response. A shorter text may occur by chance."""
+
+
+WITHHELD_PATH = "/…"
+WITHHELD_HEADER = "*****"
+"""Is in the text of a header that has stayed behind, as a whole or in part."""
+
+URL_REST = "The path and query of a response's URL"
 
 
 class Request(Protocol):
@@ -36,47 +32,46 @@ class Request(Protocol):
 
 def shown_url(url: object, public_text: str = "") -> str:
     """Returns a URL without its user and query. Its path may be a secret too, unless a public text has it anyway."""
-    parts = urlsplit(str(url))
-    path = parts.path if parts.path in public_text else "/…"
+    parts = urlsplit(f"{url}")
+    is_shown = parts.path in public_text and not (parts.query and public_text == "/")
+    path = parts.path if is_shown else WITHHELD_PATH
     return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{path}"
 
 
-def _is_secret(name: str, secret_parts: tuple[str, ...]) -> bool:
-    rest = _PUBLIC_PHRASES.sub(" ", name.lower())
-    return any(part in rest for part in secret_parts)
+def url_text(shown: str) -> str:
+    """Returns a `shown_url` as a text that can only be printed if a part of it has stayed behind."""
+    text: str = withheld(URL_REST, shown) if shown.endswith(WITHHELD_PATH) else shown
+    return text
+
+
+def readable_header(name: str, text: str) -> str:
+    """Returns the text of a header, unless it has stayed behind."""
+    if WITHHELD_HEADER in text:
+        refuse_withheld(f"The header {name}")
+    return text
 
 
 def _credentials(request: Request) -> Iterator[str]:
-    url = urlsplit(str(request.url))
+    url = urlsplit(f"{request.url}")
     yield url.password or url.username or ""
     for parameter in url.query.split("&"):
         name, _, text = parameter.partition("=")
-        if _is_secret(name, _SECRET_PARAMETERS):
+        if suggests_secret(name, SECRET_PARAMETERS):
             yield from (text, unquote(text))
-    for name, text in (request.headers or {}).items():
-        if _is_secret(name, SECRET_HEADERS):
+    for name, text in request.headers.items() if isinstance(request.headers, Mapping) else ():
+        if suggests_secret(name, SECRET_HEADERS):
             yield (text.decode("latin-1") if isinstance(text, bytes) else text).rpartition(" ")[2]
-
-
-def _is_public_location(url: str) -> bool:
-    """Returns whether a URL has no user, fragment or secret parameter, not even in a URL within its query."""
-    address, _, query = url.partition("?")
-    authority = address.partition("//")[2].partition("/")[0]
-    if "@" in authority or "#" in url:
-        return False
-    names = (parameter.partition("=")[0] for parameter in re.split("[?&;#]", unquote(query).lower()))
-    return not any(name in _GRANT_PARAMETERS or _is_secret(name, _SECRET_PARAMETERS) for name in names)
 
 
 def _public_headers(headers: Iterable[tuple[str, str]], request: Request | None) -> Iterator[list[str]]:
     """Yields the headers that may leave the task. A server may repeat a credential in any of them, as in a link."""
     credentials = [] if request is None else list(_credentials(request))
     for name, text in headers:
-        is_plain_location = name.lower().endswith("location") and _is_public_location(text)
-        if is_plain_location or not _is_secret(name, SECRET_HEADERS):
+        is_plain_location = name.lower().endswith("location") and is_public_url(text) and text != WITHHELD_HEADER
+        if is_plain_location or not suggests_secret(name, SECRET_HEADERS):
             for credential in credentials:
                 if len(credential) >= _CREDENTIAL_LENGTH_MIN:
-                    text = text.replace(credential, "*****")
+                    text = text.replace(credential, WITHHELD_HEADER)
             yield [name, text]
 
 
@@ -93,15 +88,18 @@ class ResponseParts(NamedTuple):
 
     def to_data(self, request: Request | None) -> dict[str, Any]:
         """Returns the JSON that other programs see."""
-        data = {
+        headers = list(_public_headers(self.headers, request))
+        data: dict[str, object] = {
             "status_code": self.status_code,
             "reason": self.reason,
             "method": None if request is None else request.method,
             "url": None if request is None else shown_url(request.url, "/"),
-            "headers": list(_public_headers(self.headers, request)),
+            "headers": headers,
             "encoding": self.encoding,
             "elapsed_us": self.elapsed // timedelta.resolution,
         }
+        if names := {name for name, _ in self.headers} - {name for name, _ in headers}:
+            data["withheld"] = sorted(names)
         if self.content is None:
             return data
         try:
@@ -116,7 +114,8 @@ class ResponseParts(NamedTuple):
         return cls(
             data["status_code"],
             data.get("reason", ""),
-            [(name, text) for name, text in data.get("headers", ())],
+            [(name, text) for name, text in data.get("headers", ())]
+            + [(name, WITHHELD_HEADER) for name in data.get("withheld", ())],
             base64.b64decode(data["base64"]) if "base64" in data else content,
             data.get("encoding"),
             timedelta(microseconds=data.get("elapsed_us", 0)),

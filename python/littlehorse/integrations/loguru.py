@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import loguru
 from loguru._logger import Logger, context
 
+from littlehorse.durable.policies import (
+    CatchPolicy,
+    closure_of,
+)
 from littlehorse.values.registry.contexts import add_scope, register_context_variable
 from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.hooks import Hooks
 
+_LOGURU_OPTIONS = ("exception", "level", "reraise", "onerror", "exclude", "message")
 _ROOT: Any = loguru.logger
 
 
@@ -40,3 +47,14 @@ add_state_form(
 add_state_form("loguru.Contextualized", _Contextualized, lambda scope: scope.outer, _entered)
 register_context_variable(context, "loguru.context")
 add_scope("loguru", "contextualize", _Contextualized)
+
+
+def _wrapper_policy(closure: Mapping[str, Any]) -> CatchPolicy | None:
+    if "catcher" not in closure:
+        return None
+    given = closure_of(type(closure["catcher"]).__exit__)
+    options = {name: given[name] for name in _LOGURU_OPTIONS}
+    return {"logger": given["logger"], "options": options, "default": closure["default"]}
+
+
+HOOKS = Hooks(wrapper_policy=_wrapper_policy)

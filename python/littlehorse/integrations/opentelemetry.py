@@ -6,12 +6,17 @@ A loaded span has its ids, start, attributes and events, and the worker that end
 from __future__ import annotations
 
 import importlib.util
+from collections.abc import Mapping
 from typing import Any
 
 from opentelemetry import baggage, context, trace
 
+from littlehorse.durable.policies import (
+    SpanPolicy,
+)
 from littlehorse.values.registry.contexts import add_scope, register_context_variable
 from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.hooks import Hooks
 
 _OPTIONS = ("end_on_exit", "record_exception", "set_status_on_exception")
 _ARGUMENTS = ("name", "context", "kind", "attributes", "links", "start_time", *_OPTIONS[1:], _OPTIONS[0])
@@ -143,3 +148,13 @@ if importlib.util.find_spec("opentelemetry.sdk") is not None:
     from opentelemetry.sdk import trace as sdk
 
     add_state_form("opentelemetry.RecordedSpan", sdk.Span, _recorded_data, _recorded_span)
+
+
+def _wrapper_policy(closure: Mapping[str, Any]) -> SpanPolicy | None:
+    manager: Any = closure.get("self")
+    if getattr(getattr(manager, "func", None), "__name__", "") != "start_as_current_span":
+        return None
+    return {"tracer": manager.args[0], "args": manager.args[1:], "kwargs": manager.kwds}
+
+
+HOOKS = Hooks(wrapper_policy=_wrapper_policy)

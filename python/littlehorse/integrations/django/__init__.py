@@ -6,20 +6,20 @@ A query set arrives as a list.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextvars import ContextVar
-from datetime import tzinfo
-from typing import Any
+from collections.abc import Callable, Sized
+from typing import Any, cast
 
 from django.db.models import QuerySet
 from django.urls import reverse
 from django.utils import functional, text, translation
+from django.utils.safestring import SafeString
 
+from littlehorse.integrations.django.locale import keep_with_runs, language, time_zone
+from littlehorse.values.notes.records import objects_in
+from littlehorse.values.notes.stand_ins import add_plain_subclass
 from littlehorse.values.registry.contexts import register_context_variable
 from littlehorse.values.registry.forms import TypeForm, add_form
-
-language: ContextVar[str | None] = ContextVar("language", default=None)
-time_zone: ContextVar[tzinfo | None] = ContextVar("time_zone", default=None)
+from littlehorse.values.registry.hooks import Hooks
 
 
 def _reverse(view: Any, urlconf: Any = None, *arguments: Any, **named: Any) -> Any:
@@ -61,9 +61,19 @@ def _lazy_string(data: list[Any]) -> Any:
     return _REBUILDERS[rebuilder](function, *arguments)
 
 
+def _with_queries_sent(result: object) -> object:
+    """Fills the cache of each query set in a result. Django refuses to query in an event loop."""
+    for part in objects_in(result):
+        if issubclass(type(part), QuerySet):
+            len(cast(Sized, part))
+    return list(result) if isinstance(result, QuerySet) else result
+
+
+HOOKS = Hooks(before_workflow=keep_with_runs, after_task=_with_queries_sent)
 _HELD = TypeForm("django.lazy", functional.Promise, _lazy_data, _lazy_string, is_passed=False)
 add_form(_HELD)
 add_form(TypeForm("django.Promise", functional.Promise, _plain_text, None, str, held_as=_HELD))
 add_form(TypeForm("django.QuerySet", QuerySet, list, None, list))
 register_context_variable(language, "django.language")
 register_context_variable(time_zone, "django.time_zone")
+add_plain_subclass(SafeString, refused=("__html__",))  # data must not declare a text as safe

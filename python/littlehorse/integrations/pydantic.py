@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import pydantic
@@ -9,6 +10,7 @@ import pydantic.networks
 import pydantic_core
 
 from littlehorse.values.registry.forms import TypeForm, add_form, form_named, register_type
+from littlehorse.values.registry.hooks import Hooks
 
 _HIDDEN = "*" * 10
 
@@ -37,3 +39,14 @@ register_type(pydantic.ByteSize, int, pydantic.ByteSize, name="pydantic.ByteSize
 
 _timezone = form_named("timezone")
 add_form(TypeForm("pydantic_core.TzInfo", pydantic_core.TzInfo, _timezone.to_data, _timezone.from_data, float))
+
+
+def _wrapper_policy(closure: Mapping[str, Any]) -> Mapping[str, object] | None:
+    """Returns a `ValidationPolicy`."""
+    validator: Any = getattr(closure.get("wrapper"), "__self__", None)
+    if not hasattr(validator, "validate_return"):
+        return None
+    return {"config": validator.config_wrapper.config_dict.copy(), "validate_return": validator.validate_return}
+
+
+HOOKS = Hooks(wrapper_policy=_wrapper_policy)

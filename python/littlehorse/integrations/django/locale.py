@@ -9,6 +9,7 @@ from __future__ import annotations
 import gettext
 import threading
 from contextvars import ContextVar
+from datetime import tzinfo
 from typing import Any
 
 from django.core.signals import setting_changed
@@ -16,7 +17,9 @@ from django.utils import timezone
 from django.utils.translation import trans_real
 
 from littlehorse.durable.machine.scope import scope
-from littlehorse.values.registry.libraries.django import language, time_zone
+
+language: ContextVar[str | None] = ContextVar("language", default=None)
+time_zone: ContextVar[tzinfo | None] = ContextVar("time_zone", default=None)
 
 _NO_TRANSLATION = ""
 """The language after `deactivate_all`."""

@@ -2,6 +2,6 @@
 
 import httpx2
 
-from littlehorse.values.registry.libraries.httpx_family import add_forms
+from littlehorse.integrations.httpx_family import add_forms
 
 add_forms(httpx2)

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import stripe
 
 from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.hooks import Hooks
 
 _CREDENTIALS = ("api_key", "headers")
 
 
 def _data(answer: stripe.StripeObject) -> dict[str, Any]:
+    if isinstance(answer, dict):  # as in earlier releases, whose `to_dict` is deprecated and shallow
+        return dict(json.loads(json.dumps(answer)))
     return answer.to_dict()
 
 
@@ -33,4 +37,22 @@ def _answer(data: dict[str, Any], details: dict[str, Any] | None = None) -> Any:
     )
 
 
-add_form(TypeForm("stripe.StripeObject", stripe.StripeObject, _data, _answer, dict[str, Any], _request_details))
+def _error_attributes(value: object) -> dict[str, object] | None:
+    """Returns a part of the answer, which the exception has as JSON anyway."""
+    if not isinstance(value, stripe.StripeObject):
+        return None
+    return {name: value[name] for name in _data(value)}
+
+
+HOOKS = Hooks(error_attributes=_error_attributes)
+add_form(
+    TypeForm(
+        "stripe.StripeObject",
+        stripe.StripeObject,
+        _data,
+        _answer,
+        dict[str, Any],
+        _request_details,
+        serves_exceptions=False,
+    )
+)

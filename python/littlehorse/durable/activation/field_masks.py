@@ -1,0 +1,58 @@
+"""Decides which parts of a value with masked fields are public, and which columns Variables hide (03/E-3111)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+
+from littlehorse.durable.format.flows import FIELD_SEPARATOR, INSIDE, Flows, Source
+from littlehorse.durable.format.notes import PartialMask
+from littlehorse.model import VariableValue
+from littlehorse.values.classes import is_row_class
+from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.notes.records import objects_in
+from littlehorse.values.notes.secrets import ANY_KEY, STARS, paths_where, secret_paths, with_masked_paths, with_stars
+
+_PATHS_MAX = 64
+"""Number of secret places from which a value is masked as a whole, because each change of the run stores them."""
+
+
+def partial_mask(root: Source, value: VariableValue, flows: Flows, earlier: PartialMask | None) -> PartialMask | None:
+    """Returns the mask of a source that has given a further value; None if all of it must be masked."""
+    hidden = secret_paths(value)
+    if earlier is None:
+        read = {source for source in _all_sources(flows) if source.startswith(root + FIELD_SEPARATOR)}
+        earlier = PartialMask(hidden=[], public=sorted(read))
+    all_hidden = earlier["hidden"] + [path for path in hidden if path not in earlier["hidden"]]
+    if [] in hidden or len(all_hidden) > _PATHS_MAX:
+        return None
+    data = with_stars(data_of_message(value), hidden)
+    public = [source for source in earlier["public"] if _is_public(data, source.split(FIELD_SEPARATOR)[1:])]
+    return PartialMask(hidden=all_hidden, public=public)
+
+
+def _all_sources(flows: Flows) -> Iterator[Source]:
+    calls = (call for by_line in flows["arguments"].values() for call in by_line.values())
+    for table in (flows["results"], flows["variables"], flows["lines"], *calls):
+        for sources in table.values():
+            yield from sources
+
+
+def _is_public(data: object, keys: Sequence[str]) -> bool:
+    """Returns whether keys lead only to data without secrets. A name that the JSON lacks may be any property."""
+    if not isinstance(data, (dict, list)):
+        return data != STARS
+    if not keys or keys[0] in (ANY_KEY, INSIDE):
+        return all(_is_public(part, keys[1:]) for part in (data.values() if isinstance(data, dict) else data))
+    if isinstance(data, dict) and keys[0] in data:
+        return _is_public(data[keys[0]], keys[1:])
+    return _is_public(data, ())
+
+
+def without_columns(value: object, shown: bytes, columns: Collection[str]) -> bytes:
+    """Returns a serialized Variable with some columns masked, if it has any rows."""
+    if not any(is_row_class(type(part)) for part in objects_in(value)):
+        return shown
+    data = data_of_message(VariableValue.FromString(shown))
+    paths = paths_where(data, lambda key, _: key in columns)
+    # Any path makes the notes secret, which have the related rows.
+    return with_masked_paths(shown, paths or [[name] for name in columns])

@@ -1,0 +1,84 @@
+"""Has all that the SDK knows about other libraries: one module for each, and this table (decision 086).
+
+The core imports a module by its name when a value, a decorator or stored data needs its library, and never names a
+library itself. Data can have nothing else imported.
+
+To support a further library:
+
+1. Add its row to `LIBRARIES`. `make test-versions` then tests both ends of its range.
+2. Write the module that has the name of its package; `stripe.py` is a short example. It registers a form for each
+   class (`values/registry/forms.py`), its context variables (`contexts.py`), and any other hooks (`hooks.py`).
+3. Add its values to `tests/durable/values/all_borders/samples.py`.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Library(NamedTuple):
+    """What the core must know about a library before it imports the module for it."""
+
+    distribution: str = ""
+    """Its name for pip; empty if there is no version to check."""
+    oldest: str = ""
+    below: str = ""
+    """The first version that is refused. Only a module that depends on private names has such a limit."""
+    module: str = ""
+    """Our module, if it has another name than the package."""
+    has_contexts: bool = False
+    """Whether it registers context variables, so that each workflow that uses the package needs it."""
+    has_decorators: bool = False
+    retry_factories: tuple[str, ...] = ()
+    """Its functions that return retrying decorators."""
+    lazy_module: str = ""
+    """Its module with values that query a database when they are read."""
+    has_url_objects: bool = False
+    """Whether the URLs in its exceptions have attributes for their parts."""
+
+    @property
+    def requirement(self) -> str:
+        """The supported versions, as pip takes them."""
+        return f"{self.distribution}>={self.oldest}" + (f",<{self.below}" if self.below else "")
+
+
+LIBRARIES = {
+    "backoff": Library("backoff", "2.1.2", "3", has_decorators=True, retry_factories=("on_exception", "on_predicate")),
+    "dateutil": Library("python-dateutil", "2.8.1", "3"),
+    "django": Library("django", "4.2", "7", has_contexts=True, lazy_module="django.db.models.query"),
+    "httpx": Library("httpx", "0.24.0", "1", has_url_objects=True),
+    "httpx2": Library("httpx2", "2.0.0", "3", has_url_objects=True),
+    "loguru": Library("loguru", "0.7.0", "1", has_contexts=True, has_decorators=True),
+    "numpy": Library("numpy", "1.24.0"),
+    "opentelemetry": Library("opentelemetry-api", "1.24.0", "2", has_contexts=True, has_decorators=True),
+    "pandas": Library("pandas", "2.0.0"),
+    "pendulum": Library("pendulum", "3.0.0"),
+    "pydantic": Library(has_decorators=True),  # the core checks its version for each model
+    "pydantic_core": Library(module="pydantic"),
+    "pytz": Library("pytz", "2020.1"),
+    "requests": Library("requests", "2.32.0", "3"),
+    "sqlalchemy": Library("sqlalchemy", "2.0.14", "3"),
+    "sqlite3": Library(),
+    "stamina": Library("stamina", "25.2.0", "28", has_decorators=True, retry_factories=("retry",)),
+    "stripe": Library("stripe", "11.0.0", "19"),
+    "structlog": Library("structlog", "23.1.0", "28", has_contexts=True),
+    "tenacity": Library("tenacity", "8.4.2", "10", has_decorators=True, retry_factories=("retry",)),
+}
+"""By the names of their packages, with which the names of their forms begin."""
+
+RETRY_ENGINE = "tenacity"
+"""The package whose strategies make up the policy of a retry loop."""
+
+
+class OrmMarks(NamedTuple):
+    """Recognises the classes of the ORM without importing it."""
+
+    package: str
+    module: str
+    mapped_attribute: str
+    """The attribute of each class with a table."""
+    base_attribute: str
+    """The attribute that their base classes have too."""
+
+
+ORM = OrmMarks("sqlalchemy", "sqlalchemy.orm", "_sa_class_manager", "_sa_registry")

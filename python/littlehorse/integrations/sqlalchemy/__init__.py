@@ -1,0 +1,43 @@
+"""Passes and holds the rows of SQLAlchemy and SQLModel, so that tasks see what plain calls would show them.
+
+| File | Contents |
+|---|---|
+| `state.py` | reads and sets what SQLAlchemy knows about one row |
+| `table.py` | writes that into the notes of a value, and applies it |
+| `held.py` | does the same for the state of a run |
+| `sessions.py` | expires stale values when a row enters a session, and refuses a lost update |
+| `recorder.py` | finds what a task has committed |
+| `callers.py` | gives that to the rows of its caller |
+| `forms.py` | the results of queries, and mutable containers |
+"""
+
+from littlehorse.integrations.sqlalchemy import callers, forms, held, recorder, state, table  # noqa: F401
+from littlehorse.values.registry.hooks import Hooks
+
+
+class _SqlAlchemy:
+    """Implements `Orm`."""
+
+    blank_row = staticmethod(state.blank_row)
+    column_names = staticmethod(state.column_names)
+    expired_columns = staticmethod(state.expired_columns)
+    identity_of = staticmethod(state.identity_of)
+    unsaved_values = staticmethod(state.unsaved_values)
+    columns_of = staticmethod(table.columns_of)
+    entry_of = staticmethod(table.entry_of)
+    held_attributes = staticmethod(held.held_attributes)
+    fill_held = staticmethod(held.fill_held)
+    is_collection_class = staticmethod(held.is_collection_class)
+    collection_parts = staticmethod(held.collection_parts)
+    blank_collection = staticmethod(held.blank_collection)
+    fill_collection = staticmethod(held.fill_collection)
+    apply_report = staticmethod(callers.apply_report)
+    hand_over = staticmethod(callers.hand_over)
+    recorder_for = staticmethod(recorder.Recorder)
+
+    @staticmethod
+    def link(entries: list[table.Entry], rows: dict[int, object]) -> None:
+        table.RowLinker(entries, rows).link()
+
+
+HOOKS = Hooks(orm=_SqlAlchemy())

@@ -1,0 +1,170 @@
+"""Finds what a task has committed to the rows in its arguments, and which of their values it has left stale."""
+
+from __future__ import annotations
+
+import weakref
+from typing import Any
+
+from sqlalchemy import event
+from sqlalchemy.orm import Session
+
+from littlehorse.integrations.sqlalchemy import sessions, state
+from littlehorse.integrations.sqlalchemy.table import Entry, link_of
+from littlehorse.values.notes import records
+from littlehorse.values.notes.classes import name_of_class
+from littlehorse.values.notes.describing import is_kept
+from littlehorse.values.registry.hooks import Keys
+
+_recorders: weakref.WeakValueDictionary[int, Recorder] = weakref.WeakValueDictionary()
+"""By the ids of their rows."""
+
+
+class _Followed:
+    """One row. A row that the task has linked to the received ones has a negative number."""
+
+    def __init__(self, number: int, row: object) -> None:
+        self.number = number
+        self.row = row
+        self.received = state.snapshot_of(row) if number >= 0 else {}
+        self.unsaved = set(state.unsaved_attributes(row))
+        """The attributes whose values in the row no commit has confirmed."""
+        self.seen: dict[str, Any] = dict(self.received)
+        """The latest values that the database is known to have had, and those that have arrived."""
+        self.identity = state.identity_of(row)
+        self.was_attached = number < 0
+        self.is_committed = False
+
+    def look(self) -> None:
+        """Records the saved values. A relationship or a deferred column that the task only loads is no update."""
+        mapper = state.state_of(self.row).mapper
+        changed = self.unsaved | state.previous_values(self.row).keys()
+        for name, value in state.snapshot_of(self.row).items():
+            is_usual = name in mapper.column_attrs and not mapper.column_attrs[name].deferred
+            if name not in changed and (is_usual or name in self.seen or self.number < 0):
+                self.seen[name] = value
+
+    def on_commit(self) -> None:
+        """Records what has been written. A value that the database has computed is unknown until it is loaded."""
+        written = state.snapshot_of(self.row)
+        for name in self.unsaved:
+            self.seen.pop(name, None)
+        self.seen |= {name: value for name, value in written.items() if name in self.unsaved}
+        self.unsaved = set()
+        self.identity = state.identity_of(self.row)
+        self.is_committed = True
+        self.look()
+
+    def changes(self) -> dict[str, object]:
+        """Returns the attributes that have other values than the task has received."""
+        relationships = state.relationships_of(self.row)
+        return {
+            name: value
+            for name, value in self.seen.items()
+            if name not in self.received
+            or not (_has_same_rows if name in relationships else is_kept)(value, self.received[name])
+        }
+
+
+def _has_same_rows(first: object, second: object) -> bool:
+    if type(first) is list and type(second) is list:
+        return list(map(id, first)) == list(map(id, second))
+    return first is second
+
+
+class Recorder:
+    """Follows the rows that an attempt has received, which are given by their tickets."""
+
+    def __init__(self, received: dict[int, object], is_retry: bool) -> None:
+        self._followed = [_Followed(ticket, row) for ticket, row in received.items()]
+        self._is_retry = is_retry
+        self._by_id: dict[int, _Followed] = {}
+
+    def watch(self) -> None:
+        """See `RowRecorder`."""
+        self._by_id = {id(followed.row): followed for followed in self._followed}
+        for followed in self._followed:
+            _recorders[id(followed.row)] = self
+            if self._is_retry:
+                sessions.repeated.add(state.state_of(followed.row))
+
+    def on_attach(self, row: object) -> None:
+        """Records that a session has got a row."""
+        self._by_id[id(row)].was_attached = True
+
+    def on_flush(self, session: Session) -> None:
+        """Records the attributes that are about to be written."""
+        for row in (*session.new, *session.dirty):
+            if followed := self._by_id.get(id(row)):
+                followed.unsaved.update(state.previous_values(row))
+
+    def on_commit(self, session: Session) -> None:
+        """Records the rows of a session, which is about to expire them."""
+        for followed in self._followed:  # it grows
+            if state.session_of(followed.row) is session and state.identity_of(followed.row) is not None:
+                followed.on_commit()
+                for name in state.relationships_of(followed.row).keys() & followed.seen.keys():
+                    link_of(followed.seen[name], self._number)
+
+    def _number(self, row: object) -> int:
+        if id(row) not in self._by_id:
+            self._by_id[id(row)] = _Followed(-len(self._followed), row)
+            self._followed.append(self._by_id[id(row)])
+        return self._by_id[id(row)].number
+
+    def report(self, has_failed: bool) -> tuple[Keys, dict[int, Entry]]:
+        """See `RowRecorder`."""
+        saved: Keys = {}
+        updates = {}
+        for followed in self._followed:  # it grows
+            if followed.identity is None and followed.number >= 0:
+                continue
+            if followed.was_attached:
+                followed.look()
+                updates[followed.number] = self._entry(followed, has_failed)
+            elif self._is_retry:  # an earlier attempt may have committed it
+                updates[followed.number] = Entry(stale=sorted(followed.received))
+            if followed.is_committed and followed.number >= 0:
+                columns = updates[followed.number].get("columns", {})
+                keys = state.generated_columns(followed.row)
+                saved[followed.number] = {name: value for name, value in columns.items() if name in keys}
+        return saved, updates
+
+    def _entry(self, followed: _Followed, has_failed: bool) -> Entry:
+        row = followed.row
+        entry = Entry(stale=sorted(followed.seen.keys() - vars(row).keys()))
+        unloaded = followed.received.keys() - followed.seen.keys()
+        if not (has_failed or followed.is_committed):  # a rollback has discarded the caller's changes
+            unloaded |= followed.unsaved - vars(row).keys()
+        if unloaded:
+            entry["unloaded"] = sorted(unloaded)
+        if followed.number < 0:
+            entry.update({"model": name_of_class(type(row)), "columns": {}, "unset": records.unset_fields(row)})
+            if followed.identity is not None:
+                entry["identity"] = list(followed.identity)
+        relationships = state.relationships_of(row)
+        for name, value in followed.changes().items():
+            if name in relationships:
+                entry.setdefault("related", {})[name] = link_of(value, self._number)
+            else:
+                entry.setdefault("columns", {})[name] = value
+        return entry
+
+
+@event.listens_for(Session, "after_attach")
+def _on_attach(session: Session, row: object) -> None:
+    if (recorder := _recorders.get(id(row))) is not None:
+        recorder.on_attach(row)
+        session.info.setdefault(__name__, weakref.WeakSet()).add(recorder)
+
+
+@event.listens_for(Session, "before_flush")
+def _on_flush(session: Session, _context: object, _instances: object) -> None:
+    for recorder in session.info.get(__name__, ()):
+        recorder.on_flush(session)
+
+
+@event.listens_for(Session, "after_commit")
+def _on_commit(session: Session) -> None:
+    if not session.in_nested_transaction():  # the release of a savepoint can still be rolled back
+        for recorder in session.info.get(__name__, ()):
+            recorder.on_commit(session)

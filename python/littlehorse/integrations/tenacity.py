@@ -1,0 +1,106 @@
+"""Reads the policies of tenacity, and registers the outcome of an attempt, which has a lock."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping, Sequence
+from types import FunctionType, SimpleNamespace
+from typing import Any
+
+import tenacity
+from tenacity import Future
+
+from littlehorse.durable.policies import (
+    LibraryFunction,
+    Policy,
+    closure_of,
+    package_of,
+    source_name,
+    tenacity_options,
+)
+from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.hooks import Hooks
+
+_TENACITY_OPTIONS = (
+    "sleep", "stop", "wait", "retry", "before", "after", "before_sleep", "reraise", "retry_error_cls",
+    "retry_error_callback",
+)  # fmt: skip
+_TENACITY_DEFAULTS = ("_portable_async_sleep", "before_nothing", "after_nothing", "before_sleep_nothing")
+_TYPE_CONDITIONS = ("retry_if_exception_type", "retry_if_not_exception_type", "retry_unless_exception_type")
+_MESSAGE_CONDITIONS = ("retry_if_exception_message", "retry_if_not_exception_message")
+_TENACITY_LOGS = ("before_log", "after_log", "before_sleep_log")
+
+
+def storable_option(value: Any) -> object:
+    """Replaces what has a closure of tenacity. Its other strategies are plain instances."""
+    if package_of(value) != "tenacity":
+        return value
+    name = value.__qualname__.partition(".")[0] if type(value) is FunctionType else type(value).__name__
+    if name in _TENACITY_DEFAULTS:
+        return None
+    if name in _TENACITY_LOGS:
+        return LibraryFunction(name, closure_of(value))
+    if name in _TYPE_CONDITIONS:
+        return LibraryFunction(name, {"exception_types": value.exception_types})
+    if name in _MESSAGE_CONDITIONS:
+        return LibraryFunction(name, _message_options(value))
+    if name in ("retry_any", "retry_all"):
+        return type(value)(*map(storable_option, value.retries))
+    return value
+
+
+def _message_options(condition: Any) -> dict[str, object]:
+    if hasattr(condition, "match"):
+        return {"message": condition.message, "match": condition.match}
+    closure = closure_of(condition.predicate)  # tenacity 9.1 and earlier
+    if "if_predicate" in closure:
+        closure = closure_of(closure["if_predicate"])
+    return {"message": closure.get("message"), "match": closure.get("prog")}
+
+
+def _wrapper_policy(closure: Mapping[str, Any]) -> Policy | None:
+    retrying = closure.get("self")
+    return _loop_policy(retrying) if type(retrying) is tenacity.AsyncRetrying else None
+
+
+def _call_tenacity(function: LibraryFunction, state: object) -> object:
+    return getattr(tenacity, function.name)(**function.options)(state)
+
+
+def _log_with_tenacity(function: LibraryFunction, state: Any) -> None:
+    shown = copy.copy(state)
+    if state.fn is not None:
+        shown.fn = SimpleNamespace(__qualname__=source_name(state.fn), __module__=None)
+    _call_tenacity(function, shown)
+
+
+def _loop_policy(loop: object) -> Policy:
+    options = {name: getattr(loop, name) for name in _TENACITY_OPTIONS}
+    options["name"] = getattr(loop, "_name", None)
+    options["enabled"] = getattr(loop, "enabled", True)
+    return tenacity_options(options)
+
+
+def _restore_last_attempt(names: Sequence[str], attributes: dict[str, object]) -> None:
+    """Rebuilds the failed attempt in a `RetryError`, whose exception has arrived as the cause."""
+    number = getattr(attributes.get("last_attempt"), "__dict__", {}).get("attempt_number")
+    cause = attributes.get("__cause__")
+    if "tenacity.RetryError" in names and number is not None and isinstance(cause, BaseException):
+        attributes["last_attempt"] = Future.construct(number, cause, True)
+
+
+def _outcome_data(outcome: Future) -> list[object]:
+    return [outcome.attempt_number, outcome.exception() if outcome.failed else outcome.result(), outcome.failed]
+
+
+add_state_form("tenacity.Future", Future, _outcome_data, lambda data: Future.construct(*data))
+HOOKS = Hooks(
+    complete_error=_restore_last_attempt,
+    wrapper_policy=_wrapper_policy,
+    loop_policy=_loop_policy,
+    storable_option=storable_option,
+    functions={
+        **dict.fromkeys((*_TYPE_CONDITIONS, *_MESSAGE_CONDITIONS), _call_tenacity),
+        **dict.fromkeys(_TENACITY_LOGS, _log_with_tenacity),
+    },
+)

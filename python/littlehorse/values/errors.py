@@ -1,0 +1,80 @@
+"""Rebuilds an exception without its constructor, and raises the error for a part of a value that has not arrived.
+
+A raised exception (`durable/activation/exceptions.py`) and one that is passed as a value (`notes/exceptions.py`) have
+different stored forms. Both are built here.
+"""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from types import MemberDescriptorType
+from typing import NoReturn
+
+RECEIVED = "_lh_received"
+"""Attribute of what has been rebuilt without its class: the JSON text of what it passes on about it."""
+
+TEXT = "_lh___str__"
+"""Attribute with the text of an exception whose class cannot compute it."""
+
+LINKS = ("__cause__", "__context__")
+
+Group = tuple[str, Sequence[BaseException]]
+"""The message and the members of a group."""
+
+
+class MissingPart(TypeError):
+    """Code has used a part of a value that has stayed with its sender."""
+
+
+run_enders: list[Callable[[str], None]] = []
+"""Functions that end the current run, if there is one. A workflow must not catch what Python would not have raised."""
+
+
+def refuse_use(reason: str) -> NoReturn:
+    """Ends the current run, or else raises MissingPart."""
+    for end_run in run_enders:
+        end_run(reason)
+    raise MissingPart(reason)
+
+
+def stand_in_class(name: str, bases: tuple[type, ...], replaced: Iterable[str]) -> type:
+    """Returns a new class for an exception whose own one is unknown. Its instances have the `replaced` members."""
+    module, _, own_name = name.rpartition(".")
+    members: dict[str, object] = {"__module__": module or "builtins"}
+    for member in replaced:
+        if member in ("__str__", "__repr__"):
+            members[member] = lambda error, member=member: vars(error)[f"_lh_{member}"]
+        elif not member.startswith("_"):
+            members[member] = None  # hides the property of a base class from the attribute of the instance
+    return type(own_name, bases, members)
+
+
+def new_exception(cls: type, group: Group | None = None) -> BaseException:
+    """Creates an exception without its constructor. Raises TypeError for a native class that needs arguments."""
+    if not issubclass(cls, BaseException):
+        raise ValueError(f"{cls.__name__} is no exception")
+    base: type = cls
+    while vars(builtins).get(base.__name__) is not base:
+        base = base.__base__ or BaseException
+    assert issubclass(base, BaseException)
+    return base.__new__(cls, *group or ())
+
+
+def set_attributes(error: BaseException, attributes: Mapping[str, object]) -> None:
+    """Sets the attributes of an exception without running a property."""
+    for name, value in attributes.items():
+        if name == "args" or name in LINKS or type(getattr(type(error), name, None)) is MemberDescriptorType:
+            with contextlib.suppress(AttributeError, TypeError):  # a group has its members, and a number may be masked
+                object.__setattr__(error, name, (value,) if name == "args" and type(value) is not tuple else value)
+        else:
+            vars(error)[name] = value
+
+
+def has_text(error: BaseException, text: str) -> bool:
+    """Returns whether a rebuilt exception has the text of the original."""
+    try:
+        return str(error) == text
+    except Exception:  # its `__str__` needs an attribute that has stayed behind
+        return False

@@ -1,0 +1,186 @@
+"""Loads the modules in `integrations/`, and declares what the core may ask of them besides their forms.
+
+These hooks are private to the package.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import os
+import re
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from littlehorse.integrations import LIBRARIES, ORM, Library
+from littlehorse.values.converter import UnsupportedAnnotation
+
+UNCHECKED_SETTING = "LH_UNCHECKED_LIBRARIES"
+_LAZY_MODULES = {library.lazy_module: package for package, library in LIBRARIES.items() if library.lazy_module}
+
+SentChanges = list[tuple[object, bool, dict[str, Any]]]
+"""For each row in the arguments of a call: the row, whether it was new, and its unsaved values. A run stores this."""
+
+Keys = dict[int, dict[str, object]]
+"""For the position of each committed row among these, the key columns that have changed."""
+
+Updates = dict[int, Any]
+"""By the same positions, what else a task has learnt about the rows. Only the ORM reads it."""
+
+
+class UnsupportedLibrary(UnsupportedAnnotation):
+    """A library whose version is outside the range of its integration (03/E-3105)."""
+
+
+class RowRecorder(Protocol):
+    """Follows the rows that one attempt has received."""
+
+    def watch(self) -> None:
+        """Begins to follow them in this process."""
+
+    def report(self, has_failed: bool) -> tuple[Keys, Updates]:
+        """Returns what their sender must learn."""
+
+
+class Orm(Protocol):
+    """An ORM, whose instances of mapped classes are called *rows*."""
+
+    # The fields of one row
+    def blank_row(self, cls: type, /) -> object:
+        """Returns an instance without columns."""
+
+    def column_names(self, row: object, /) -> set[str]:
+        """Returns the attributes that are columns."""
+
+    def columns_of(self, row: object, /) -> dict[str, object]:
+        """Returns the columns to pass. An open session loads what its commit has expired."""
+
+    def expired_columns(self, row: object, /) -> set[str]:
+        """Returns the columns that a session would load when they are read."""
+
+    def identity_of(self, row: object, /) -> tuple[object, ...] | None:
+        """Returns the primary key; None for a new row."""
+
+    def unsaved_values(self, row: object, /) -> dict[str, object]:
+        """Returns what the next flush must write."""
+
+    # The rows in a value
+    def entry_of(self, row: object, number_of: Callable[[object], int], is_in_json: bool, /) -> Mapping[str, object]:
+        """Returns all that the JSON of a value does not say about a row."""
+
+    def link(self, table: Any, rows: dict[int, object], /) -> None:
+        """Applies such entries to the rows that have been read."""
+
+    # The rows in a run's state
+    def held_attributes(self, row: object, /) -> dict[str, object]:
+        """Returns what a run stores of a row."""
+
+    def fill_held(self, row: object, attributes: dict[str, object], /) -> None:
+        """Reverses `held_attributes`."""
+
+    def is_collection_class(self, cls: type, /) -> bool:
+        """Returns whether a class is that of the collections in relationships."""
+
+    def collection_parts(self, collection: object, /) -> list[object]:
+        """Returns the three arguments of `blank_collection`, followed by the members."""
+
+    def blank_collection(self, row: object, name: str | None, is_default: bool, /) -> object:
+        """Returns an empty collection for a relationship."""
+
+    def fill_collection(self, collection: object, members: Sequence[object], /) -> None:
+        """Sets the members without reporting a change."""
+
+    # Before and after a call
+    def recorder_for(self, rows: dict[int, object], is_retry: bool, /) -> RowRecorder:
+        """Returns the recorder for the rows that a task has received."""
+
+    def apply_report(self, sent: SentChanges, saved: Keys, updates: Updates, is_complete: bool, /) -> set[str]:
+        """Updates the caller's rows, and returns the names of the columns whose values have come back."""
+
+    def hand_over(self, rows: Iterable[object], /) -> None:
+        """Records that another run has got copies of some rows, of whose fate nothing will be known."""
+
+
+@dataclass(frozen=True)
+class Hooks:
+    """What an integration does besides registering forms and context variables. Each hook is optional."""
+
+    before_workflow: Callable[[], None] | None = None
+    """Is called before a workflow that uses the package is first executed."""
+    after_task: Callable[[object], object] | None = None
+    """Returns the result of a plain function with its lazy parts loaded. It runs in the function's thread."""
+    error_attributes: Callable[[object], dict[str, object] | None] | None = None
+    """Returns what one of its objects gives as a part of an exception; None for the usual numbers and flags."""
+    complete_error: Callable[[Sequence[str], dict[str, object]], None] | None = None
+    """Completes the attributes of one of its exceptions, given the names of the class and its bases."""
+    wrapper_policy: Callable[[Mapping[str, Any]], Mapping[str, object] | None] | None = None
+    """Reads the options of a decorator from the closure of its wrapper (`durable/policies.py`)."""
+    loop_policy: Callable[[object], Mapping[str, object]] | None = None
+    """Reads those of a retry loop."""
+    storable_option: Callable[[object], object] | None = None
+    """Returns one of its objects as a part of a policy."""
+    functions: Mapping[str, Callable[..., object]] = field(default_factory=dict)
+    """What a stored `LibraryFunction` may call, by name."""
+    orm: Orm | None = None
+
+
+_NO_HOOKS = Hooks()
+
+
+def load_library(package: str) -> Hooks:
+    """Registers the types of a package, and returns its `HOOKS`. Raises ImportError or UnsupportedLibrary."""
+    if package not in LIBRARIES:
+        return _NO_HOOKS
+    _require_supported(LIBRARIES[package])
+    module = importlib.import_module(f"littlehorse.integrations.{LIBRARIES[package].module or package}")
+    return getattr(module, "HOOKS", _NO_HOOKS)
+
+
+def _release_of(version: str) -> tuple[int, ...]:
+    numbers = [int(digits) for digits in re.findall("[0-9]+", version)]
+    return (*numbers, 0, 0)[:3]
+
+
+@functools.cache
+def _require_supported(library: Library) -> None:
+    if not library.distribution or library.distribution in os.environ.get(UNCHECKED_SETTING, "").split(","):
+        return
+    from importlib import metadata  # it is slow to import
+
+    try:
+        version = metadata.version(library.distribution)
+    except metadata.PackageNotFoundError:  # a bundled program has no metadata, and the import reports a missing package
+        return
+    release = _release_of(version)
+    if release < _release_of(library.oldest) or (library.below and release >= _release_of(library.below)):
+        raise UnsupportedLibrary(
+            f"{library.distribution} {version} is not supported: install '{library.requirement}', "
+            f"or set {UNCHECKED_SETTING}={library.distribution} to use it at your own risk"
+        )
+
+
+@functools.cache
+def orm() -> Orm:
+    """Returns the ORM. Call it only for a row, because it imports the library."""
+    found = load_library(ORM.package).orm
+    assert found is not None
+    return found
+
+
+def is_collection_class(cls: type) -> bool:
+    """Returns whether a class is that of the collections in the relationships of rows."""
+    return str(cls.__module__).partition(".")[0] == ORM.package and orm().is_collection_class(cls)
+
+
+def with_lazy_parts_loaded(result: object) -> object:
+    """Prepares a result in the thread of its function, because it is written in the event loop."""
+    for module, package in _LAZY_MODULES.items():
+        if module in sys.modules and type(result) not in (type(None), bool, int, float, str):
+            try:
+                after_task = load_library(package).after_task
+            except UnsupportedLibrary:  # the writer reports that if the result has a value of the library
+                continue
+            result = result if after_task is None else after_task(result)
+    return result
