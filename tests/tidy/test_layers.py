@@ -135,7 +135,6 @@ LAYERS: dict[str, Sequence[str]] = {
 PROGRAMS = ("web.dashboard.__main__",)
 # Packages whose `__init__.py` exports names of their parts.
 FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
-FACADES = ("durable.__init__", "durable.compiler.__init__")
 # The table of libraries, which imports nothing. Any layer may read it, and loads the modules beside it by name.
 TABLE = "integrations.__init__"
 # Imports that may point up, because what users hold has methods that the higher layers implement.

@@ -57,7 +57,7 @@ from littlehorse.durable.options import (
     workflow_overrides,
 )
 from littlehorse.durable.schedule import own_schedules
-from littlehorse.durable.signatures import as_passed, inner_parameters, parameter_names, with_mask
+from littlehorse.durable.signatures import as_passed, inner_parameters, masked_fields, parameter_names, with_mask
 from littlehorse.durable.task_defaults import defaults_for
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
@@ -69,7 +69,7 @@ from littlehorse.values.compiled.direct_calls import (
     passed_workflow_result,
     with_passed_arguments,
 )
-from littlehorse.values.notes.annotations import has_secrets
+from littlehorse.values.passing.masked_fields import masked_paths
 from littlehorse.values.schemas import function_schemas
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
@@ -97,6 +97,7 @@ class _Definition(NeedsCall):
 
     __name__: str
     __qualname__: str
+    _searchable: frozenset[str] = frozenset()
     if TYPE_CHECKING:
         # Distinguishes definitions from plain functions for type checkers: see `client.job_call.PlainFunction`.
         __sizeof__: None  # type: ignore[assignment]
@@ -145,10 +146,12 @@ class _Definition(NeedsCall):
         """The same with the annotations by which the arguments are passed."""
         signature: Signature = self.__signature__
         parameters = [
-            as_passed(parameter, parameter.name in self._masked) for parameter in signature.parameters.values()
+            as_passed(parameter, self._masked, self._searchable) for parameter in signature.parameters.values()
         ]
         result = signature.return_annotation
-        is_secret = getattr(self, "is_external", False) and has_secrets(result)  # it has them in its JSON
+        # The secrets of an external task are in its JSON.
+        is_in_json = getattr(self, "is_external", False) or any(name.startswith(f"{RESULT}.") for name in self._masked)
+        is_secret = is_in_json and [] in masked_paths(result, RESULT, self._masked)
         return signature.replace(
             parameters=parameters, return_annotation=with_mask(result, RESULT) if is_secret else result
         )
@@ -158,6 +161,12 @@ class _Definition(NeedsCall):
         """The signature that callers see: without a WorkerContext, and with masks as `Annotated[..., LHType]`."""
         whole = self._passed_signature
         return whole.replace(parameters=[p for p in whole.parameters.values() if p.annotation is not WorkerContext])
+
+    @cached_property
+    def masked_fields(self) -> dict[str, object]:
+        """What its schemas say about the fields that the server masks; empty if there are none."""
+        paths = masked_fields(self.signature, self._masked)
+        return {"masked_fields": paths} if paths else {}
 
     @property
     def result_type(self) -> Any:
@@ -187,7 +196,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "task", masked)
         require_known(options, TaskArguments.__annotations__, "task")
-        if unknown := sorted(masked - {RESULT, *parameter_names(function)}):
+        if unknown := sorted({name.partition(".")[0] for name in masked} - {RESULT, *parameter_names(function)}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
         self.options = TaskOptions(
             retries=options.get("retries", 0),
@@ -302,7 +311,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     def schemas(self) -> dict[str, Any]:
         """Returns the JSON Schemas of its `inputs` and its `result`, with an `id` that only equal ones have."""
         schemas = function_schemas(self.signature, input_name, has_defaults=False)
-        return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]}
+        return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]} | self.masked_fields
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the function that a worker executes, by the name of its TaskDef; nothing for an external task."""
@@ -383,7 +392,12 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         )
         code = inspect.unwrap(function).__code__
         searched = {name.partition(".")[0] for name in self.options.searchable}
-        names = (masked - {RESULT} - inner_parameters(code)) | searched
+        self._searchable = self.options.searchable
+        paths = {name for name in masked if "." in name}
+        for path in sorted(path for path in paths if path.partition(".")[0] not in parameter_names(function)):
+            advice = 'for a result, give its task masked="return.FIELD"'
+            raise ValueError(f"masked names {path}, but a path must begin with a parameter: {advice}")
+        names = (masked - paths - {RESULT} - inner_parameters(code)) | searched
         if unknown := sorted(names - {*code.co_varnames, *code.co_cellvars}):
             raise ValueError(f"{function_name(function)} has no parameter or variable {', '.join(unknown)}")
 
@@ -511,7 +525,8 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
         timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
         heartbeat_timeout: Time after which the attempt of a dead worker times out, or 0 for none. By default 15 seconds
             for an `async` function, and none for one in a thread, which must check `context.cancelled` to have one.
-        masked: Parameters whose values only workers may read, and "return" for the result.
+        masked: Parameters whose values only workers may read, and "return" for the result. A path such
+            as "order.card" masks only that field.
         limits: Limits on this task, such as `Limit("bank", running=20)`. A deployment stores them, or else its worker.
         retention: How long a job is kept after it ends, in seconds or as a timedelta; forever by default.
         schedules: When it starts as a job, such as `Schedule("nightly", "0 3 * * *")`. A deployment stores them.

@@ -59,7 +59,8 @@ def new_exception(cls: type, group: Group | None = None) -> BaseException:
     while vars(builtins).get(base.__name__) is not base:
         base = base.__base__ or BaseException
     assert issubclass(base, BaseException)
-    return base.__new__(cls, *group or ())
+    error: BaseException = base.__new__(cls, *group or ())
+    return error
 
 
 def set_attributes(error: BaseException, attributes: Mapping[str, object]) -> None:

@@ -180,6 +180,10 @@ async def private(context: WorkerContext) -> Any:
     return await context.execute_and_checkpoint(returning(session, Session))
 
 
+async def unpassable(context: WorkerContext) -> Any:
+    return await context.execute_and_checkpoint(returning({1: "a", "1": "b"}, Any))
+
+
 async def threaded(context: WorkerContext) -> Any:
     own_loop = await asyncio.to_thread(asyncio.run, upload(context, "own loop"))
     return own_loop, await asyncio.to_thread(context.checkpoint, lambda _: effect("no loop"))
@@ -188,10 +192,10 @@ async def threaded(context: WorkerContext) -> Any:
 def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: pytest.LogCaptureFixture) -> None:
     """09/E-1608, E-1609, E-1805, E-1806, E-1886."""
     errors = dict.fromkeys(("reordered", "overtaken", "alike"), "Give each checkpoint a name")
-    losses = {"multiplied": "its constructor changes", "secret": "at [...]: this Login"}
+    losses = {"unpassable": "it cannot be passed"}
     errors |= losses
     cases = concurrent, reordered, named, optional, repeated, nested, typed, unannotated, threaded
-    cases += overtaken, alike, in_turn, nameless, exact, multiplied, secret, private
+    cases += overtaken, alike, in_turn, nameless, exact, multiplied, secret, private, unpassable
     seen: dict[str, list[Any]] = {case.__name__: [] for case in cases}
 
     @task(retries=1, backoff=Backoff(initial=0.01))
@@ -210,10 +214,8 @@ def test_a_retry_gets_the_same_results_or_an_error(lh_server: Server, caplog: py
 
     asyncio.run(scenario())
     assert not [name for name in losses if isinstance(seen[name][0], Exception)]
-    assert seen.pop("nameless")[1] == {"cents": 5}
-    assert [it._user for it in seen.pop("private")] == ["ada", ""]
-    assert caplog.text.count("A retry would get only the public data") == 2
-    assert caplog.text.count("This retry gets only the public data") == 2
+    assert seen.pop("nameless")[1].cents == 5
+    assert [it._user for it in seen.pop("private")] == ["ada", "ada"]
     wrong = {
         name: (first, second)
         for name, (first, second) in seen.items()

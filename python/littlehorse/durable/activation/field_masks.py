@@ -20,14 +20,18 @@ def partial_mask(root: Source, value: VariableValue, flows: Flows, earlier: Part
     """Returns the mask of a source that has given a further value; None if all of it must be masked."""
     hidden = secret_paths(value)
     if earlier is None:
-        read = {source for source in _all_sources(flows) if source.startswith(root + FIELD_SEPARATOR)}
-        earlier = PartialMask(hidden=[], public=sorted(read))
+        earlier = PartialMask(hidden=[], public=fields_read(root, flows))
     all_hidden = earlier["hidden"] + [path for path in hidden if path not in earlier["hidden"]]
     if [] in hidden or len(all_hidden) > _PATHS_MAX:
         return None
     data = with_stars(data_of_message(value), hidden)
     public = [source for source in earlier["public"] if _is_public(data, source.split(FIELD_SEPARATOR)[1:])]
     return PartialMask(hidden=all_hidden, public=public)
+
+
+def fields_read(root: Source, flows: Flows) -> list[Source]:
+    """Returns the sources for the fields that the code reads from a source."""
+    return sorted({source for source in _all_sources(flows) if source.startswith(root + FIELD_SEPARATOR)})
 
 
 def _all_sources(flows: Flows) -> Iterator[Source]:

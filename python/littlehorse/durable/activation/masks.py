@@ -22,7 +22,7 @@ from functools import partial
 from typing import Any, cast
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse.durable.activation.field_masks import partial_mask, without_columns
+from littlehorse.durable.activation.field_masks import fields_read, partial_mask, without_columns
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, ITSELF, Flows, Source
@@ -257,6 +257,8 @@ class Masks:
         if self._derives_from_masked(set(sources) - own):
             return None
         paths = [path for source in sorted(own) for path in masks[source]["hidden"]]
+        if [] in paths:
+            return None
         data = data_of_message(VariableValue.FromString(written))
         has_other_shape = data is not None and not all(list(parts_at(data, path)) for path in paths)
         return (
@@ -264,6 +266,10 @@ class Masks:
             if has_other_shape or self._has_masked_text(with_stars(data, paths))
             else with_masked_paths(written, paths)
         )
+
+    def hides_argument(self, node: str, name: str | int, value: object) -> bool:
+        """Returns whether an argument of an operation is masked."""
+        return bool(self._sources) and self._hides(partial(self._sources_of_argument, node, name), value)
 
     def masked_argument(self, node: str, name: str, written: bytes) -> tuple[bytes, bool]:
         """Returns a serialized argument that `hides_argument`, and whether it must be masked as a whole."""
@@ -283,22 +289,6 @@ class Masks:
                     sources += its_sources
         return sources
 
-    def hides_argument(self, node: str, name: str | int, value: object) -> bool:
-        """Returns whether an argument of an operation is masked."""
-        if not self._sources:
-            return False
-        by_line = self._flows["arguments"].get(self._source_of(node), {})
-        if not by_line:
-            return self._hides(None, value)
-        line = self._line_of_workflow()
-        calls = [by_line[line]] if line in by_line else by_line.values()
-        sources: list[Source] = []
-        for parameters in calls:
-            for parameter, its_sources in parameters.items():
-                if parameter == name or name not in parameters:
-                    sources += its_sources
-        return self._hides(sources, value)
-
     def _line_of_workflow(self) -> str | None:
         """Returns the line at which the workflow function waits, if its own branch is running."""
         if scope.task is None or scope.task is not scope.loop.main:
@@ -317,9 +307,20 @@ class Masks:
         if not self._hides(sources_in, value, shown):
             return shown, False
         partly = self._with_masked_fields(sources_in, shown)
-        if partly is None:
-            self._add(name)
-        return (shown, True) if partly is None else (partly, False)
+        if partly is not None:
+            return partly, False
+        self._mask_variable(name)
+        return shown, True
+
+    def _mask_variable(self, name: str) -> None:
+        """Masks a variable for good. If the derivation shows why, it also shows which of its fields are public."""
+        masks = self._notes.get("partly", {})
+        earlier = masks.get(name)
+        by_field = self._flows.get("by_field") if masks else None
+        origins = set(by_field["variables"].get(name, ()) if by_field else ()) - {ITSELF + name}
+        self._add(name)
+        if by_field and self._derives_from_masked(origins):
+            masks[name] = {"hidden": [[]], "public": earlier["public"] if earlier else fields_read(name, by_field)}
 
     def hides_result(self, value: object) -> bool:
         """Returns whether the result of the run is masked."""

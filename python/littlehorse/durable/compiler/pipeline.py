@@ -40,6 +40,7 @@ from littlehorse.durable.compiler.frozen_workflow import (
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.masking.derivation import Derivation, derive
+from littlehorse.durable.compiler.masking.fields import FieldInterpreter
 from littlehorse.durable.compiler.masking.masked_sources import (
     MaskedSources,
     find_masked_sources,
@@ -151,7 +152,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     freezer = workflow.freezer
     refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
     forgotten = tuple(forgotten_awaits(freezer.own_trees()))
-    expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) else None
+    expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) and not _masks_paths(workflow) else None
     analysis = _analyse(workflow, expansion)
     lowered = _lower(workflow, analysis, expansion)
     interfaces = Interfaces(freezer)
@@ -216,10 +217,27 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         places=places,
         flow=find_flow(places, tree),
         survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
-        derivation=derive(freezer, places.of_calls, definition.function, tree, list(variables.values())),
+        derivation=_derivation(workflow, places, list(variables.values())),
         shared_caches=shared_caches(freezer),
         shared_classes=shared_classes(freezer),
     )
+
+
+def _masks_paths(workflow: FrozenWorkflow) -> bool:
+    """Returns whether the option `masked` names a field. Only a worker can take such a value apart."""
+    definitions = (workflow.definition, *workflow.freezer.definitions.values())
+    return any("." in name for definition in definitions for name in definition.options.masked)
+
+
+def _derivation(workflow: FrozenWorkflow, places: Places, variables: list[str]) -> Derivation:
+    freezer = workflow.freezer
+    function = workflow.definition.function
+    derivation = derive(freezer, places.of_calls, function, workflow.tree, variables)
+    if any(definition.masked_fields for definition in (workflow.definition, *freezer.definitions.values())):
+        by_field = FieldInterpreter(freezer, places.of_calls, workflow.tree)
+        by_field.run(function, variables)
+        derivation.flows["by_field"] = by_field.flows()
+    return derivation
 
 
 def _require_signatures(workflow: FrozenWorkflow, places: Places) -> None:
@@ -235,7 +253,7 @@ def _require_masked_names(workflow: FrozenWorkflow, graph: Graph, derivation: De
     """Refuses a name in the option `masked` that would mask nothing."""
     code = inspect.unwrap(workflow.definition.function).__code__
     for name in workflow.definition.options.masked - {RESULT, *code.co_varnames, *code.co_cellvars}:
-        if not handled_nodes(name, graph, derivation):
+        if "." not in name and not handled_nodes(name, graph, derivation):
             reason = f"masked names {name}, which is no variable and no parameter of a handler"
             workflow.freezer.refusals.add(reason, workflow.location)
 

@@ -304,12 +304,12 @@ def _blank_related(row: object, name: str | None, is_default: bool) -> object:
     return orm().blank_collection(row, name, is_default)
 
 
-def _related_parts(collection: list[object]) -> list[object]:
-    return [*orm.place_of(collection), *collection]
+def _related_parts(collection: object) -> list[object]:
+    return orm().collection_parts(collection)
 
 
-def _fill_related(collection: list[object], parts: list[Any]) -> None:
-    list.__setitem__(collection, slice(None), parts[3:])  # its own method would report a change
+def _fill_related(collection: object, parts: list[object]) -> None:
+    orm().fill_collection(collection, parts[3:])
 
 
 def _fill_instance(value: object, parts: list[object]) -> None:

@@ -141,7 +141,8 @@ class Describer:
             return self.describe(value, part)
         inner = Describer()
         try:
-            embedded = inner._embedded(table)
+            with stand_ins.accepting_objects(False):
+                embedded = inner._embedded(table)
         except Unpassable as error:
             raise UnpassableRow(f"a column of a related row cannot be passed: {error}") from None
         self._depends(Kind.OPTIONAL if all(entry.keys() == {"ticket"} for entry in table) else Kind.REQUIRED)
@@ -453,9 +454,10 @@ class Describer:
         for name, value in attributes_of(record).items():
             inner = Describer()
             try:
-                if not is_kept(value, restored.get(name, MISSING)):
-                    found[name] = inner._embedded(value)
-                    self._depends(Kind.SECRET if inner.kind is Kind.SECRET else kind)
+                with stand_ins.accepting_objects(False):
+                    if not is_kept(value, restored.get(name, MISSING)):
+                        found[name] = inner._embedded(value)
+                        self._depends(Kind.SECRET if inner.kind is Kind.SECRET else kind)
             except Unpassable:
                 continue
         return found

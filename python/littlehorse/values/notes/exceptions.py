@@ -11,7 +11,7 @@ import functools
 import json
 from collections.abc import Callable
 from enum import Enum
-from types import BuiltinFunctionType, MemberDescriptorType, NoneType
+from types import NoneType
 from typing import Any
 
 from littlehorse.text.class_names import class_name, loaded_class
@@ -74,15 +74,9 @@ _stand_in_class = functools.lru_cache(maxsize=1024)(errors.stand_in_class)
 
 
 def _new_exception(cls: type, attributes: dict[str, Any]) -> BaseException:
-    """Raises TypeError for a native class that needs arguments."""
-    new = next(base.__new__ for base in cls.__mro__ if isinstance(base.__new__, BuiltinFunctionType))
-    given = ("message", "exceptions") if issubclass(cls, BaseExceptionGroup) else ()
-    error: BaseException = new(cls, *(attributes[name] for name in given))
-    for name in attributes.keys() - given:
-        if name == "args" or type(getattr(cls, name, None)) is MemberDescriptorType:
-            BaseException.__setattr__(error, name, attributes[name])
-        else:
-            vars(error)[name] = attributes[name]
+    group = (attributes["message"], attributes["exceptions"]) if issubclass(cls, BaseExceptionGroup) else None
+    error = errors.new_exception(cls, group)
+    errors.set_attributes(error, attributes)
     return error
 
 

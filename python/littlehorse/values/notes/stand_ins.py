@@ -10,9 +10,10 @@ the original is certain to answer in the same way, and refuses the rest:
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections import OrderedDict, abc
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from enum import Enum
 from types import NoneType
@@ -36,8 +37,8 @@ _WITHHELD = "<withheld>"
 _LOOKUPS = frozenset(("__getitem__", "__contains__", "__missing__", "get"))
 _OPERATORS = frozenset(f"__{name}__" for name in (
     "add", "and", "bool", "call", "contains", "delitem", "enter", "eq", "float", "floordiv", "format", "ge", "getattr",
-    "getitem", "gt", "html", "iadd", "int", "ior", "iter", "le", "len", "lt", "missing", "mod", "mul", "ne", "neg", "or",
-    "radd", "rmul", "ror", "rsub", "setitem", "str", "sub", "truediv",
+    "getitem", "gt", "html", "iadd", "int", "ior", "iter", "le", "len", "lt", "missing", "mod", "mul", "ne", "neg",
+    "or", "radd", "rmul", "ror", "rsub", "setitem", "str", "sub", "truediv",
 ))  # fmt: skip
 _LISTINGS = frozenset(("__iter__", "__len__", "__bool__", "items", "keys", "values"))
 """The JSON of a container is what these have answered."""
@@ -107,6 +108,16 @@ def add_plain_subclass(cls: type, refused: tuple[str, ...] = ()) -> None:
 
 
 # ---- The sender
+
+
+@contextlib.contextmanager
+def accepting_objects(accepts: bool) -> Iterator[None]:
+    """Sets `accepts_objects` for a block."""
+    token = accepts_objects.set(accepts)
+    try:
+        yield
+    finally:
+        accepts_objects.reset(token)
 
 
 def base_value(value: Any) -> Any:

@@ -197,7 +197,9 @@ class ReceivedRows:
         """Calls a reader, and watches the rows with tickets that it creates."""
         value = _call_with(rows.received_tickets, self._rows, reader, *arguments)
         if self._rows:
-            self._watch()
+            self._unsaved = {ticket for ticket, row in self._rows.items() if orm().unsaved_values(row)}
+            self._recorder = orm().recorder_for(self._rows, self._is_retry)
+            self._recorder.watch()
         return value
 
     def call_in_process(self, execute: Callable[[Callable[[], Any]], Any], call: Callable[[], Any]) -> Any:
@@ -205,12 +207,16 @@ class ReceivedRows:
         if not self._rows:
             return execute(call)
         result, self.saved, self.updates = execute(functools.partial(self._call_as_copy, call))
+        self._recorder = None
         return result
 
     def _call_as_copy(self, call: Callable[[], Any]) -> tuple[Any, Keys, Updates]:
-        self._watch()
+        assert self._recorder is not None
+        self._recorder.watch()
         current_rows.set(self)
-        return call(), self.saved, self.updates
+        result = call()
+        self._finish(has_failed=False)
+        return result, self.saved, self.updates
 
     @property
     def is_secret(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterator
 from inspect import Signature
 from typing import Any
@@ -41,7 +40,7 @@ from littlehorse.values.notes.messages import (
 )
 from littlehorse.values.notes.parts import Failed, Part
 from littlehorse.values.notes.restoring import Rules, restore
-from littlehorse.values.notes.stand_ins import accepts_objects
+from littlehorse.values.notes.stand_ins import accepting_objects
 from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import is_checked
@@ -94,7 +93,7 @@ class Sender:
         if not self._has_annotation and self._border is Border.TASK_RESULT:
             return send_unannotated(value, declared or _NO_TYPE, self._what)
         try:
-            with _accepting_objects(self._border.value.accepts_objects):
+            with accepting_objects(self._border.value.accepts_objects):
                 message = self._message(value, declared)
                 return _with_notes(value, message, self._codec, Describer(), self._rules)
         except Unpassable as error:
@@ -118,15 +117,6 @@ class Sender:
             for misfit in _misfits(value, message, self._definition):
                 raise Unstorable(f"{self._what} is declared as {_name_of(self._annotation)}, but {misfit}")
         return message if declared is None else self._writer.message(value, declared)
-
-
-@contextlib.contextmanager
-def _accepting_objects(accepts: bool) -> Iterator[None]:
-    token = accepts_objects.set(accepts)
-    try:
-        yield
-    finally:
-        accepts_objects.reset(token)
 
 
 def _with_notes(
@@ -217,7 +207,7 @@ def _send_as_before(value: object, declared: TypeDefinition, border: Border) -> 
     crossing = border.value
     was_sendable = _is_sendable_without_notes(value, declared)
     describer = Describer(crossing.gives_hints)
-    with _accepting_objects(crossing.accepts_objects and was_sendable):
+    with accepting_objects(crossing.accepts_objects and was_sendable):
         message = JsonWriter(crossing.computed_fields).message(value, declared)
         read = data_of_message if crossing.gives_hints else ANYTHING.read
         note = describer.describe_whole(value, whole_part(message, ANYTHING, read))
@@ -249,7 +239,7 @@ def send_to_other_program(value: Any, annotation: Any, declared: TypeDefinition)
     )
     if is_checked(annotation):
         value_writer(annotation, declared)(value)  # refuses what only notes could express, such as NaN
-    with _accepting_objects(is_checked(annotation)):
+    with accepting_objects(is_checked(annotation)):
         if value is not None and is_wrapped(full_codec_for(annotation)):
             return json_message({WRAPPER: writer.data(value)})
         return writer.message(value, declared)

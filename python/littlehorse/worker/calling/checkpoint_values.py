@@ -12,7 +12,7 @@ from typing import Any, get_type_hints
 
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.borders import Border
 from littlehorse.values.compat.checkpoint_labels import restore_by_label
 from littlehorse.values.compiled import converter_for

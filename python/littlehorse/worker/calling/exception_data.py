@@ -9,7 +9,7 @@ A *part* is a JSON scalar or a list that begins with a tag:
 | `["enum", class, name, value, text]` | a member of an enumeration |
 | `["object", class, attributes]` | a record or any other object; a renamed field is there under each name |
 | `["registered", name, data, details]` | a value of a registered type |
-| `["stand-in", class, refused, part]` | a subclass that looks up or compares in its own way (`stand_ins.py`) |
+| `["stand-in", class, refused, part]` | a subclass with members of its own (`stand_ins.py`) |
 | `["self"]` | the exception that has the part |
 | `["content", message]` | a `VariableValue` |
 | `["error", classes, text, data]` | an exception; see `_Writer.data` |
@@ -285,7 +285,7 @@ class _Writer:
             return self._spend(["content", MessageToDict(value)])
         if (original := original_of(value)) and isinstance(value, (*BASES, StandIn)):
             plain = self._part(base_value(value))
-            is_needed = original.compares_differently or isinstance(value, StandIn)
+            is_needed = bool(original.refused)
             return [*self._spend(["stand-in", *original]), plain] if is_needed else plain
         for tag, (base, write, _) in TEXT_FORMS.items():
             if isinstance(value, base):

@@ -1,6 +1,7 @@
-"""HTTP responses are passed and held, without the credentials of their requests (03/E-2214)."""
+"""HTTP responses are passed and held, without the credentials of their requests (03/E-2214, E-3103)."""
 
 import asyncio
+import contextlib
 import gzip
 import threading
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ import httpx2
 import pytest
 import requests
 
+from littlehorse.values.errors import MissingPart
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.borders import arrivals, as_result
@@ -68,7 +70,15 @@ def test_credentials_stay_behind(library: ModuleType, address: str) -> None:
         assert b"SECRET" not in as_result(annotation, [sent]).SerializeToString()
         for (arrived,) in arrivals(annotation, [sent]):
             assert [earlier.status_code for earlier in arrived.history] == [302]
-            assert "authorization" not in arrived.request.headers
+            for read in (
+                "request.headers.get('authorization')",
+                "headers.get('set-cookie', '')",
+                "headers['x-echo']",
+                "cookies.get('id')",
+                "url.endswith('path')" if library is requests else "url.path",
+            ):
+                with pytest.raises(MissingPart, match="may be a credential"):
+                    eval(f"arrived.{read}")
 
 
 def test_the_body_of_an_unread_stream_does_not_seem_empty(library: ModuleType, address: str) -> None:
@@ -96,7 +106,7 @@ def name_in(response: http.Response) -> str: return response.json()["name"]
         response.raise_for_status()
     except http.HTTPError as error:
         name = await name_in(response)
-        return [name, error.response.status_code, error.request.method, headers["LOCATION"], str(origin)[:10]]
+        return [name, error.response.status_code, error.request.method, headers["LOCATION"], f"{origin}"[:10]]
     """
     main = module_of(source + main_with(body, "url: str"), tmp_path).main
     expected = ["Zoë", 404, "GET", "/items/7", "http://127"]
@@ -111,6 +121,7 @@ def name_in(response: http.Response) -> str: return response.json()["name"]
         ("Operation-Location", "https://shop.test/@ada?api-version=2&pageToken=3", True),
         ("Idempotency-Key", "order-12345", True),
         ("WWW-Authenticate", 'Bearer error="expired"', True),
+        ("X-Author", "ada", True),
         ("X-Cache-Key", "items", True),
         ("X-Next-Page-Token", "3", True),
         ("X-RateLimit-Remaining-Tokens", "900", True),
@@ -130,4 +141,6 @@ def test_only_ordinary_headers_arrive(library: ModuleType, name: str, text: str,
     sent = library.get(f"http://{address}/", headers={"Idempotency-Key": "order-12345"})
     sent.headers[name] = text
     for arrived in arrivals(library.Response, sent):
-        assert arrived.headers.get(name) == (text if arrives else None)
+        assert name in arrived.headers
+        with contextlib.nullcontext() if arrives else pytest.raises(MissingPart):
+            assert arrived.headers.get(name) == text

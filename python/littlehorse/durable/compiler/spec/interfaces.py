@@ -141,7 +141,9 @@ class Interfaces:
 
         The variables that are guessed to be `decimals` get a format for searches, which refuses no value (03/E-1551).
         """
-        schemas = function_schemas(workflow.signature, input_name) | {"tasks": {}, "children": {}}
+        schemas = (
+            function_schemas(workflow.signature, input_name) | {"tasks": {}, "children": {}} | workflow.masked_fields
+        )
         attributes = attributes_of_structs(workflow.signature.return_annotation)
         if attributes:
             schemas["attributes"] = attributes
@@ -190,5 +192,5 @@ def _expected(callee: AnyDefinition) -> Schema:
         return callee.schemas()  # workers compare their schemas with those that have an id
     expected = function_schemas(callee.signature, input_name, has_defaults=False)
     if isinstance(callee, TaskDefinition):
-        expected |= {"result": function_schemas(callee.signature)["result"], "external": True}
+        expected |= {"result": function_schemas(callee.signature)["result"], "external": True} | callee.masked_fields
     return expected

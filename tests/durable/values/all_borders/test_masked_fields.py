@@ -1,0 +1,175 @@
+"""A mask covers one field, whichever program sends it, and the rest stays readable (03/E-3110, E-3111)."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from littlehorse.client import MaskedValue
+from littlehorse.config import LHConfig
+from littlehorse.durable import deploy
+from littlehorse.model import (
+    CheckpointId,
+    ListNodeRunsRequest,
+    ListTaskRunsRequest,
+    ListVariablesRequest,
+    RunWfRequest,
+    VariableValue,
+    WfRunId,
+)
+from tests.durable.values.library_types.saving_programs import session_at
+from tests.durable.values.library_types.seat_programs import SeatTable
+from tests.durable.values.modules import SECONDS, main_with, module_of, serving
+
+pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
+
+SOURCE = """
+from pydantic import Field, SecretStr
+from littlehorse.durable import CONTEXT, Backoff
+from littlehorse.worker import WorkerContext
+class Card(BaseModel):
+    brand: str
+    number: str
+class Order(BaseModel):
+    number: str
+    token: SecretStr = Field(alias="cardToken")
+    cards: list[Card]
+    @property
+    def label(self): return self.cards[0].number
+got = []
+@task
+async def charge(order: Order) -> None:
+    got.append([order.token.get_secret_value(), order.cards[0].number])
+@task
+async def fail(order: Order) -> None:
+    raise ValueError(order.token.get_secret_value().upper(), order.cards[0].number)
+@task
+async def note(text: str) -> None: ...
+@task(masked="return.number")
+async def issue() -> Card: return Card(brand="shown-3", number="hush" + "-3")
+"""
+ORDER = {"number": "shown-1", "cardToken": "hush-1", "cards": [{"brand": "shown-2", "number": "hush-2"}]}
+
+
+def program(body: str, folder: Path, masked: str = "order.cards.number") -> Any:
+    return module_of(
+        SOURCE + main_with(body, "order: Order").replace("@workflow", f"@workflow(masked={masked!r})"), folder
+    )
+
+
+def seen_by_clients(run: str) -> dict[str, Any]:
+    id = WfRunId(id=run)
+    with LHConfig() as config:
+        stub = config.stub()
+        seen = {
+            "run": stub.GetWfRun(id),
+            "nodes": stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=id)),
+            "tasks": stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)),
+            "variables": stub.ListVariables(ListVariablesRequest(wf_run_id=id)),
+        }
+    assert [name for name, message in seen.items() if b"hush" in message.SerializeToString().lower()] == []
+    return seen
+
+
+def inputs_of(task: str, seen: dict[str, Any]) -> list[VariableValue]:
+    return [found.input_variables[0].value for found in seen["tasks"].results if found.task_def_id.name == task]
+
+
+@pytest.mark.parametrize("is_python", [True, False])
+async def test_only_the_fields_and_what_derives_from_them_are_hidden(is_python: bool, tmp_path: Path) -> None:
+    body = """
+    same = order
+    await charge(same)
+    try:
+        await fail(order)
+    except ValueError:
+        pass
+    for card in order.cards:
+        await note(card.brand)
+        await note(card.number[:4])
+    await note(order.token.get_secret_value()[:4])
+    await note(order.label)
+    await note(str(order))
+    await note(order.model_dump()["cards"][0]["number"])
+    new = await issue()
+    await note(new.brand)
+    await note(new.number)
+    return f"{order.number} is paid"
+    """
+    flows = program(body, tmp_path)
+    async with serving(flows.main) as client:
+        if is_python:
+            await client.start(flows.main, flows.Order(**ORDER), key="order")
+        else:
+            with LHConfig() as config:
+                given = {"order": VariableValue(json_obj=json.dumps(ORDER))}
+                config.stub().RunWf(RunWfRequest(wf_spec_name="main", id="order", variables=given))
+        assert await client.run("order").result(timeout=SECONDS) == "shown-1 is paid"
+    seen = seen_by_clients("order")
+    assert flows.got == [["hush-1", "hush-2"]]
+    assert sorted(text.str for text in inputs_of("note", seen)) == ["*****"] * 6 + ["shown-2", "shown-3"]
+    shown = {"number": "shown-1", "token": "*****", "cards": [{"brand": "shown-2", "number": "*****"}]}
+    variables = {variable.id.name: variable.value for variable in seen["variables"].results}
+    for value in (*inputs_of("charge", seen), variables["order"], variables["same"]):
+        assert json.loads(value.json_obj) == shown
+
+
+@pytest.mark.parametrize(
+    "body",
+    ["return order", "order.number = order.cards[0].number\nawait issue()\nawait charge(order)\nreturn order.number"],
+)
+async def test_a_result_with_a_masked_field_is_not_returned_with_stars(body: str, tmp_path: Path) -> None:
+    flows = program(body, tmp_path)
+    async with serving(flows.main) as client:
+        run = await client.start(flows.main, flows.Order(**ORDER))
+        with pytest.raises(MaskedValue):
+            await run.result(timeout=SECONDS)
+    seen_by_clients(run.id)
+
+
+async def test_the_input_of_a_job_is_masked_by_its_task(tmp_path: Path) -> None:
+    flows = module_of(
+        SOURCE + "@task(masked='card.number')\ndef check(card: Card) -> int: return len(card.number)", tmp_path
+    )
+    async with serving(flows.check) as client:
+        job = await client.run_task(flows.check, flows.Card(brand="shown", number="hush"))
+        assert await job.result(timeout=SECONDS) == 4
+    assert "shown" in inputs_of("check", seen_by_clients(job.id))[0].json_obj
+
+
+@pytest.mark.parametrize("path", ["order.cards.numbre", "order.number.digits", "card.number"])
+async def test_a_path_that_would_mask_nothing_is_refused(path: str, tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match=f"masked names {path}"):
+        deploy(program("card = await issue()", tmp_path, path).main)
+
+
+async def test_only_a_retry_gets_the_secret_of_a_checkpoint(tmp_path: Path) -> None:
+    """09/E-3102"""
+    source = """
+@task(retries=1, backoff=Backoff(initial=0.01))
+def log_in(context: WorkerContext = CONTEXT) -> None:
+    got.append(context.checkpoint(lambda _: SecretStr(f"hush-{len(got)}")).get_secret_value())
+    assert context.attempt_number
+"""
+    flows = module_of(SOURCE + source, tmp_path)
+    async with serving(flows.log_in) as client:
+        job = await client.run_task(flows.log_in)
+        await job.result(timeout=SECONDS)
+    assert flows.got == ["hush-0", "hush-0"]
+    with LHConfig() as config:
+        checkpoint = config.stub().GetCheckpoint(CheckpointId(task_run=seen_by_clients(job.id)["tasks"].results[0].id))
+    assert b"hush" not in checkpoint.SerializeToString()
+
+
+async def test_what_only_comes_back_from_a_task_is_not_shown(tmp_path: Path) -> None:
+    """03/E-3121"""
+    url = f"sqlite:///{tmp_path}/seats.db"
+    SeatTable.metadata.create_all(session_at(url).get_bind())
+    body = """seat = await create(url)\nawait change(url, seat, "seat.status = 'hu' + 'sh'")\nreturn seat.status[:2]"""
+    header = "from tests.durable.values.library_types.seat_programs import *\n"
+    main = module_of(header + main_with(body, "url: str"), tmp_path).main
+    async with serving(main) as client:
+        run = await client.start(main, url)
+        assert await run.result(timeout=SECONDS) == "hu"
+    seen_by_clients(run.id)
