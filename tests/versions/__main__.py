@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.versions.combinations import EXTRAS, Combination, combinations
+from tests.versions.combinations import Combination, combinations
 
 ROOT = Path(__file__).resolve().parents[2]
 # What the tests themselves import.
@@ -40,7 +40,12 @@ def install(combination: Combination, wheels: Path) -> Path:
     subprocess.run([python, "-m", "venv", "--clear", folder], check=True)
     (wheel,) = wheels.glob("*-abi3-*.whl" if combination.has_server else "*-none-any.whl")
     pip = [str(folder / "bin" / "pip"), "--disable-pip-version-check"]
-    packages = [f"{wheel}[{','.join(EXTRAS)}]", *TEST_PACKAGES, *combination.packages, *combination.pins]
+    packages = [
+        f"{wheel}[{','.join(combination.extras)}]".removesuffix("[]"),
+        *TEST_PACKAGES,
+        *combination.packages,
+        *combination.pins,
+    ]
     subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages], check=True)
     frozen = subprocess.run([*pip, "freeze", "--exclude", "littlehorse-engine"], check=True, stdout=subprocess.PIPE)
     print(" ".join(frozen.stdout.decode().split()), flush=True)

@@ -2,11 +2,14 @@
 
 import tomllib
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
+
+from littlehorse.integrations import LIBRARIES
 
 # The newest Python that is released. The package without the server claims it, and `.ci/install` installs it.
 NEWEST_MINOR = 15
@@ -72,6 +75,17 @@ SERVER_TESTS = (
 EXTRAS_TESTS = ("tests/mcp_server", "tests/pydantic_ai")
 # The lock file has neither the oldest SQLAlchemy nor Django 6, which needs a newer Python.
 APPLICATION_TESTS = ("tests/applications", "tests/examples/test_django_billing.py")
+# What the modules in `integrations/` do.
+INTEGRATION_TESTS = (
+    "tests/durable/activation/test_library_exceptions.py",
+    "tests/durable/compiler/test_decorators.py",
+    "tests/durable/language/test_contexts.py",
+    "tests/durable/values/all_borders/test_all_borders.py",
+    "tests/durable/values/library_types",
+    "tests/durable/values/test_held_objects.py",
+    "tests/durable/values/test_libraries.py",
+    "tests/durable/values/test_rows.py",
+)
 
 
 @dataclass(frozen=True)
@@ -82,18 +96,23 @@ class Combination:
     python: str
     tests: tuple[str, ...]
     has_server: bool
-    # Exact versions. pip chooses the newest version of all other packages, as it does for users.
+    # Exact versions, or ranges. pip chooses the newest version of all other packages, as it does for users.
     pins: tuple[str, ...] = ()
     # What only the tests of this combination import.
     packages: tuple[str, ...] = ()
+    extras: tuple[str, ...] = EXTRAS
 
 
 def combinations(repository: Path) -> list[Combination]:
-    """Returns the oldest and the newest one with the server, and the newest one without it."""
+    """Returns both ends with the server, the newest one without it, and both ends of the integrations."""
     project: dict[str, Any] = tomllib.loads((repository / "pyproject.toml").read_text("utf-8"))["project"]
     allowed = SpecifierSet(project["requires-python"])
     pythons = [f"python3.{minor}" for minor in range(NEWEST_MINOR + 1) if f"3.{minor}" in allowed]
     ranges = project["dependencies"] + [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
+    libraries = tuple(library.requirement for library in LIBRARIES.values() if library.distribution)
+    of_libraries = partial(
+        Combination, tests=INTEGRATION_TESTS, has_server=True, packages=(*WORKFLOW_PACKAGES, "attrs"), extras=()
+    )
     return [
         Combination(
             "oldest",
@@ -106,6 +125,8 @@ def combinations(repository: Path) -> list[Combination]:
         Combination(
             "sdk", f"python3.{NEWEST_MINOR}", LIBRARY_TESTS + PYTHON_TESTS, has_server=False, packages=WORKFLOW_PACKAGES
         ),
+        of_libraries("oldest-libraries", pythons[0], pins=tuple(map(lowest, libraries))),
+        of_libraries("newest-libraries", pythons[-1], pins=libraries),
     ]
 
 

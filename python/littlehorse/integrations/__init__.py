@@ -44,10 +44,10 @@ class Library(NamedTuple):
 
 LIBRARIES = {
     "backoff": Library("backoff", "2.1.2", "3", has_decorators=True, retry_factories=("on_exception", "on_predicate")),
-    "dateutil": Library("python-dateutil", "2.8.1", "3"),
+    "dateutil": Library("python-dateutil", "2.8.2", "3"),
     "django": Library("django", "4.2", "7", has_contexts=True, lazy_module="django.db.models.query"),
-    "httpx": Library("httpx", "0.24.0", "1", has_url_objects=True),
-    "httpx2": Library("httpx2", "2.0.0", "3", has_url_objects=True),
+    "httpx": Library("httpx", "0.25.2", "1", has_url_objects=True),
+    "httpx2": Library("httpx2", "2.12.0", "3", has_url_objects=True),
     "loguru": Library("loguru", "0.7.0", "1", has_contexts=True, has_decorators=True),
     "numpy": Library("numpy", "1.24.0"),
     "opentelemetry": Library("opentelemetry-api", "1.24.0", "2", has_contexts=True, has_decorators=True),

@@ -1,6 +1,24 @@
 """Values of the contract, in the forms in which programs and people give them.
 
-`converter/` converts annotated Python values, `notes/` adds what their JSON would lose, and `registry/` has the types
-that JSON lacks. `passing/` has the rules of each border, `schemas/` describes values for the server and for forms, and
-`readers/` parses the text that people type. Workers use them through `compiled/`.
+The argument of `await charge(order)` takes this way:
+
+1. The activation asks `compiled/converters.py` for the writer of the parameter's annotation. That writer handles the
+   usual values itself, and gives any other one to `Sender` in `passing/sending.py`.
+2. `notes/messages.py` writes the JSON. `registry/` has the forms of the classes that JSON lacks, and loads those of a
+   library from `littlehorse.integrations`.
+3. `notes/describing.py` reads the JSON as the task will, and writes what is missing as *type notes*. `Sender` tries the
+   notes, and refuses a value that would not arrive as it is.
+4. The server stores both, and the worker asks `compiled/converters.py` for the reader. `converter/` reads the JSON by
+   the annotation, and `notes/restoring.py` applies the notes.
+
+Results, events, checkpoints and progress take the same way.
+
+| Also here | Contents |
+|---|---|
+| `borders.py` | how the borders differ |
+| `classes.py` | whose class something is, and which fields it has |
+| `errors.py` | rebuilds exceptions |
+| `schemas/` | describes values for the server and for forms |
+| `readers/` | parses the text that people type |
+| `compat/` | reads what is no longer written |
 """
