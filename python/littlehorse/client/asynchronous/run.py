@@ -80,6 +80,7 @@ from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.notes.secrets import has_replaced_fields
 
 T = TypeVar("T")
 if TYPE_CHECKING:
@@ -221,6 +222,8 @@ class AsyncRun(Generic[R]):
         variable = await self._connection.call(self._connection.rpcs.GetVariable, id)
         if variable.masked and not (annotation in (Any, str) and await self._is_declared_masked(name)):
             raise MaskedValue(f"Variable {name} of run {self.id} is masked. {_HOW_TO_READ}")
+        if annotation is not Any and has_replaced_fields(variable.value):
+            raise MaskedValue(f"Variable {name} of run {self.id} has masked fields. Read it without a type")
         return read(variable.value, annotation)
 
     async def _is_declared_masked(self, name: str) -> bool:

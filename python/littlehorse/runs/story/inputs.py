@@ -12,6 +12,7 @@ from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import ListVariablesRequest, NodeRunId, ThreadVarDef, VariableValue, WfRunId, WfSpec
 from littlehorse.runs.fallback.names import named_variables
+from littlehorse.values.notes.secrets import has_replaced_fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,10 +25,15 @@ class RunInputs:
     values: dict[str, VariableValue]
     unknown: list[str]
     masked: frozenset[str] = frozenset()
+    partly_masked: tuple[tuple[str, VariableValue], ...] = ()
 
     def shown(self) -> list[tuple[str, VariableValue]]:
         """Returns the inputs as people see them, with the mask in place of a masked one."""
-        return [*self.values.items(), *((name, VariableValue(str="*****")) for name in sorted(self.masked))]
+        return [
+            *self.values.items(),
+            *self.partly_masked,
+            *((name, VariableValue(str="*****")) for name in sorted(self.masked)),
+        ]
 
 
 def fetch_inputs(call: Call, id: WfRunId, wf_spec: WfSpec) -> RunInputs:
@@ -38,6 +44,7 @@ def fetch_inputs(call: Call, id: WfRunId, wf_spec: WfSpec) -> RunInputs:
     values: dict[str, VariableValue] = {}
     unknown: list[str] = []
     masked: set[str] = set()
+    partly_masked = []
     for name, definition in declared.items():
         variable = variables.get(name)
         is_masked = definition.var_def.masked_value or definition.var_def.type_def.masked
@@ -45,9 +52,12 @@ def fetch_inputs(call: Call, id: WfRunId, wf_spec: WfSpec) -> RunInputs:
             masked.add(name)
         if variable is None or name in masked or name in start.unknown_variables:
             unknown.append(name)
+        elif has_replaced_fields(variable.value):
+            unknown.append(name)
+            partly_masked.append((name, variable.value))
         elif definition.required or variable.value.WhichOneof("value"):
             values[name] = variable.value
-    return RunInputs(values, unknown, frozenset(masked))
+    return RunInputs(values, unknown, frozenset(masked), tuple(partly_masked))
 
 
 def _declared_inputs(wf_spec: WfSpec) -> dict[str, ThreadVarDef]:

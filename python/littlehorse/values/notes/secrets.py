@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.notes.format import MASKED, Kind, compact, decode_notes, notes_of, with_notes
+from littlehorse.values.notes.format import MASKED, Kind, compact, decode_notes, encode_notes, notes_of, with_notes
 from littlehorse.values.notes.messages import data_of_message
 
 Path = list[str]
@@ -25,6 +25,11 @@ _OUTSIDE_JSON = ("own", "attributes", "private", "with", "keys", "key", "rows", 
 def has_secret_notes(message: VariableValue) -> bool:
     """Returns whether a value has a secret type or a masked field."""
     return notes_of(message).startswith(Kind.SECRET.value)
+
+
+def has_replaced_fields(message: VariableValue) -> bool:
+    """Returns whether a client has got a value with `*****` in place of some fields."""
+    return notes_of(message) == encode_notes(Kind.OPTIONAL, {MASKED: []})
 
 
 def _masked_paths(message: VariableValue) -> list[Path]:

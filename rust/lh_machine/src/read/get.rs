@@ -191,7 +191,7 @@ pub(super) fn checkpoint(
     }
     if let Some(value) = checkpoint.value.as_mut().filter(|value| crate::value::type_notes::have_secret(value))
         && !with_run(state, tenant, wf_run_id, fetched, |view| {
-            Ok(view.nodes.values().any(|node| retries(&node, task_run)))
+            Ok(view.nodes.values().any(|node| retries(node, task_run)))
         })?
     {
         mask::mask_structs(value);

@@ -109,8 +109,9 @@ pub fn inputs(
                 version,
             )?,
         };
-        if let Some(schemas) = schemas {
+        if let Some(schemas) = schemas.filter(|schemas| schemas.masked_fields.has(&field.name, version)) {
             schemas.masked_fields.apply(&field.name, &mut value, version);
+            crate::value::mask::refuse_mask(&field.name, &value, false).map_err(Rejection::invalid)?;
         }
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }

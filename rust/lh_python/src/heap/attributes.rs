@@ -36,8 +36,11 @@ pub fn is_only_reference(value: &Object<'_>) -> bool {
     unsafe { ffi::Py_REFCNT(value.as_ptr()) == 1 }
 }
 
-/// Visits each key of a dict, and its value. They are only borrowed, so `visit` must execute no Python code.
-pub fn visit_items<'py>(items: &Bound<'py, PyDict>, visit: &mut impl FnMut(&Object<'py>)) {
+/// Visits each key of a dict, and its value.
+///
+/// # Safety
+/// The objects are only borrowed, so `visit` must execute no Python code.
+pub unsafe fn visit_items<'py>(items: &Bound<'py, PyDict>, visit: &mut impl FnMut(&Object<'py>)) {
     let mut position = 0;
     let mut key = ptr::null_mut();
     let mut item = ptr::null_mut();
@@ -51,7 +54,10 @@ pub fn visit_items<'py>(items: &Bound<'py, PyDict>, visit: &mut impl FnMut(&Obje
 }
 
 /// Does the same for the content of a cell. Unlike `cell_contents`, it creates no exception for an empty cell.
-pub fn visit_cell<'py>(cell: &Object<'py>, visit: &mut impl FnMut(&Object<'py>)) {
+///
+/// # Safety
+/// The objects are only borrowed, so `visit` must execute no Python code.
+pub unsafe fn visit_cell<'py>(cell: &Object<'py>, visit: &mut impl FnMut(&Object<'py>)) {
     unsafe extern "C" fn keep(referent: *mut ffi::PyObject, kept: *mut c_void) -> c_int {
         // SAFETY: `kept` is the address of `content` below.
         unsafe { *kept.cast::<*mut ffi::PyObject>() = referent };

@@ -80,8 +80,9 @@ impl Layout {
 
     /// Visits the name and the value of each slot that has a value. Returns `false` if Python must read them.
     ///
+    /// # Safety
     /// The values are only borrowed, so `visit` must execute no Python code.
-    pub fn visit_slots<'py>(&self, value: &Object<'py>, visit: &mut impl FnMut(&Object<'py>)) -> bool {
+    pub unsafe fn visit_slots<'py>(&self, value: &Object<'py>, visit: &mut impl FnMut(&Object<'py>)) -> bool {
         let py = value.py();
         let Some(offsets) = &self.slot_offsets else { return false };
         if value.get_type_ptr().cast() != self.class.as_ptr() {

@@ -105,7 +105,8 @@ pub(super) fn read_parts<'py>(
     parts: &mut Vec<Object<'py>>,
 ) -> PyResult<()> {
     parts.clear();
-    if !visit_parts(context, kind, value, &mut |part| parts.push(part.clone()))? {
+    // SAFETY: taking a reference executes no Python code.
+    if !unsafe { visit_parts(context, kind, value, &mut |part| parts.push(part.clone())) }? {
         parts.clear();
         parts.extend(shape.parts_function(context.py)?.call1((value,))?.cast_into::<PyList>()?);
     }
@@ -124,32 +125,44 @@ pub(super) fn has_parts<'py>(
     let mut expected = parts.iter();
     let mut are_identical = true;
     let mut compare = |part: &Object<'py>| are_identical &= expected.next().is_some_and(|stored| stored.is(part));
-    let is_read = visit_parts(context, kind, value, &mut compare)?;
+    // SAFETY: comparing addresses executes no Python code.
+    let is_read = unsafe { visit_parts(context, kind, value, &mut compare) }?;
     Ok(is_read && are_identical && expected.next().is_none())
 }
 
-/// Visits the parts of an object. Returns `false` if Python must read them. `visit` must execute no Python code.
-fn visit_parts<'py>(
+/// Visits the parts of an object. Returns `false` if Python must read them.
+///
+/// # Safety
+/// The objects are only borrowed, so `visit` must execute no Python code.
+unsafe fn visit_parts<'py>(
     context: Context<'_, 'py>,
     kind: ShapeKind,
     value: &Object<'py>,
     visit: &mut impl FnMut(&Object<'py>),
 ) -> PyResult<bool> {
     match kind {
-        ShapeKind::Instance => return visit_instance(context, value, visit),
+        // SAFETY: the caller guarantees that `visit` executes no Python code.
+        ShapeKind::Instance => return unsafe { visit_instance(context, value, visit) },
         ShapeKind::Function => return visit_function(context, value, visit),
         ShapeKind::List => value.cast::<PyList>()?.iter().for_each(|item| visit(&item)),
         ShapeKind::Tuple => value.cast::<PyTuple>()?.iter().for_each(|item| visit(&item)),
         ShapeKind::Set => value.cast::<PySet>()?.iter().for_each(|item| visit(&item)),
-        ShapeKind::Dict => attributes::visit_items(value.cast()?, visit),
-        ShapeKind::Cell if has_class(value, &context.rules.classes.cell) => attributes::visit_cell(value, visit),
+        // SAFETY: as above.
+        ShapeKind::Dict => unsafe { attributes::visit_items(value.cast()?, visit) },
+        // SAFETY: as above.
+        ShapeKind::Cell if has_class(value, &context.rules.classes.cell) => unsafe {
+            attributes::visit_cell(value, visit)
+        },
         ShapeKind::Cell | ShapeKind::Other | ShapeKind::Unchanging => return Ok(false),
     }
     Ok(true)
 }
 
 /// Visits the class of an instance, and the names and values of its attributes.
-fn visit_instance<'py>(
+///
+/// # Safety
+/// The objects are only borrowed, so `visit` must execute no Python code.
+unsafe fn visit_instance<'py>(
     context: Context<'_, 'py>,
     value: &Object<'py>,
     visit: &mut impl FnMut(&Object<'py>),
@@ -158,9 +171,11 @@ fn visit_instance<'py>(
     visit(layout.class.bind(context.py));
     if layout.has_dict {
         let Some(own) = plain_dict_of(value)? else { return Ok(false) };
-        attributes::visit_items(&own, visit);
+        // SAFETY: the caller guarantees that `visit` executes no Python code.
+        unsafe { attributes::visit_items(&own, visit) };
     }
-    Ok(layout.visit_slots(value, visit))
+    // SAFETY: as above.
+    Ok(unsafe { layout.visit_slots(value, visit) })
 }
 
 /// Returns the number of a frozen function; `None` for any other function.

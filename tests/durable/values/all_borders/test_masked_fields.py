@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import MaskedValue
+from littlehorse.client import InvalidRequest, MaskedValue
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.model import (
@@ -106,6 +106,10 @@ async def test_only_the_fields_and_what_derives_from_them_are_hidden(is_python: 
                 given = {"order": VariableValue(json_obj=json.dumps(ORDER))}
                 config.stub().RunWf(RunWfRequest(wf_spec_name="main", id="order", variables=given))
         assert await client.run("order").result(timeout=SECONDS) == "shown-1 is paid"
+        with pytest.raises(MaskedValue):
+            await client.run("order").variable("order", flows.Order)
+        with pytest.raises(InvalidRequest, match="Give the real one"):
+            await client.start("main", order=await client.run("order").variable("order"))
     seen = seen_by_clients("order")
     assert flows.got == [["hush-1", "hush-2"]]
     assert sorted(text.str for text in inputs_of("note", seen)) == ["*****"] * 6 + ["shown-2", "shown-3"]

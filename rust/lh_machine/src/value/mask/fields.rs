@@ -15,6 +15,9 @@ use crate::{
 /// The keys that lead to a field.
 pub type FieldPath = Vec<String>;
 
+/// The notes by which a client knows that a read has replaced fields.
+pub(super) const REPLACED_NOTES: &[u8] = b"o{\"masked\":[]}";
+
 const LINE_START: &[u8] = b"{\"masked\":";
 const ANY_KEY: &str = "*";
 

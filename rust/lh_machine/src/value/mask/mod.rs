@@ -197,8 +197,8 @@ pub fn has_noted_secrets(value: &VariableValue) -> bool {
 /// MSK-3). It also replaces the masked fields of JSON, and removes the notes that only workers may read.
 pub fn mask_structs(value: &mut VariableValue) {
     if type_notes::have_secret(value) {
-        fields::take(value);
-        value.type_notes = Vec::new();
+        let has_stars = !fields::take(value).is_empty();
+        value.type_notes = if has_stars { fields::REPLACED_NOTES.to_vec() } else { Vec::new() };
     }
     type_notes::empty_receipt(value);
     match &mut value.value {
