@@ -61,6 +61,7 @@ def passes(combination: Combination, wheels: Path, options: list[str]) -> bool:
     if not combination.has_server:
         environment |= {"LH_BINARY": str(ROOT / ".venv/bin/lh"), "LH_TESTING_PYTHON": sys.executable}
         marks += " and not extension"
+    options = ["-k", combination.selection, *options]
     command = [str(programs / "python"), "-m", "pytest", "-q", "-m", marks, *options, *combination.tests]
     return subprocess.run(command, cwd=ROOT, env=environment).returncode == 0
 

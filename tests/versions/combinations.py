@@ -86,6 +86,8 @@ INTEGRATION_TESTS = (
     "tests/durable/values/test_libraries.py",
     "tests/durable/values/test_rows.py",
 )
+# The first two programs use what the oldest tenacity lacks. There, a run cannot hold the condition of the third.
+OF_NEWER_LIBRARIES = ("judges", "enabled", "(strategy and variable)")
 
 
 @dataclass(frozen=True)
@@ -101,6 +103,8 @@ class Combination:
     # What only the tests of this combination import.
     packages: tuple[str, ...] = ()
     extras: tuple[str, ...] = EXTRAS
+    # An expression for `pytest -k`.
+    selection: str = ""
 
 
 def combinations(repository: Path) -> list[Combination]:
@@ -125,7 +129,12 @@ def combinations(repository: Path) -> list[Combination]:
         Combination(
             "sdk", f"python3.{NEWEST_MINOR}", LIBRARY_TESTS + PYTHON_TESTS, has_server=False, packages=WORKFLOW_PACKAGES
         ),
-        of_libraries("oldest-libraries", pythons[0], pins=tuple(map(lowest, libraries))),
+        of_libraries(
+            "oldest-libraries",
+            pythons[0],
+            pins=tuple(map(lowest, libraries)),
+            selection=f"not ({' or '.join(OF_NEWER_LIBRARIES)})",
+        ),
         of_libraries("newest-libraries", pythons[-1], pins=libraries),
     ]
 

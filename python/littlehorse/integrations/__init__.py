@@ -43,7 +43,7 @@ class Library(NamedTuple):
 
 
 LIBRARIES = {
-    "backoff": Library("backoff", "2.1.2", "3", has_decorators=True, retry_factories=("on_exception", "on_predicate")),
+    "backoff": Library("backoff", "2.2.1", "3", has_decorators=True, retry_factories=("on_exception", "on_predicate")),
     "dateutil": Library("python-dateutil", "2.8.2", "3"),
     "django": Library("django", "4.2", "7", has_contexts=True, lazy_module="django.db.models.query"),
     "httpx": Library("httpx", "0.25.2", "1", has_url_objects=True),
@@ -57,7 +57,7 @@ LIBRARIES = {
     "pydantic_core": Library(module="pydantic"),
     "pytz": Library("pytz", "2020.1"),
     "requests": Library("requests", "2.32.0", "3"),
-    "sqlalchemy": Library("sqlalchemy", "2.0.14", "3"),
+    "sqlalchemy": Library("sqlalchemy", "2.0.30", "3"),
     "sqlite3": Library(),
     "stamina": Library("stamina", "25.2.0", "28", has_decorators=True, retry_factories=("retry",)),
     "stripe": Library("stripe", "11.0.0", "19"),

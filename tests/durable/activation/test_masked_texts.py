@@ -42,4 +42,4 @@ def test_a_variable_without_json_is_searched_as_it_is_shown(masks: Masks, kind: 
         "struct": {"struct": {"fields": {"note": {"value": {"str": text}}}}},
     }
     shown = VariableValue(**{kind: contents[kind]}).SerializeToString()
-    assert masks.hides_variable("other", WITHOUT_JSON, shown) == (SECRET in text)
+    assert masks.shown_variable("other", WITHOUT_JSON, shown)[1] == (SECRET in text)

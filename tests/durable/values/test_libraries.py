@@ -252,7 +252,7 @@ def test_an_object_of_stripe_arrives_without_its_key() -> None:
     for annotation in (stripe.PaymentIntent, Any):
         for arrived in arrivals(annotation, intent):
             assert (type(arrived), type(arrived.latest_charge)) == (stripe.PaymentIntent, stripe.Charge)
-            assert (arrived.to_dict(), arrived.stripe_account) == (answer, "acct_1")
+            assert (json.loads(str(arrived)), arrived.stripe_account) == (answer, "acct_1")
     sent = as_result(stripe.PaymentIntent, intent)
     assert json.loads(sent.json_obj) == answer
     assert b"sk_test" not in sent.SerializeToString()
