@@ -109,7 +109,7 @@ async def test_only_the_fields_and_what_derives_from_them_are_hidden(is_python: 
         with pytest.raises(MaskedValue):
             await client.run("order").variable("order", flows.Order)
         with pytest.raises(InvalidRequest, match="Give the real one"):
-            await client.start("main", order=await client.run("order").variable("order"))
+            await client.start("main", inputs={"order": await client.run("order").variable("order")})
     seen = seen_by_clients("order")
     assert flows.got == [["hush-1", "hush-2"]]
     assert sorted(text.str for text in inputs_of("note", seen)) == ["*****"] * 6 + ["shown-2", "shown-3"]
