@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
+mod calls;
 pub mod change_feed;
 pub mod check;
 mod claims;

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 
 use crate::{
     admin::{Misfit, WorkerFit},
+    calls,
     internal::TaskState,
     node::task::{task_def_name, truncate_message},
     pb::{self, task_attempt},
@@ -24,6 +25,9 @@ const SEPARATOR: char = '@';
 
 /// The key of the tasks with values that depend on their type notes. No version has it, since it has no `/`.
 const TYPE_NOTES_KEY: &str = "type-notes";
+
+/// The key of the tasks with a spelling or an omitted argument.
+const CALLS_KEY: &str = "calls";
 
 /// Returns the name of a side queue.
 pub fn side_queue(task_def: &str, key: &str) -> String {
@@ -43,7 +47,19 @@ pub(crate) fn decode(fit: &[u8]) -> WorkerFit {
 /// Returns whether a poll lists a key, or cannot take the tasks that have it.
 pub fn declines(fit: &[u8], key: &str) -> bool {
     let fit = decode(fit);
-    fit.declined.iter().any(|misfit| misfit.key == key) || key == TYPE_NOTES_KEY && !fit.reads_type_notes
+    fit.declined.iter().any(|misfit| misfit.key == key)
+        || key == TYPE_NOTES_KEY && !fit.reads_type_notes
+        || key == CALLS_KEY && !fit.reads_calls
+}
+
+/// Returns why a worker must not get a task, if it would make another call than the one that was written (04/E-3303).
+pub(crate) fn unread_call(run: &Run, at: TaskRunRef, fit: &WorkerFit) -> Option<Misfit> {
+    let would_misread = !fit.reads_calls && calls::has_spelling(run.task(at)?);
+    would_misread.then(|| Misfit {
+        key: CALLS_KEY.to_owned(),
+        reason: "A worker of an earlier release would misread the arguments of this call: upgrade the worker"
+            .to_owned(),
+    })
 }
 
 /// Returns why a worker of an earlier release must not get a task, if it would misread a value (04/E-2206). A worker

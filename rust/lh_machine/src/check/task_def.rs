@@ -4,6 +4,10 @@ use super::{DefinitionLookup, Reason, literal, name, same, timestamp, types};
 use crate::rejection::RejectionCode;
 use crate::{Rejection, pb};
 
+/// The result of a Python task that masks it, but has no annotation for it (E-3321).
+const MASKED_ANYTHING: pb::ReturnType =
+    pb::ReturnType { return_type: Some(pb::TypeDefinition { masked: true, defined_type: None }) };
+
 /// Checks a TaskDef (N-1, T-1, T-2, TD-1) and returns the object for the response: the stored one with the request's
 /// additions (TD-2, TD-3, TD-5), or a new one created at `now_ms` (milliseconds since 1970).
 ///
@@ -61,7 +65,7 @@ fn normalize(task_def: &mut pb::TaskDef, definitions: &dyn DefinitionLookup) -> 
             .and_then(|()| types::normalize_variable(variable, definitions).map(drop))
             .map_err(|reason| format!("Input variable {} invalid: {reason}", variable.name))?;
     }
-    if let Some(return_type) = &mut task_def.return_type {
+    if let Some(return_type) = task_def.return_type.as_mut().filter(|it| **it != MASKED_ANYTHING) {
         types::normalize_return_type(return_type, definitions)
             .map_err(|reason| format!("Return type invalid: {reason}"))?;
     }
@@ -115,6 +119,15 @@ fn merge(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> Option<pb::TaskDef
 fn share_masks(requested: &mut pb::TaskDef, mut stored: pb::TaskDef) -> pb::TaskDef {
     let inputs = requested.input_vars.iter_mut().zip(&mut stored.input_vars);
     let inputs = inputs.filter_map(|(one, other)| one.type_def.as_mut().zip(other.type_def.as_mut()));
+    let has_no_type = |result: &pb::ReturnType| crate::value::types::of_result(result).is_none();
+    if let Some((one, other)) = requested.return_type.as_mut().zip(stored.return_type.as_mut())
+        && has_no_type(one)
+        && has_no_type(other)
+        && one != other
+    {
+        *one = MASKED_ANYTHING;
+        *other = MASKED_ANYTHING;
+    }
     let results = requested.return_type.as_mut().zip(stored.return_type.as_mut());
     let results = results.and_then(|(one, other)| one.return_type.as_mut().zip(other.return_type.as_mut()));
     for (one, other) in inputs.chain(results) {

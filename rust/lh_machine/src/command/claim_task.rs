@@ -129,7 +129,7 @@ fn move_aside(
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
 ) -> bool {
     let at = task_run_ref(entry);
-    let unread_notes = misfits::unread_type_notes(run, at, fit);
+    let unread_notes = misfits::unread_call(run, at, fit).or_else(|| misfits::unread_type_notes(run, at, fit));
     if fit.declined.is_empty() && unread_notes.is_none() || entry.is_void {
         return false;
     }

@@ -6,7 +6,7 @@ use super::{
     task_expiry,
 };
 use crate::{
-    MachineVersion,
+    MachineVersion, calls,
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
     limits, pb,
@@ -177,14 +177,15 @@ pub(crate) fn inputs(
     task_def: &pb::TaskDef,
     context: &Context<'_>,
 ) -> Result<Vec<pb::VarNameAndVal>, VarSubError> {
-    let (given, expected) = (node.variables.len(), task_def.input_vars.len());
+    let (assignments, spelling) = calls::split(&node.variables);
+    let (given, expected) = (assignments.len(), task_def.input_vars.len());
     let omits_optional = || (crate::check::required_inputs(&task_def.input_vars)..expected).contains(&given);
     if given != expected && !(context.machine_version.allows_omitted_inputs() && omits_optional()) {
         return Err(VarSubError::new(format!("The TASK node gives {given} inputs, its TaskDef has {expected}.")));
     }
     let scope = RunScope::of(run, node_ref.thread, context);
     let mut inputs = Vec::with_capacity(node.variables.len());
-    for (assignment, definition) in node.variables.iter().zip(&task_def.input_vars) {
+    for (assignment, definition) in assignments.iter().zip(&task_def.input_vars) {
         let declared = value::types::var_def_type(definition);
         let input = scope
             .track(|| {
@@ -200,6 +201,9 @@ pub(crate) fn inputs(
             masked: declared.masked || input.is_masked && context.machine_version.masks_inputs_by_source(),
         });
     }
+    let evaluate = |assignment| value::ingress::accept_untyped(value::resolve::resolve(assignment, &scope)?, &scope);
+    let spelling = scope.track(|| spelling.map_or(Ok(value::NULL), evaluate))?;
+    calls::add_spelling(&mut inputs, spelling.value, spelling.is_masked);
     Ok(inputs)
 }
 

@@ -44,7 +44,10 @@ pub fn initial_values(
             );
         }
         let declared = value::types::var_def_type(variable);
-        let value = match input.filter(|input| input.value.is_some()) {
+        // Where a worker fills in the default, it must be able to tell a null from an omitted input (04/E-3301).
+        let is_omitted = value::type_notes::is_omitted;
+        let keeps_null = variable.default_value.as_ref().is_some_and(is_omitted);
+        let value = match input.filter(|input| input.value.is_some() || keeps_null || is_omitted(input)) {
             Some(input) => value::ingress::accept(&declared, input, definitions)
                 .map_err(|error| invalid(format!("Variable {} invalid: {}", variable.name, error.message)))?,
             None => variable.default_value.clone().unwrap_or_default(),

@@ -17,7 +17,10 @@ use crate::{
     run::Run,
     spec::CompiledWfSpec,
     state::{Context, Definitions},
-    value::{StructDefs, type_notes, types::var_def_type},
+    value::{
+        StructDefs, type_notes,
+        types::{self, var_def_type},
+    },
     version::MachineVersion,
 };
 
@@ -100,6 +103,7 @@ pub fn inputs(
         };
         let mut value = match value.value {
             None if !field.is_required => value, // it stands for the default
+            None if type_notes::is_omitted(&value) => value,
             _ => read_named(
                 (schema, &field.rule),
                 &field.name,
@@ -167,7 +171,7 @@ pub fn job_defaults(
     let default = |input: &pb::VariableDef| {
         let declared = spec.variable_types.get(&input.name)?;
         let value = match values.get(&input.name) {
-            Some(given) if given.value.is_some() => None,
+            Some(given) if given.value.is_some() || type_notes::is_omitted(given) => None,
             Some(_) if allows_null(&input.name) => Some(null.clone()),
             _ => input.default_value.clone().filter(|_| declared.defined_type == var_def_type(input).defined_type),
         };
@@ -183,7 +187,7 @@ pub fn job_defaults(
 pub fn require_bounds(spec: &CompiledWfSpec, values: &Values, version: MachineVersion) -> Result<(), Rejection> {
     let Some(schema) = spec.schemas().and_then(|it| it.inputs.as_ref()) else { return Ok(()) };
     for field in schema.fields() {
-        let Some(value) = values.get(&field.name) else { continue };
+        let Some(value) = values.get(&field.name).filter(|it| !type_notes::is_omitted(it)) else { continue };
         let Err(mismatch) = wire::read((schema, &field.rule), value, None, Strictness::Bounds, version) else {
             continue;
         };
@@ -389,7 +393,7 @@ fn read_task_result(
     if !expected.is_external && type_notes::are_required(&output) {
         return Ok(output);
     }
-    let declared = return_type.and_then(|it| it.return_type.as_ref()).map(|it| (it, defs));
+    let declared = return_type.and_then(types::of_result).map(|it| (it, defs));
     let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
     let read = |schema: &Schema| wire::read((schema, &schema.root), &output, declared, strictness, version);
     let present = present.and_then(|schemas| schemas.result.as_ref());

@@ -40,7 +40,7 @@ pub fn task_input(
 ) -> Result<VariableValue, VarSubError> {
     let value = accept(declared, super::json_conversion::convert(value, declared, defs)?, defs)?;
     match types::kind(declared) {
-        TypeKind::Primitive(target) => convert::cast(value, target),
+        TypeKind::Primitive(target) if !type_notes::is_omitted(&value) => convert::cast(value, target),
         _ => Ok(value),
     }
 }
@@ -61,7 +61,7 @@ pub fn task_output(
         _ => Ok(()),
     }
     .map_err(|error| format!("Task output cannot be read: {error}"))?;
-    match return_type.and_then(|return_type| return_type.return_type.as_ref()) {
+    match return_type.and_then(types::of_result) {
         None => accept_untyped(value, defs).map_err(|error| format!("Task output cannot be read: {error}")),
         Some(declared) => accept(declared, value, defs)
             .map_err(|error| format!("Task output incompatible with declared return type: {error}")),

@@ -26,6 +26,9 @@ const UNSET_FIELDS: u8 = b'u';
 const OPTIONAL: u8 = b'o';
 const SECRET: u8 = b's';
 
+/// The whole notes of an argument that the call has omitted. Its value is NULL, or only shows the default (04/E-3301).
+const OMITTED: &[u8] = b"d";
+
 /// The key under which notes have a secret.
 const SECRET_KEY: &str = "secret";
 
@@ -37,17 +40,31 @@ thread_local! {
     static ARE_KEPT: Cell<bool> = const { Cell::new(true) };
     /// Whether they can mask fields.
     static MASK_FIELDS: Cell<bool> = const { Cell::new(true) };
+
+    /// Whether it keeps spellings, and the marks of omitted arguments.
+    static KEEPS_CALLS: Cell<bool> = const { Cell::new(true) };
 }
 
 /// Follows a machine version, like [`super::select_limit`].
 pub fn select_version(machine_version: MachineVersion) {
     ARE_KEPT.set(machine_version.keeps_type_notes());
     MASK_FIELDS.set(machine_version.masks_fields());
+    KEEPS_CALLS.set(machine_version.keeps_calls());
 }
 
 /// Returns whether the batch that this thread applies knows masked fields.
 pub fn can_mask_fields() -> bool {
     MASK_FIELDS.get()
+}
+
+/// Returns [`MachineVersion::keeps_calls`] for the batch that this thread applies.
+pub fn keeps_calls() -> bool {
+    KEEPS_CALLS.get()
+}
+
+/// Returns whether a value stands for an argument that the call has omitted.
+pub fn is_omitted(value: &VariableValue) -> bool {
+    value.type_notes == OMITTED && keeps_calls()
 }
 
 /// Returns the kind of the notes of a value; `None` if it has none. Unknown kinds are required.
@@ -71,9 +88,10 @@ pub fn have_secret(value: &VariableValue) -> bool {
     value.type_notes.first() == Some(&SECRET)
 }
 
-/// Gives notes to another form of their value. NULL has none.
+/// Gives notes to another form of their value. NULL has none, unless it is an omitted argument.
 pub fn attach(mut value: VariableValue, notes: Vec<u8>) -> VariableValue {
-    value.type_notes = if value.value.is_some() && ARE_KEPT.get() { notes } else { Vec::new() };
+    let may_have_notes = value.value.is_some() || notes == OMITTED && keeps_calls();
+    value.type_notes = if may_have_notes && ARE_KEPT.get() { notes } else { Vec::new() };
     value
 }
 

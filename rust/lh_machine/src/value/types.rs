@@ -94,6 +94,11 @@ pub fn normalise_schema(schema: &mut InlineStructDef) {
     }
 }
 
+/// Returns the type of a task's result; `None` if it may be any value, which can still be masked (02/E-3321).
+pub fn of_result(return_type: &crate::pb::ReturnType) -> Option<&TypeDefinition> {
+    return_type.return_type.as_ref().filter(|declared| declared.defined_type.is_some())
+}
+
 /// Returns the type of a variable. The deprecated `type` has priority over `type_def`; neither means `JSON_OBJ`
 /// (TYP-4).
 pub fn var_def_type(def: &pb::VariableDef) -> TypeDefinition {

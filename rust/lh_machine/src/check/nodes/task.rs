@@ -5,7 +5,7 @@ use pb::task_node::TaskToExecute;
 use super::super::static_type::{self, StaticType};
 use super::super::view::ThreadSpecView;
 use super::super::{Reason, assign, required_inputs};
-use crate::{pb, value};
+use crate::{calls, pb, value};
 
 /// Time limit of a task whose node sets none, in seconds (W-5, 04/TW-53).
 const DEFAULT_TIMEOUT_S: i32 = 60;
@@ -29,7 +29,9 @@ pub(super) fn require(view: &ThreadSpecView<'_>, node: &pb::TaskNode) -> Result<
         Some(TaskToExecute::TaskDefId(id)) => {
             let task_def = view.definitions().task_def(&id.name);
             let task_def = task_def.ok_or_else(|| format!("Refers to nonexistent TaskDef {}", id.name))?;
-            require_inputs(view, &node.variables, &task_def)
+            let (inputs, spelling) = calls::split(&node.variables);
+            spelling.map(|assignment| static_type::of(view, assignment)).transpose()?;
+            require_inputs(view, inputs, &task_def)
         }
         // The TaskDef, and with it the expected inputs, is known only at run time.
         Some(TaskToExecute::DynamicTask(name)) => {
@@ -43,7 +45,9 @@ pub(super) fn require(view: &ThreadSpecView<'_>, node: &pb::TaskNode) -> Result<
 /// Returns the return type of a static task, or `None` for a dynamic, deleted or void one.
 pub(super) fn output_type(view: &ThreadSpecView<'_>, node: &pb::TaskNode) -> StaticType {
     match &node.task_to_execute {
-        Some(TaskToExecute::TaskDefId(id)) => view.definitions().task_def(&id.name)?.return_type?.return_type,
+        Some(TaskToExecute::TaskDefId(id)) => {
+            value::types::of_result(&view.definitions().task_def(&id.name)?.return_type?).cloned()
+        }
         _ => None,
     }
 }

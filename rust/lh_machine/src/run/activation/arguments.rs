@@ -7,6 +7,7 @@ use prost::Message;
 use crate::{
     MachineVersion,
     admin::{BranchStep, UserTaskPrefill},
+    calls,
     extensions::RAISE,
     node::task_backoff::known_policy,
     pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
@@ -104,21 +105,34 @@ pub(super) fn raising(failure: pb::VariableValue, is_masked: bool) -> Vec<u8> {
 
 /// Returns an assignment of a value.
 pub(super) fn literal(value: pb::VariableValue, is_masked: bool) -> pb::VariableAssignment {
-    let assignment = |source| pb::VariableAssignment { source: Some(source), ..Default::default() };
     let plain = assignment(Source::LiteralValue(value));
-    if !is_masked {
-        return plain;
-    }
-    let function = assignment(Source::LiteralValue(value::of(Value::Bytes(b"masked".to_vec()))));
-    let call = pb::variable_assignment::FormatString { format: Some(Box::new(function)), args: vec![plain] };
+    if is_masked { call(b"masked", plain) } else { plain }
+}
+
+fn assignment(source: Source) -> pb::VariableAssignment {
+    pb::VariableAssignment { source: Some(source), ..Default::default() }
+}
+
+fn call(function: &[u8], argument: pb::VariableAssignment) -> pb::VariableAssignment {
+    let name = assignment(Source::LiteralValue(value::of(Value::Bytes(function.to_vec()))));
+    let call = pb::variable_assignment::FormatString { format: Some(Box::new(name)), args: vec![argument] };
     assignment(Source::FormatString(Box::new(call)))
+}
+
+/// Returns the assignment that gives a TaskRun one of its inputs again.
+fn repeated(input: &pb::VarNameAndVal) -> pb::VariableAssignment {
+    let given = literal(input.value.clone().unwrap_or_default(), input.masked);
+    if input.var_name == calls::SPELLING_INPUT { call(calls::SPELLING_FUNCTION, given) } else { given }
 }
 
 /// Returns the node that creates a TaskRun again. The inputs with these indexes are evaluated as in the WfSpec.
 pub fn with_inputs(declared: &pb::TaskNode, task_run: &pb::TaskRun, evaluated: &[u32]) -> pb::TaskNode {
     let inputs = task_run.input_variables.iter().zip(0..).map(|(input, index)| {
         let assignment = declared.variables.get(index as usize).filter(|_| evaluated.contains(&index));
-        assignment.cloned().unwrap_or_else(|| literal(input.value.clone().unwrap_or_default(), input.masked))
+        assignment.cloned().unwrap_or_else(|| repeated(input))
     });
-    pb::TaskNode { variables: inputs.collect(), ..declared.clone() }
+    // A usual spelling is no input, but a correction may change it.
+    let next_index = task_run.input_variables.len() as u32;
+    let spelling = calls::split(&declared.variables).1.filter(|_| evaluated.contains(&next_index));
+    pb::TaskNode { variables: inputs.chain(spelling.cloned()).collect(), ..declared.clone() }
 }

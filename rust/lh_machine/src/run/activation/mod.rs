@@ -65,7 +65,8 @@ const TIMEOUTS_MAX: usize = 3;
 
 /// Prepares a new run, before thread 0 enters its ENTRYPOINT node.
 pub(super) fn begin(run: &mut Run) {
-    let inputs = run.variables.iter().filter(|(_, it)| it.value.as_ref().is_some_and(|value| value.value.is_some()));
+    let is_needed = |value: &pb::VariableValue| value.value.is_some() || crate::value::type_notes::is_omitted(value);
+    let inputs = run.variables.iter().filter(|(_, it)| it.value.as_ref().is_some_and(is_needed));
     let written = inputs.map(|(variable, _)| (variable.name.clone(), false)).collect();
     let threads = [(MAIN_BRANCH, 0)].into();
     run.history.activations =

@@ -53,6 +53,7 @@ pub(super) fn call<'s>(
     let resolve = |argument| resolve::resolve_borrowed(argument, None, scope);
     match (name, arguments) {
         (b"same", [value]) => return resolve(value),
+        (crate::calls::SPELLING_FUNCTION, [value]) if type_notes::keeps_calls() => return resolve(value),
         (b"masked", [value]) => {
             scope.on_masked_read();
             return resolve(value);
