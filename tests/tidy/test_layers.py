@@ -50,15 +50,15 @@ LAYERS: dict[str, Sequence[str]] = {
         "mock_calls",
         "discovery",
         "definitions primitives",
-        "decorator_arguments",
+        "decorated decorator_arguments",
         "declarations task_defaults",
         "options direct policy_settings",
-        "limit schedule values format awaited_calls signatures debugging policies",
+        "limit schedule values format awaited_calls signatures written_values debugging policies",
     ),
     "durable.compiler.": (
         "forms",
         "pipeline",
-        "bundling shortcuts masking",
+        "bundling shortcuts masking provenance",
         "frozen_workflow",
         "spec",
         "freezing lowering",
@@ -73,6 +73,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "execution reporting batching",
         "task hand_back session+slots+attempt_watch",
         "task_arguments task_registration",
+        "written_calls",
         "calling+context+task_definition",
         "reports",
         "attempt",
@@ -139,6 +140,7 @@ FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
 TABLE = "integrations.__init__"
 # Imports that may point up, because what users hold has methods that the higher layers implement.
 UPWARD = {
+    "durable.written_values": {"durable.compiler.freezing.replaced"},
     "durable.definitions": {
         "durable.compiler.__init__",
         "durable.serving.worker",

@@ -11,10 +11,13 @@ from typing import Any, NoReturn
 from littlehorse.cli.grammar.suggestions import suggest, suggest_flag
 from littlehorse.runs.display.statuses import typed_status
 from littlehorse.runs.display.terminal import Screen, visible
+from littlehorse.text.definition_names import definition_name, event_name
 from littlehorse.text.typed_text import trimmed
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
 CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
+_ENCODINGS = {"WORKFLOW": definition_name, "TASK": definition_name, "EVENT": event_name}
+"""By their placeholders, the arguments that take a name as a program has written it (02/E-3330)."""
 _OF_STATUS = ("argument --status:", "argument STATUS:")
 _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")
 
@@ -39,7 +42,9 @@ class _SingleValue(argparse.Action):
             if parser.given.get(self, value) != value:
                 _warn_of_repetition(parser, flag)
             parser.given[self] = value
-        setattr(namespace, self.dest, value)
+        encode = _ENCODINGS.get(str(self.metavar)) if isinstance(value, str) else None
+        # An empty name would select everything.
+        setattr(namespace, self.dest, value if encode is None else encode(value) or value)
 
 
 def _warn_of_repetition(parser: Parser, what: str) -> None:

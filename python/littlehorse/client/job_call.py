@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from inspect import Parameter
@@ -11,7 +11,8 @@ from typing import Any, Protocol
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
-from littlehorse.client.workflow_call import checked_input, require_valid
+from littlehorse.client.workflow_call import checked_input, require_valid, spelled_inputs
+from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, Arguments, CallRules, as_omitted
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.discovery import is_mock, task_below
@@ -19,6 +20,7 @@ from littlehorse.durable.options import TaskOptions, whole_seconds
 from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
+from littlehorse.text.definition_names import definition_name
 from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.values.notes.annotations import accepts_anything, has_aliases, is_passable
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
@@ -30,6 +32,7 @@ from littlehorse.worker.task_definition import (
     default_name,
     implementation_of,
     known_task,
+    stored_default,
     task_def_name,
     task_inputs,
     tasks_of_module,
@@ -94,9 +97,13 @@ class JobCall:
     shares_keywords: bool
     name: str = field(init=False)
     """Name of the TaskDef."""
+    rules_by_name: CallRules = PLAIN_CALLS
+    """Those of the task's workflow. They apply unless this program has the decorated function."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
+        if isinstance(self.task, str):
+            self.task = definition_name(self.task)
         self.name = self.task if isinstance(self.task, str) else task_def_name(self.task, tasks_of_module(self.task))
 
     @property
@@ -112,6 +119,18 @@ class JobCall:
         """The annotation by which the result is read; plain Python values for a task without a decorator."""
         return self.task.result_type if isinstance(self.task, TaskDefinition) else Any
 
+    @property
+    def call_rules(self) -> CallRules:
+        """How the call travels."""
+        definition = self._definition()
+        return self.rules_by_name if definition is None or definition.is_external else definition.call_rules
+
+    @property
+    def needs_stored_rules(self) -> bool:
+        """Whether only the server knows how the call must travel."""
+        definition = self._definition()
+        return definition is None or definition.is_external
+
     def exceeds(self, task_def: TaskDef) -> bool:
         """Returns whether the call has a value for a parameter that the function has, but the TaskDef does not."""
         added = [parameter.name for parameter in self._parameters()[len(task_def.input_vars) :]]
@@ -122,9 +141,46 @@ class JobCall:
     def to_job(self, task_def: TaskDef) -> Job:
         """Returns the job with its inputs, each in its declared type.
 
-        Omitted inputs have the defaults of the function, else those of the server. Raises TypeError as a call of the
-        function would, ValueError for an invalid option, and InvalidRequest for a value that cannot be sent.
+        Raises TypeError as a call of the function would, ValueError for an invalid option, and InvalidRequest for a
+        value that cannot be sent.
         """
+        rules = self.call_rules
+        inputs, options = self._spelled_inputs(task_def, rules) if rules.is_spelled else self._inputs(task_def, rules)
+        options.pop("key", None)  # it determines the id of the run only
+        job = _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else None, **options)
+        return replace(job, masks_spelling=True) if rules.is_masked else job
+
+    def _spelled_inputs(self, task_def: TaskDef, rules: CallRules) -> tuple[dict[str, VariableValue], dict[str, Any]]:
+        """Returns the inputs with the spelling, and the options."""
+        declared = task_def.input_vars
+        own = self._parameters()[: len(declared)]
+        parameters = own or list(map(_parameter_for, declared))
+        ordered = in_order_of(task_def, own) or parameters
+        variables = {parameter.name: variable for parameter, variable in zip(ordered, declared, strict=False)}
+        rules = replace(rules, positions=min(rules.positions, len(parameters)))
+        definition = self._definition()
+        known = [*definition.__signature__.parameters] if definition else [*variables]
+        named, options = self._separate_keywords(known[min(len(self.positional), rules.positions) :])
+
+        def write(parameter: Parameter, value: object) -> VariableValue:
+            return self._input(value, parameter if own else None, variables[parameter.name])
+
+        given, spelling = spelled_inputs(definition, rules, parameters, Arguments(self.positional, named), write)
+        inputs = {variables[name].name: value for name, value in given.items()}
+        for parameter in (parameter for parameter in parameters if parameter.name not in given):
+            variable = variables[parameter.name]
+            if own or parameter.default is Parameter.empty:
+                inputs[variable.name] = self._omitted(parameter, variable, rules)
+        return inputs | {SPELLING: spelling}, options
+
+    def _omitted(self, parameter: Parameter, declared: VariableDef, rules: CallRules) -> VariableValue:
+        """Returns the input for an argument that the call lacks."""
+        if rules.marks_omission(parameter.name):
+            return as_omitted(stored_default(parameter, declared.type_def, rules))
+        return self._input(parameter.default, parameter, declared)
+
+    def _inputs(self, task_def: TaskDef, rules: CallRules) -> tuple[dict[str, VariableValue], dict[str, Any]]:
+        """Returns the inputs and the options. The server fills in the inputs of which the function has no default."""
         name, declared, parameters = self.name, task_def.input_vars, self._parameters()
         if len(self.positional) > len(declared):
             raise TypeError(f"{name} takes {len(declared)} inputs, not {len(self.positional)}")
@@ -145,9 +201,14 @@ class JobCall:
             raise TypeError(f"{name} needs its input {', '.join(missing)}")
         keywords = [keyword for keyword in keywords if keyword in values]
         by_name = {parameter.name: parameter for parameter in parameters}
-        inputs = {by_keyword[it].name: self._input(values[it], by_name.get(it), by_keyword[it]) for it in keywords}
-        options.pop("key", None)  # it determines the id of the run only
-        return _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else None, **options)
+        inputs = {}
+        for keyword in keywords:
+            variable = by_keyword[keyword]
+            if keyword in given or keyword in named:
+                inputs[variable.name] = self._input(values[keyword], by_name.get(keyword), variable)
+            else:
+                inputs[variable.name] = self._omitted(by_name[keyword], variable, rules)
+        return inputs, options
 
     def _input(self, value: Any, parameter: Parameter | None, declared: VariableDef) -> VariableValue:
         """Converts an argument. Raises InvalidRequest."""
@@ -191,6 +252,12 @@ class JobCall:
                     f"client.task(task, {keyword}=...)(...) for the option"
                 )
         return named, options
+
+
+def _parameter_for(variable: VariableDef) -> Parameter:
+    """Describes an input of a task whose function is unknown."""
+    default = None if variable.HasField("default_value") else Parameter.empty
+    return Parameter(variable.name.replace("-", "_"), Parameter.POSITIONAL_OR_KEYWORD, default=default)
 
 
 def _job(

@@ -9,7 +9,7 @@ import grpc
 from littlehorse.client.job_call import JobCall
 from littlehorse.connection import redirection
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.deploying.job_workflow import JobWorkflow, register_job_workflow
+from littlehorse.durable.deploying.job_workflow import JobWorkflow, job_call_rules, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def
@@ -32,6 +32,7 @@ class JobRegistry:
         workflow = self._workflows.get(job_call.name)
         if workflow is None:
             return None
+        job_call.rules_by_name = workflow.call_rules
         try:
             job = job_call.to_job(workflow.task_def)
         except TypeError:  # `prepare` raises it again, unless the TaskDef has changed
@@ -44,6 +45,8 @@ class JobRegistry:
             if (prepared := self.prepare_from_cache(job_call)) is not None:
                 return prepared
             task_def = _task_def(job_call, call)
+            if job_call.needs_stored_rules:
+                job_call.rules_by_name = job_call_rules(call, task_def)
             job = job_call.to_job(task_def)
             self._workflows[job_call.name], request = register_job_workflow(call, task_def, job)
             return request

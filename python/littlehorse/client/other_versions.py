@@ -11,10 +11,19 @@ from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation, read
+from littlehorse.definitions.calls import SPELLING, has_arguments, is_omitted, rules_by_name
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.exceptions import SerdeException
-from littlehorse.model import ScheduledWfRun, ScheduleWfRequest, TaskDefId, VariableValue, WfSpec, WfSpecId
+from littlehorse.model import (
+    RunWfRequest,
+    ScheduledWfRun,
+    ScheduleWfRequest,
+    TaskDefId,
+    VariableValue,
+    WfSpec,
+    WfSpecId,
+)
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
@@ -22,6 +31,7 @@ from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.task_definition import input_name
+from littlehorse.worker.written_calls import read_spelling
 
 
 @functools.lru_cache(256)
@@ -95,6 +105,17 @@ class Receiver:
 
 def _named(schema: Schema, name: str) -> Schema:
     return {"type": "object", "properties": {name: schema}, "$defs": schema.get("$defs", {})}
+
+
+def drop_needless_spelling(request: RunWfRequest, latest: WfSpec) -> bool:
+    """Adapts a start to a version without spellings, if its inputs are all its arguments. Returns whether it has."""
+    is_needed = has_arguments(read_spelling(request.variables[SPELLING])) or any(
+        map(is_omitted, request.variables.values())
+    )
+    if is_needed or rules_by_name(latest).is_spelled:
+        return False
+    del request.variables[SPELLING]
+    return True
 
 
 def record_type(content: Any) -> Any:

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.definitions.calls import keywords_as_inputs
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
@@ -109,7 +110,8 @@ def inputs_as_declared(inputs: Mapping[str, Any], wf_spec: WfSpec) -> dict[str, 
         variable.var_def.name: variable.var_def.type_def
         for variable in wf_spec.thread_specs[wf_spec.entrypoint_thread_name].variable_defs
     }
-    return {name: to_request_value(value, name, declared.get(name, _ANY_TYPE)) for name, value in inputs.items()}
+    given = keywords_as_inputs(inputs, wf_spec)
+    return {name: to_request_value(value, name, declared.get(name, _ANY_TYPE)) for name, value in given.items()}
 
 
 def read(value: VariableValue, annotation: Any = Any) -> Any:

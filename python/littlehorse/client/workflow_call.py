@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from inspect import Parameter
+from inspect import Parameter, Signature
 from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.definitions.calls import SPELLING, SPELLING_ANNOTATION, Arguments, CallRules, as_omitted
+from littlehorse.durable.definitions import AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
+from littlehorse.text.definition_names import definition_name
 from littlehorse.utils import to_variable_value
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter import ValueMismatch
@@ -27,7 +29,7 @@ AnyWorkflow = str | WorkflowDefinition[..., Any]
 def workflow_name(workflow: AnyWorkflow) -> str:
     """Returns the name of the WfSpec. Raises TypeError for a function without the decorator."""
     if isinstance(workflow, str):
-        return workflow
+        return definition_name(workflow)
     if not isinstance(workflow, WorkflowDefinition):
         raise TypeError(f"{workflow!r} is not a workflow: give the name of one, or a function with @workflow")
     return workflow.name
@@ -45,21 +47,57 @@ def scheduled_workflow(target: AnyWorkflow | TaskDefinition[..., Any]) -> AnyWor
 def inputs_of_call(
     workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], named: Mapping[str, Any]
 ) -> dict[str, VariableValue]:
-    """Returns the inputs of a run, including defaults.
+    """Returns the inputs of a run, including the defaults that are not left to its worker.
 
     Raises TypeError as a call of the function would, and InvalidRequest for a value of another type.
     """
-    try:
-        bound = workflow.signature.bind(*positional, **named)
-    except TypeError as error:
-        raise TypeError(f"{workflow.name}: {error}") from None
-    bound.apply_defaults()
+    parameters = workflow.signature.parameters
+    rules = workflow.call_rules
     inputs = {}
-    for name, value in bound.arguments.items():
-        parameter = workflow.signature.parameters[name]
-        inputs[input_name(parameter)] = checked_input(value, parameter.annotation, name)
-        require_valid(value, parameter)
+    if rules.is_spelled:
+        call = Arguments(positional, named)
+        given, inputs[SPELLING] = spelled_inputs(workflow, rules, list(parameters.values()), call, _valid_input)
+    else:
+        bound = _bound(workflow.name, workflow.signature, positional, named)
+        given = {name: _valid_input(parameters[name], value) for name, value in bound.items()}
+    for name, parameter in parameters.items():
+        if name in given:
+            inputs[input_name(parameter)] = given[name]
+        elif parameter.default is Parameter.empty:  # a decorator supplies it
+            inputs[input_name(parameter)] = as_omitted()
+        elif not rules.marks_omission(name):
+            inputs[input_name(parameter)] = _valid_input(parameter, parameter.default)
     return inputs
+
+
+def spelled_inputs(
+    definition: AnyDefinition | None,
+    rules: CallRules,
+    parameters: Sequence[Parameter],
+    call: Arguments,
+    write: Callable[[Parameter, object], VariableValue],
+) -> tuple[dict[str, VariableValue], VariableValue]:
+    """Returns the inputs of a call by their parameters, and its spelling. Raises as `inputs_of_call`."""
+    if definition is not None:
+        try:
+            definition.check_call(*call)
+        except TypeError as error:
+            raise TypeError(f"{definition.name}: {error}") from None
+    given, spelling = rules.split(parameters, call, write)
+    return given, checked_input(spelling, SPELLING_ANNOTATION, "An argument")
+
+
+def _bound(name: str, signature: Signature, positional: Sequence[Any], named: Mapping[str, Any]) -> Mapping[str, Any]:
+    try:
+        return signature.bind(*positional, **named).arguments
+    except TypeError as error:
+        raise TypeError(f"{name}: {error}") from None
+
+
+def _valid_input(parameter: Parameter, value: object) -> VariableValue:
+    written = checked_input(value, parameter.annotation, parameter.name)
+    require_valid(value, parameter)
+    return written
 
 
 def require_valid(value: Any, parameter: Parameter) -> None:

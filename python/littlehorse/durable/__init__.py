@@ -10,7 +10,7 @@
 
 | File | Contents |
 |---|---|
-| `definitions.py` | the decorators, and the objects that they return |
+| `definitions.py`, `decorated.py` | the decorators, and the objects that they return |
 | `decorator_arguments.py`, `options.py`, `task_defaults.py` | their options |
 | `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |

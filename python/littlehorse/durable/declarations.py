@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import itertools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from functools import cached_property
 from inspect import Signature
+from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakValueDictionary
 
@@ -24,7 +25,23 @@ called_as_function: ContextVar[Any] = ContextVar("called_as_function", default=N
 def declare(definition: object) -> None:
     """Records a task or a workflow for as long as it exists."""
     _declared[next(_numbers)] = definition
-    claim_package_of(definition)
+    package = str(definition.__module__).partition(".")[0]
+    # `task(requests.get, name=...)` does not make that library a part of the program.
+    if any(str(frame.f_globals.get("__name__")).partition(".")[0] == package for frame in _callers()):
+        claim_package_of(definition)
+
+
+def running_module() -> str:
+    """Returns the name of the module whose top level is being executed; empty if there is none."""
+    names = (frame.f_globals.get("__name__", "") for frame in _callers() if frame.f_code.co_name == "<module>")
+    return str(next(names, ""))
+
+
+def _callers() -> Iterator[FrameType]:
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
 
 
 def declared() -> list[Any]:

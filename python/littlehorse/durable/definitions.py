@@ -10,7 +10,6 @@ import sys
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property, partial, update_wrapper
-from inspect import Signature
 from types import MethodType
 from typing import (
     TYPE_CHECKING,
@@ -27,9 +26,11 @@ from typing import (
     overload,
 )
 
+from littlehorse.definitions.calls import CallRules
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.awaited_calls import require_await
-from littlehorse.durable.declarations import CallOfTask, InstanceSignature, NeedsCall, declare
+from littlehorse.durable.declarations import CallOfTask
+from littlehorse.durable.decorated import DecoratedFunction
 from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments, require_known
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
@@ -57,8 +58,15 @@ from littlehorse.durable.options import (
     workflow_overrides,
 )
 from littlehorse.durable.schedule import own_schedules
-from littlehorse.durable.signatures import as_passed, inner_parameters, masked_fields, parameter_names, with_mask
+from littlehorse.durable.signatures import (
+    Inputs,
+    inner_parameters,
+    inputs_of,
+    parameter_names,
+    unknown_parameters,
+)
 from littlehorse.durable.task_defaults import defaults_for
+from littlehorse.durable.written_values import setting_defaults, unwritten_defaults
 from littlehorse.model.common_wfspec_pb2 import TaskNode, VariableAssignment
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.text.keys import Key
@@ -69,18 +77,14 @@ from littlehorse.values.compiled.direct_calls import (
     passed_workflow_result,
     with_passed_arguments,
 )
-from littlehorse.values.passing.masked_fields import masked_paths
-from littlehorse.values.schemas import function_schemas
+from littlehorse.values.schemas import function_schemas, parameters_schema
 from littlehorse.worker.calling.heartbeat_timeout import checked_heartbeat_timeout
 from littlehorse.worker.calling.traits import TaskTraits, is_coroutine_function, set_traits
-from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     DeclaredTask,
-    default_name,
     function_name,
     input_name,
-    require_name,
-    resolved_signature,
+    is_masked,
 )
 
 if TYPE_CHECKING:
@@ -92,89 +96,6 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
 
-class _Definition(NeedsCall):
-    """A decorated function with its name on the server."""
-
-    __name__: str
-    __qualname__: str
-    _searchable: frozenset[str] = frozenset()
-    if TYPE_CHECKING:
-        # Distinguishes definitions from plain functions for type checkers: see `client.job_call.PlainFunction`.
-        __sizeof__: None  # type: ignore[assignment]
-
-    def __init__(self, function: Callable[..., Any], name: str | None, kind: str, masked: frozenset[str]) -> None:
-        if isinstance(function, _Definition) or not callable(function):
-            raise TypeError(f"@{kind} takes a function, not {function!r}. Options have names: @{kind}(name=...)")
-        update_wrapper(cast(Any, self), function, updated=())
-        self.function = function
-        """The function without the decorator."""
-        self.name: str = default_name(function) if name is None else name
-        """The name on the server."""
-        require_name(self.name, kind)
-        self._masked = masked
-        self.overrides: dict[str, Any] = {}
-        """What `with_options` has set."""
-        if not isinstance(function, MethodType):
-            declare(self)
-
-    def _with(self, overrides: dict[str, Any]) -> Self:
-        variant = object.__new__(type(self))
-        vars(variant).update(vars(self), overrides=self.overrides | overrides)
-        return variant
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.name}>"
-
-    def __reduce__(self) -> str:
-        """Supports pickling by name, like a function."""
-        return self.__qualname__
-
-    @InstanceSignature
-    def __signature__(self) -> Signature:
-        """The resolved signature with its masks. It is computed late, since annotations may name later classes."""
-        signature = resolved_signature(self.function)
-        parameters = [
-            each.replace(annotation=with_mask(each.annotation, input_name(each))) if each.name in self._masked else each
-            for each in signature.parameters.values()
-        ]
-        result = signature.return_annotation
-        result = with_mask(result, RESULT) if RESULT in self._masked else result
-        return signature.replace(parameters=parameters, return_annotation=result)
-
-    @cached_property
-    def _passed_signature(self) -> Signature:
-        """The same with the annotations by which the arguments are passed."""
-        signature: Signature = self.__signature__
-        parameters = [
-            as_passed(parameter, self._masked, self._searchable) for parameter in signature.parameters.values()
-        ]
-        result = signature.return_annotation
-        # The secrets of an external task are in its JSON.
-        is_in_json = getattr(self, "is_external", False) or any(name.startswith(f"{RESULT}.") for name in self._masked)
-        is_secret = is_in_json and [] in masked_paths(result, RESULT, self._masked)
-        return signature.replace(
-            parameters=parameters, return_annotation=with_mask(result, RESULT) if is_secret else result
-        )
-
-    @cached_property
-    def signature(self) -> Signature:
-        """The signature that callers see: without a WorkerContext, and with masks as `Annotated[..., LHType]`."""
-        whole = self._passed_signature
-        return whole.replace(parameters=[p for p in whole.parameters.values() if p.annotation is not WorkerContext])
-
-    @cached_property
-    def masked_fields(self) -> dict[str, object]:
-        """What its schemas say about the fields that the server masks; empty if there are none."""
-        paths = masked_fields(self.signature, self._masked)
-        return {"masked_fields": paths} if paths else {}
-
-    @property
-    def result_type(self) -> Any:
-        """The annotation of the result; Any if there is none."""
-        annotation = self.signature.return_annotation
-        return Any if annotation in (Signature.empty, None, type(None)) else annotation
-
-
 class _Implementation(partial[Any]):
     """The function of a task with the signature of its definition. Unlike a wrapper, it adds no frame to tracebacks."""
 
@@ -184,7 +105,7 @@ class _Implementation(partial[Any]):
         return getattr, (self.definition, "implementation")
 
 
-class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
+class TaskDefinition(DecoratedFunction, DeclaredTask, Generic[P, R]):
     """A function with the decorator `task` or `external_task`.
 
     In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
@@ -196,7 +117,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "task", masked)
         require_known(options, TaskArguments.__annotations__, "task")
-        if unknown := sorted({name.partition(".")[0] for name in masked} - {RESULT, *parameter_names(function)}):
+        if unknown := unknown_parameters(function, {name.partition(".")[0] for name in masked} - {RESULT}):
             raise ValueError(f"masked names {', '.join(unknown)}, but {function_name(function)} has no such parameter")
         self.options = TaskOptions(
             retries=options.get("retries", 0),
@@ -225,6 +146,14 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         )
         self.is_external = is_external
         """Whether the function only describes a task that another program executes."""
+
+    @cached_property
+    def _inputs(self) -> Inputs:
+        signature = self._passed_signature
+        if not self.is_external:
+            return inputs_of(self.function, signature, bool(self._masked - {RESULT}), unwritten_defaults)
+        parameters = list(signature.parameters.values())  # another program gets the contract's inputs, and no more
+        return Inputs(signature, CallRules(setting_defaults(self.function, parameters)), len(parameters))
 
     async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if self.is_external:
@@ -271,8 +200,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
 
     async def _call(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
-        call = with_direct_context(call, self.__signature__, self.name)
-        with as_task(call, self._passed_signature, self.__name__) as call:
+        call = with_direct_context(self._with_sent_defaults(call), self.__signature__, self.name)
+        with as_task(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped) as call:
             result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
             result = await result if inspect.isawaitable(result) else result
         return cast(R, passed_task_result(result, self.signature.return_annotation, self.__name__))
@@ -282,16 +211,26 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         """The function for workers and for the registration of the TaskDef."""
         implementation = _Implementation(self.function)
         update_wrapper(implementation, self.function, updated=())
-        vars(implementation).update(definition=self, __signature__=self._passed_signature)
+        vars(implementation).update(definition=self, __signature__=self._inputs.signature)
+        has_other_parameters = len(self._inputs.signature.parameters) < len(self._passed_signature.parameters)
+        result = self._passed_signature.return_annotation
         traits = TaskTraits(
-            schemas=self.schemas,
+            schemas=self._accepted_schemas,
             result_name=f"the result of {self.__name__}",
+            masks_result=RESULT in self._masked or is_masked(result),
+            call_rules=self.call_rules,
+            leading_parameters=self._inputs.leading if has_other_parameters else None,
             heartbeat_timeout=self._heartbeat_timeout,
             is_final=self._is_final,
             store_options=self._store_options,
         )
         set_traits(implementation, traits)
         return implementation
+
+    @property
+    def job_options(self) -> TaskOptions:
+        """What the jobs get that are started without this function."""
+        return replace(self.declared_options, call_rules=self.call_rules)
 
     def _store_options(self, config: LHConfig) -> None:
         from littlehorse.durable.deploying.job_options import store_unless_deployed  # only workers need it
@@ -312,6 +251,16 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         """Returns the JSON Schemas of its `inputs` and its `result`, with an `id` that only equal ones have."""
         schemas = function_schemas(self.signature, input_name, has_defaults=False)
         return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]} | self.masked_fields
+
+    def _accepted_schemas(self) -> dict[str, Any]:
+        """Returns the schemas for a worker. A default of None allows None, and a setting may be None for a deployer."""
+        if not self.call_rules.worker_defaults:
+            return self.schemas()
+        parameters = [
+            parameter.replace(default=None) if name in self.call_rules.worker_defaults else parameter
+            for name, parameter in self.signature.parameters.items()
+        ]
+        return self.schemas() | {"inputs": parameters_schema(parameters, input_name, has_defaults=False)}
 
     def task_functions(self) -> Mapping[str, Callable[..., Any]]:
         """Returns the function that a worker executes, by the name of its TaskDef; nothing for an external task."""
@@ -367,7 +316,7 @@ def _define_task(function: Any, options: TaskArguments, is_external: bool) -> Ta
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 
-class WorkflowDefinition(_Definition, Generic[P, R]):
+class WorkflowDefinition(DecoratedFunction, Generic[P, R]):
     """A function with the decorator `workflow`.
 
     In a deployed workflow, awaiting a call starts a child run. Any other call runs the function as plain Python.
@@ -414,7 +363,8 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         return run()
 
     def _checked(self, call: partial[Any]) -> partial[Any]:
-        return with_passed_arguments(call, self.signature, self.__name__)
+        call = self._with_sent_defaults(call)
+        return with_passed_arguments(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped)
 
     def with_options(self, *, key: Key | None = None) -> Self:
         """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`."""
@@ -488,19 +438,21 @@ class _TaskDecorator(Protocol):
 
 
 @overload
-def task(function: _Method[P, Coroutine[Any, Any, T]], /) -> TaskMethod[P, T]: ...
+def task(function: _Method[P, Coroutine[Any, Any, T]], /, **options: Unpack[TaskArguments]) -> TaskMethod[P, T]: ...
 
 
 @overload
-def task(function: _Method[P, T], /) -> TaskMethod[P, T]: ...
+def task(function: _Method[P, T], /, **options: Unpack[TaskArguments]) -> TaskMethod[P, T]: ...
 
 
 @overload
-def task(function: Callable[P, Coroutine[Any, Any, T]], /) -> TaskDefinition[P, T]: ...
+def task(
+    function: Callable[P, Coroutine[Any, Any, T]], /, **options: Unpack[TaskArguments]
+) -> TaskDefinition[P, T]: ...
 
 
 @overload
-def task(function: Callable[P, T], /) -> TaskDefinition[P, T]: ...
+def task(function: Callable[P, T], /, **options: Unpack[TaskArguments]) -> TaskDefinition[P, T]: ...
 
 
 @overload
@@ -513,11 +465,12 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
         @task(retries=5, timeout=30, masked="card")
         async def charge(card: str, amount: Decimal) -> Receipt: ...
 
+    Any other callable needs a name: `ask = task(client.responses.create, name="ask")`.
     A last parameter `context: WorkerContext = CONTEXT` gets the context of the attempt. `set_task_defaults` changes the
     defaults for all tasks. Raises TypeError or ValueError for an invalid option.
 
     Args:
-        name: Name of the TaskDef; by default that of the function, with hyphens for underscores.
+        name: Name of the TaskDef; by default that of the function. Hyphens replace its punctuation.
         retries: How many times the server retries the task after a technical failure or a timeout; 0 by default.
         backoff: The delay before a retry; by default it starts at one second and doubles, up to ten minutes.
         no_retry: Classes of exceptions that are not retried, or a function that returns True for such an exception.
@@ -579,7 +532,7 @@ def workflow(function: Any = None, /, **options: Unpack[WorkflowArguments]) -> A
     Raises TypeError or ValueError for an invalid option.
 
     Args:
-        name: Name of the WfSpec; by default that of the function, with hyphens for underscores.
+        name: Name of the WfSpec; by default that of the function. Hyphens replace its punctuation.
         masked: Parameters and variables whose values only workers may read, also the parameters of handlers, and
             "return" for the result.
         searchable: Parameters and variables that runs can be searched by, or their fields: "order.customer.email".

@@ -54,10 +54,15 @@ class _DirectContext(WorkerContext):
         return await result if inspect.isawaitable(result) else result
 
 
+def _is_given_by_position(name: str, call: partial[Any], signature: inspect.Signature) -> bool:
+    is_positional = signature.parameters[name].kind is not inspect.Parameter.KEYWORD_ONLY
+    return is_positional and list(signature.parameters).index(name) < len(call.args)
+
+
 def with_direct_context(call: partial[Any], signature: inspect.Signature, task: str) -> partial[Any]:
     """Adds a context to the call of a task, if the function takes one and the caller has given none."""
     name = next((p.name for p in signature.parameters.values() if p.annotation is WorkerContext), None)
-    if name is None or name in signature.bind_partial(*call.args, **call.keywords).arguments:
+    if name is None or name in call.keywords or _is_given_by_position(name, call, signature):
         return call
     id = TaskRunId(wf_run_id=WfRunId(id="direct"), task_guid=uuid.uuid4().hex)
     scheduled = ScheduledTask(task_run_id=id, task_def_id=TaskDefId(name=task))

@@ -76,7 +76,8 @@ class DecoratedTask(TaskDefinition[..., Any]):
 
     def __init__(self, wrapper: Callable[..., Any], task: TaskDefinition[..., Any]) -> None:
         vars(self).update(vars(task))
-        vars(self).pop("implementation", None)
+        for derived in ("implementation", "_inputs", "call_rules", "signature"):
+            vars(self).pop(derived, None)
         self.function = _through(wrapper, task)
         self.wrapper = wrapper
 

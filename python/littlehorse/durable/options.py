@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import Any, Literal, get_args
 
 from littlehorse.connection.admin.retry_extensions_pb2 import BackoffExtension
+from littlehorse.definitions.calls import PLAIN_CALLS, CallRules
 from littlehorse.definitions.retry_policy import extension_of
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.schedule import Schedule
@@ -135,6 +136,8 @@ class TaskOptions:
     limits: tuple[Limit, ...] = ()
     retention_seconds: int | None = None
     schedules: tuple[Schedule, ...] = ()
+    call_rules: CallRules = PLAIN_CALLS
+    """Set only in the options of jobs, because a signature is read late."""
 
     def __post_init__(self) -> None:
         check_attempts(self.retries, self.timeout_seconds)

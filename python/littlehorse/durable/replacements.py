@@ -162,6 +162,7 @@ def with_function(task: AnyTask, wrapper: Callable[..., Any]) -> AnyTask:
     """Returns the task with a wrapper in place of its function."""
     variant = task._with({})
     vars(variant).pop("implementation", None)
+    variant._inputs = task._inputs  # this wrapper is no decorator
     variant.function = wrapper
     return variant
 
@@ -211,8 +212,12 @@ def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dic
 
     if issubclass(type(replacement), TaskDefinition):
         replacement = replacement.function
+    if task.call_rules.is_spelled and not _gives_only_inputs(task, args, kwargs):
+        yield partial(replacement, *args, **kwargs)
+        return
     wanted = {*task.signature.parameters, *(() if is_mock(replacement) else inspect.signature(replacement).parameters)}
-    bound = task.__signature__.bind(*args, **kwargs)
+    bound = task._inputs.signature.bind(*args, **kwargs)
+    bound.apply_defaults()
     for name in bound.arguments.keys() - wanted:
         del bound.arguments[name]
     mock_calls.accept_any_spelling(replacement, task.signature)  # a test may assert while a side effect waits
@@ -221,6 +226,14 @@ def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dic
         yield partial(replacement, *args, **kwargs)
     finally:
         mock_calls.accept_any_spelling(replacement, task.signature)
+
+
+def _gives_only_inputs(task: AnyTask, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
+    try:
+        task._inputs.signature.bind(*args, **kwargs)
+    except TypeError:
+        return False
+    return True
 
 
 def _unless_mock(task: AnyTask, result: object) -> object:

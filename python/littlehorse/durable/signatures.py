@@ -1,33 +1,108 @@
-"""Reads the parameters of decorated functions, and gives them the annotations by which values are passed."""
+"""Reads the parameters of decorated functions: which of them are inputs, and by which annotations values are passed."""
 
 from __future__ import annotations
 
-import inspect
-import sys
-from collections.abc import Callable, Collection
+import ast
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from inspect import Parameter, Signature
-from types import CodeType
-from typing import Annotated, Any
+from itertools import takewhile
+from types import CodeType, NoneType, SimpleNamespace
+from typing import Annotated, Any, ForwardRef, NamedTuple, get_args, get_type_hints
 
-from littlehorse.values.notes.annotations import AnyArgument, accepts_anything
+from littlehorse.definitions.calls import CallRules
+from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, is_passable
 from littlehorse.values.notes.secrets import Path
 from littlehorse.values.passing.masked_fields import masked_paths
-from littlehorse.worker.task_definition import LHType, input_name
+from littlehorse.worker.context import WorkerContext
+from littlehorse.worker.task_definition import (
+    LHType,
+    annotation_namespace,
+    function_name,
+    input_name,
+    is_masked,
+    resolved_signature,
+    written_signature,
+)
+from littlehorse.worker.written_calls import VARIADIC, is_wrapped, outermost_signature
+
+FindDefaults = Callable[[Callable[..., object], list[Parameter]], tuple[str, ...]]
+"""Returns the parameters whose defaults are left to workers."""
+
+
+class Inputs(NamedTuple):
+    """How the calls of a function travel."""
+
+    signature: Signature
+    """The parameters that are inputs or a WorkerContext, with the annotations by which they are passed."""
+    rules: CallRules
+    leading: int
+    """The number of these parameters that come before any other, so that a worker can pass them by position."""
 
 
 def parameter_names(function: Callable[..., Any]) -> list[str]:
-    """Returns the names without evaluating annotations, which may name later classes from Python 3.14 on."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
+    """Returns the names without evaluating annotations, which may name later classes."""
+    return list(written_signature(function).parameters)
 
-        return list(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters)
-    return list(inspect.signature(function).parameters)
+
+def unknown_parameters(function: Callable[..., Any], names: Collection[str]) -> list[str]:
+    """Returns the names under which no signature of a function takes an argument."""
+    declared = written_signature(function).parameters
+    if any(parameter.kind is Parameter.VAR_KEYWORD for parameter in declared.values()):
+        return []
+    return sorted(set(names) - declared.keys() - outermost_signature(function).parameters.keys())
+
+
+def lenient_signature(function: Callable[..., Any]) -> Signature:
+    """Returns the resolved signature, with `Any` for each annotation that cannot be resolved (03/E-3320).
+
+    Raises ValueError if that would lose a mask.
+    """
+    signature = resolved_signature(function)
+    namespace = {"Annotated": Annotated, "LHType": LHType, "WorkerContext": WorkerContext}
+    resolve = partial(_resolved_or_any, function, namespace | annotation_namespace(function))
+    parameters = [
+        parameter.replace(annotation=resolve(parameter.annotation)) for parameter in signature.parameters.values()
+    ]
+    return signature.replace(parameters=parameters, return_annotation=resolve(signature.return_annotation))
+
+
+def _resolved_or_any(function: Callable[..., Any], namespace: Mapping[str, object], annotation: Any) -> Any:
+    if not isinstance(annotation, str) and (not _has_text(annotation) or is_passable(annotation)):
+        return annotation
+    for candidate in (annotation, _with_any_type(annotation)):
+        try:
+            holder = SimpleNamespace(__annotations__={"value": candidate})
+            return get_type_hints(holder, dict(namespace), include_extras=True)["value"]
+        except Exception as error:  # evaluating an annotation can raise anything
+            problem = error
+    if LHType.__name__ in str(annotation):
+        raise ValueError(f"{function_name(function)}: the LHType in {annotation} cannot be applied: {problem}")
+    return Any
+
+
+def _has_text(annotation: object) -> bool:
+    return isinstance(annotation, str | ForwardRef) or any(map(_has_text, get_args(annotation)))
+
+
+def _with_any_type(annotation: Any) -> Any:
+    """Returns `Annotated[Any, ...]` for an annotation with metadata, and any other annotation as it is."""
+    if hasattr(annotation, "__metadata__"):
+        return Annotated[(Any, *annotation.__metadata__)]
+    try:
+        tree = ast.parse(getattr(annotation, "__forward_arg__", str(annotation)), mode="eval").body
+    except SyntaxError:
+        return annotation
+    match tree:
+        case ast.Subscript(ast.Name("Annotated") | ast.Attribute(_, "Annotated"), ast.Tuple([_, *metadata])):
+            return f"Annotated[object, {', '.join(map(ast.unparse, metadata))}]"
+    return annotation
 
 
 def with_mask(annotation: Any, name: str) -> Any:
-    """Returns an annotation whose input or result is masked."""
-    if annotation in (Signature.empty, None, type(None)) or isinstance(annotation, str):
-        return annotation  # there is no value, or the registration reports the missing type
+    """Returns an annotation whose input or result is masked. Without an annotation, its caller keeps the mask."""
+    if annotation in (Signature.empty, None, NoneType):
+        return annotation
     plain = annotation.__origin__ if hasattr(annotation, "__metadata__") else annotation
     others = [each for each in getattr(annotation, "__metadata__", ()) if not isinstance(each, LHType)]
     return Annotated[(plain, LHType(name, masked=True), *others)]
@@ -55,6 +130,49 @@ def masked_fields(signature: Signature, masked: Collection[str]) -> dict[str, li
     found = {input_name(each): masked_paths(each.annotation, each.name, masked) for each in parameters}
     found["return"] = masked_paths(signature.return_annotation, "return", masked)
     return {name: paths for name, paths in found.items() if paths and [] not in paths}
+
+
+def inputs_of(
+    function: Callable[..., Any], signature: Signature, has_masks: bool, find_defaults: FindDefaults
+) -> Inputs:
+    """Selects the inputs of a function that a Python worker calls. Any other argument travels in the spelling."""
+    has_wrapper = is_wrapped(function)
+
+    def is_input(parameter: Parameter) -> bool:
+        if parameter.kind in VARIADIC:
+            return False
+        # A default or a decorator may supply what no caller could pass, such as a connection.
+        is_supplied = has_wrapper or parameter.default is not Parameter.empty
+        return not is_supplied or parameter.annotation is WorkerContext or is_passable(parameter.annotation)
+
+    parameters = list(signature.parameters.values())
+    kept = list(filter(is_input, parameters))
+    leading = sum(parameter.kind is not Parameter.KEYWORD_ONLY for parameter in takewhile(is_input, parameters))
+    given = [parameter for parameter in kept if parameter.annotation is not WorkerContext]
+    defaults = find_defaults(function, given)
+    if not has_wrapper and len(kept) == len(parameters):
+        return Inputs(signature, CallRules(defaults), leading)
+    rules = CallRules(
+        defaults,
+        is_spelled=True,
+        is_wrapped=has_wrapper,
+        is_masked=has_masks or any(map(_has_mask, parameters)),
+        positions=min(leading, len(given)) if _begins_with(function, [*signature.parameters]) else 0,
+    )
+    result = signature.return_annotation
+    is_usable = result in (None, NoneType) or is_passable(result)
+    return Inputs(Signature(kept, return_annotation=result if is_usable else Any), rules, leading)
+
+
+def _has_mask(parameter: Parameter) -> bool:
+    return is_masked(parameter.annotation) or bool(masked_paths(parameter.annotation, parameter.name, ()))
+
+
+def _begins_with(function: Callable[..., Any], names: list[str]) -> bool:
+    """Returns False if the outermost decorator has other positional parameters than the function."""
+    outer = outermost_signature(function).parameters.values()
+    positional = [parameter.name for parameter in outer if parameter.kind <= Parameter.POSITIONAL_OR_KEYWORD]
+    return positional == names[: len(positional)]
 
 
 def inner_parameters(code: CodeType) -> set[str]:

@@ -24,9 +24,10 @@ from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Duration, seconds_of
 from littlehorse.model import TaskDef, TaskDefId, VariableDef
 from littlehorse.outbox.message import Kind, Message
+from littlehorse.text.definition_names import event_name
 from littlehorse.values.notes.rows import written_rows
 from littlehorse.values.registry.hooks import orm
-from littlehorse.worker.task_definition import require_name, task_inputs
+from littlehorse.worker.task_definition import task_inputs
 
 P = ParamSpec("P")
 
@@ -196,7 +197,8 @@ class OutboxWriter:
             message = build(*arguments)
         finally:
             written_rows.reset(token)
-        require_name(message.name, message.kind.removeprefix("run-"))
+        if not message.name:
+            raise ValueError(f"The {message.kind.removeprefix('run-')} needs a name")
         _require_sizes(message)
         unsaved = [row for row in rows if orm().identity_of(row) is None or orm().unsaved_values(row)]
         if unsaved and self._add_draft is not None:
@@ -262,6 +264,7 @@ def _job_message(
 
 def _event_message(kind: Kind, name: str, key: str, content: Any, event_id: Key | None) -> Message:
     id_of_key(key)
+    name = event_name(name)
     message = Message(kind, name, key, {name: to_request_value(content, name)})
     message.id = id_of_event(event_id) or message.id
     if record := record_type(content):

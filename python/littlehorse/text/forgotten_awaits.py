@@ -117,3 +117,9 @@ def _is_load(node: ast.AST) -> bool:
 
 def _name_of(node: ast.AST) -> str:
     return node.id if isinstance(node, ast.Name) else ""
+
+
+def task_line(callee: str) -> str:
+    """Returns the statement that makes a task of a callable, given as a path such as `client.responses.create`."""
+    name = "_".join(callee.split(".")[-2:]) if "." in callee else f"{callee}_task"
+    return f'{name} = task({callee}, name="{name}")'

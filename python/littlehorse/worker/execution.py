@@ -45,6 +45,9 @@ _CALLERS = (str(Path(__file__).parent), str(Path(concurrent.futures.__file__).pa
 
 CallAdmin = Callable[[ScheduledTask, str, Any], Awaitable[Any]]
 
+VERSION_CHECKS: dict[str, Callable[[ScheduledTask, CallAdmin], Awaitable[None]]] = {}
+"""By the names of workflows, what must pass before a task of each of their versions is executed (03/E-3313)."""
+
 
 async def run_task(
     task: LHTask, attempt: RunningAttempt, client: LittleHorseAsyncStub, call_admin: CallAdmin | None = None
@@ -57,6 +60,8 @@ async def run_task(
     current_task.set(attempt)
     delivered = attempt.delivered
     variables = delivered.variables[:]
+    if VERSION_CHECKS and call_admin:
+        await _check_version(task, attempt.task, call_admin)
     caller = None
     if delivered.expected_schemas and task.schemas is not None:
         caller = task.schemas.caller_with(delivered.expected_schemas)
@@ -86,6 +91,14 @@ async def run_task(
     if context is not None and context.checkpoints:
         attempt.report = attempt.report or ReportTaskRun()
         attempt.report.total_checkpoints = context.checkpoints
+
+
+async def _check_version(task: LHTask, scheduled: ScheduledTask, call_admin: CallAdmin) -> None:
+    id = scheduled.source.wf_spec_id
+    version = id.name, id.major_version, id.revision
+    if id.name in VERSION_CHECKS and version not in task.checked_versions:
+        await VERSION_CHECKS[id.name](scheduled, call_admin)
+        task.checked_versions.add(version)
 
 
 async def await_activation(attempt: RunningAttempt, call: ActivationCall) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Executor
 from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
 
+from littlehorse.definitions.calls import SPELLING_ANNOTATION, Arguments, Spelling
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.logs import FAILURES
@@ -28,7 +30,7 @@ from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.context import WorkerContext
-from littlehorse.worker.task_arguments import TaskArguments, in_order_of
+from littlehorse.worker.task_arguments import SpelledValues, TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (
     KnownTask,
     contract_type,
@@ -39,6 +41,7 @@ from littlehorse.worker.task_definition import (
     warn_of_hidden_options,
 )
 from littlehorse.worker.task_registration import type_text
+from littlehorse.worker.written_calls import written_call
 
 _JSON_OF = {"inline_array_def": VariableType.JSON_ARR, "inline_map_def": VariableType.JSON_OBJ}
 """The JSON types that parameters with a native container type accept, too."""
@@ -85,7 +88,10 @@ class LHTask:
         _check_inputs(task_def, in_order_of(task_def, inputs), is_decorated, converts_numbers=is_decorated)
         _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)
-        self.may_get_rows = is_decorated and may_have_rows(parameter.annotation for parameter in inputs)
+        annotations = [parameter.annotation for parameter in inputs]
+        if traits.call_rules.is_spelled:
+            annotations.append(SPELLING_ANNOTATION)
+        self.may_get_rows = is_decorated and may_have_rows(annotations)
         self.schemas = None if traits.schemas is None else OwnSchemas(traits.schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
         declared = task_def.return_type.return_type
@@ -99,7 +105,12 @@ class LHTask:
         self.activate = traits.activations
         """Executes an activation of a Python workflow, whose task has a further input (03/E-1102)."""
         self.hooks = hooks
+        self.checked_versions: set[tuple[str, int, int]] = set()
         self._function = TaskFunction(callable, parameters, hooks, processes)
+        self._spelled_function = TaskFunction(callable, None, hooks, processes)
+        self._outermost = inspect.unwrap(callable, stop=lambda layer: traits_of(layer).schemas is None)
+        self._parameters = parameters
+        self._leading = traits.leading_parameters
         remember_task(task_def.id.name, KnownTask(callable, min(len(inputs), len(task_def.input_vars))))
 
     @property
@@ -144,7 +155,16 @@ class LHTask:
         """Does the same for an attempt, by default with the pool of the process."""
         if self.hooks or FAILURES.handlers:
             attempt.arguments = self.inputs.by_name(arguments, attempt.task.variables)
-        return self._function.call(arguments, threads, attempt)
+        if type(arguments) is list and self._leading is None:
+            return self._function.call(arguments, threads, attempt)
+        return self._spelled_function.call(list(self._as_written(arguments)), threads, attempt)
+
+    def _as_written(self, values: list[Any]) -> Arguments:
+        """Returns the call with these values of the parameters. Raises as `written_call`."""
+        spelling = values.spelling if isinstance(values, SpelledValues) else Spelling()
+        if self._leading is not None:
+            spelling.setdefault("positional", self._leading)
+        return written_call(self._outermost, self._parameters, values, spelling)
 
 
 def _without_quoting(write: Writer) -> Writer:

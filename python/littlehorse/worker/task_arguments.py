@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from inspect import Parameter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import grpc
 
 import littlehorse.worker.settings as settings
+from littlehorse.definitions.calls import OMITTED, SPELLING, Spelling, is_omitted
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.logs import Log
 from littlehorse.model.common_wfspec_pb2 import VariableDef
@@ -26,6 +27,7 @@ from littlehorse.values.schemas.builder import is_completed_by_reader
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.task_definition import input_name
+from littlehorse.worker.written_calls import read_spelling
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
@@ -51,6 +53,14 @@ def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Para
     return ordered + others
 
 
+class SpelledValues(list[Any]):
+    """The value of each parameter, or OMITTED, in a task that says how its call was written."""
+
+    def __init__(self, values: list[Any], spelling: Spelling) -> None:
+        super().__init__(values)
+        self.spelling = spelling
+
+
 class TaskArguments:
     """The parameters of a function, without its context, for the tasks of a TaskDef that matches them (PY-33a).
 
@@ -74,6 +84,9 @@ class TaskArguments:
 
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
         """
+        spelling = None
+        if variables and variables[-1].var_name == SPELLING:
+            *variables, spelling = variables
         if (count := len(variables)) > self.checked_count:
             if unusable := self._unusable(variables):
                 raise ValueError(f"The function has no parameter for the input {', '.join(unusable)}")
@@ -82,21 +95,30 @@ class TaskArguments:
         for position in range(count):
             variable = variables[position]
             try:
-                arguments.append(self._readers[position](variable.value))
+                is_given = spelling is None or not is_omitted(variable.value)
+                arguments.append(self._readers[position](variable.value) if is_given else OMITTED)
             except Exception as error:
-                if not variable.masked:
-                    raise
-                kind = type(error).__name__  # the message may quote the value
-                raise SerdeException(f"The masked input {variable.var_name} cannot be converted ({kind})") from None
+                _raise_unreadable(variable, error)
         for position in range(count, len(self._parameters)):
-            arguments.append(self._default(position))
-        return arguments if self._positions is None else [arguments[position] for position in self._positions]
+            is_optional = spelling is not None and self._parameters[position].default is not Parameter.empty
+            arguments.append(OMITTED if is_optional else self._default(position))
+        if self._positions is not None:
+            arguments = [arguments[position] for position in self._positions]
+        try:
+            return arguments if spelling is None else SpelledValues(arguments, read_spelling(spelling.value))
+        except Exception as error:
+            assert spelling is not None
+            _raise_unreadable(spelling, error)
 
     def by_name(self, arguments: Sequence[Any], variables: Sequence[VarNameAndVal]) -> dict[str, Any]:
         """Returns the result of `read` by parameter, with MASK for each value that is masked or has a masked field."""
         masked = {at for at, each in enumerate(variables) if each.masked or MaskedTexts([each]).texts != []}
         pairs = zip(self._positions or range(len(self._parameters)), arguments, strict=False)  # a context may follow
-        return {self._parameters[at].name: MASK if at in masked else argument for at, argument in pairs}
+        return {
+            self._parameters[at].name: MASK if at in masked else argument
+            for at, argument in pairs
+            if argument is not OMITTED
+        }
 
     def completed(self, variables: Sequence[VarNameAndVal], arguments: Sequence[Any]) -> dict[str, VariableValue]:
         """Returns the inputs that need further fields to give these results of `read` again (03/E-1762).
@@ -106,6 +128,8 @@ class TaskArguments:
         found = {}
         for at in (each for each in self.with_factories if each < self._matching(variables)):
             value = arguments[at if self._positions is None else self._positions.index(at)]
+            if value is OMITTED:
+                continue
             codec = full_codec_for(self._parameters[at].annotation)
             if (completed := with_varying_defaults(variables[at].value, value, codec)) is not None:
                 if self._readers[at](completed) != value:
@@ -128,7 +152,7 @@ class TaskArguments:
         except grpc.RpcError as error:
             _log.about(task).warning("the TaskDef cannot be read again: %s", error)
         else:
-            if len(task.variables) > len(self._task_def.input_vars):
+            if len(_without_spelling(task.variables)) > len(self._task_def.input_vars):
                 return
         if not (unusable := self._unusable(task.variables)):
             return
@@ -136,6 +160,7 @@ class TaskArguments:
 
     def _matching(self, variables: Sequence[VarNameAndVal]) -> int:
         """Returns the number of inputs that have a parameter. Those that were added later need one of their name."""
+        variables = _without_spelling(variables)
         count, most = self.checked_count, min(len(variables), len(self._parameters))
         while count < most and variables[count].var_name == input_name(self._parameters[count]):
             count += 1
@@ -143,6 +168,7 @@ class TaskArguments:
 
     def _unusable(self, variables: Sequence[VarNameAndVal]) -> list[str]:
         """Returns the names of the inputs without a parameter, except those that have their default."""
+        variables = _without_spelling(variables)
         if len(variables) <= self.checked_count:
             return []
         declared = self._task_def.input_vars
@@ -157,9 +183,20 @@ class TaskArguments:
         if parameter.default is not Parameter.empty:
             return parameter.default
         declared = self._task_def.input_vars[position : position + 1]
-        if not declared or not declared[0].HasField("default_value"):
+        if not declared or not declared[0].HasField("default_value") or is_omitted(declared[0].default_value):
             raise ValueError(f"The task has no input for the parameter {parameter.name}")
         return self._readers[position](declared[0].default_value)
+
+
+def _without_spelling(variables: Sequence[VarNameAndVal]) -> Sequence[VarNameAndVal]:
+    return variables[:-1] if variables and variables[-1].var_name == SPELLING else variables
+
+
+def _raise_unreadable(variable: VarNameAndVal, error: Exception) -> NoReturn:
+    if not variable.masked:
+        raise error
+    kind = type(error).__name__  # the message may quote the value
+    raise SerdeException(f"The masked input {variable.var_name} cannot be converted ({kind})") from None
 
 
 def _reader(parameter: Parameter, is_decorated: bool) -> Callable[[VariableValue], Any]:
@@ -177,4 +214,8 @@ def _reader(parameter: Parameter, is_decorated: bool) -> Callable[[VariableValue
 
 
 def _is_default(variable: VarNameAndVal, declared: VariableDef) -> bool:
+    if is_omitted(variable.value):
+        return True
+    if is_omitted(declared.default_value) and not declared.default_value.WhichOneof("value"):  # it is unknown
+        return False
     return declared.HasField("default_value") and extract_value(variable.value) == extract_value(declared.default_value)

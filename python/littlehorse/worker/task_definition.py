@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+import sys
 import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
@@ -12,6 +13,7 @@ from inspect import Parameter, Signature
 from types import NoneType, SimpleNamespace
 from typing import Annotated, Any, NamedTuple, get_args, get_origin, get_type_hints
 
+from littlehorse.definitions.calls import CallRules, as_omitted
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.common_wfspec_pb2 import VariableDef
 from littlehorse.model.service_pb2 import PutTaskDefRequest
@@ -104,6 +106,23 @@ def warn_of_hidden_options(function: Callable[..., Any]) -> None:
 
 # ---- signatures
 
+_ANY_CALL = inspect.signature(lambda *args, **kwargs: None)
+
+
+def written_signature(function: Callable[..., Any], follows_wrapped: bool = True) -> Signature:
+    """Returns the signature without requiring that the names in its annotations exist.
+
+    A built-in without a signature takes any arguments. Raises TypeError for an object that is not callable.
+    """
+    try:
+        if sys.version_info >= (3, 14):
+            from annotationlib import Format
+
+            return inspect.signature(function, follow_wrapped=follows_wrapped, annotation_format=Format.FORWARDREF)
+        return inspect.signature(function, follow_wrapped=follows_wrapped)
+    except ValueError:
+        return _ANY_CALL
+
 
 def resolved_signature(function: Callable[..., Any]) -> Signature:
     """Returns the signature with resolved annotations (PY-25).
@@ -111,24 +130,34 @@ def resolved_signature(function: Callable[..., Any]) -> Signature:
     An annotation that cannot be resolved remains text. Parameters that `functools.partial` has bound are removed.
     Raises TypeError for an object that is not callable.
     """
-    signature = inspect.signature(function)
+    signature = written_signature(function)
     plain: Any = function
     bound: set[str] = set()
     while isinstance(plain, partial):
         bound |= plain.keywords.keys()
         plain = plain.func
-    namespace = _namespace(plain if inspect.isroutine(plain) or inspect.isclass(plain) else type(plain).__call__)
+    namespace = annotation_namespace(plain)
     parameters = [
         parameter.replace(annotation=_resolve(parameter.annotation, namespace))
         for parameter in signature.parameters.values()
         if parameter.name not in bound
     ]
-    returned = plain if inspect.isclass(plain) else _resolve(signature.return_annotation, namespace)
+    is_class = inspect.isclass(plain) and not _is_decorated(function)  # a decorated task has its final signature
+    returned = plain if is_class else _resolve(signature.return_annotation, namespace)
     return signature.replace(parameters=parameters, return_annotation=returned)
 
 
+def annotation_namespace(function: Callable[..., Any]) -> dict[str, Any]:
+    """Returns the namespace in which the annotations of any callable are resolved."""
+    inner = inspect.unwrap(function)
+    if isinstance(inner, partial):
+        return annotation_namespace(inner.func)
+    if inspect.isclass(inner):
+        return _namespace(inner.__init__)
+    return _namespace(inner if inspect.isroutine(inner) else type(inner).__call__)
+
+
 def _namespace(function: Any) -> dict[str, Any]:
-    """Returns the namespace in which the annotations of a function are resolved."""
     namespace: dict[str, Any] = getattr(inspect.unwrap(function), "__globals__", {})
     return namespace
 
@@ -173,6 +202,12 @@ def _metadata_of(annotation: Any) -> LHType | None:
     return None
 
 
+def is_masked(annotation: Any) -> bool:
+    """Returns whether the LHType of an annotation masks its values."""
+    metadata = _metadata_of(annotation)
+    return metadata is not None and metadata.masked
+
+
 def contract_type(annotation: Any, is_decorated: bool) -> TypeDefinition:
     """Returns the type of the contract for an annotation. Raises ValueError if there is none.
 
@@ -195,9 +230,8 @@ def _type_definition(annotation: Any, is_decorated: bool) -> TypeDefinition:
             f"the name in its type '{annotation}' is not known in the module of the function. Import it there, and not "
             "only under `if TYPE_CHECKING`"
         )
-    metadata = _metadata_of(annotation)
     definition = contract_type(annotation, is_decorated)
-    definition.masked = metadata is not None and metadata.masked
+    definition.masked = is_masked(annotation)
     return definition
 
 
@@ -218,6 +252,13 @@ def input_name(parameter: Parameter) -> str:
     """Returns the name of the input for a parameter."""
     metadata = _metadata_of(parameter.annotation)
     return parameter.name if metadata is None else metadata.name
+
+
+def stored_default(parameter: Parameter, definition: TypeDefinition, rules: CallRules) -> VariableValue | None:
+    """Returns the input that stands for an omitted argument; None if callers must give one."""
+    shown = _default_value(parameter, definition) if rules.has_stored_default(parameter) else None
+    is_marked = parameter.default is not Parameter.empty and rules.marks_omission(parameter.name)
+    return as_omitted(shown) if is_marked else shown
 
 
 def _default_value(parameter: Parameter, definition: TypeDefinition) -> VariableValue | None:
@@ -260,9 +301,12 @@ def task_inputs(function: Callable[..., Any]) -> list[tuple[Parameter, VariableD
 def task_result(function: Callable[..., Any]) -> ReturnType | None:
     """Returns the return type of a function, or None. Raises ValueError, which names the function."""
     try:
-        return _return_type(resolved_signature(function).return_annotation, _is_decorated(function))
+        declared = _return_type(resolved_signature(function).return_annotation, _is_decorated(function))
     except ValueError as error:
         raise ValueError(f"{function_name(function)}, result: {error}") from error
+    if declared is None and traits_of(function).masks_result:
+        return ReturnType(return_type=TypeDefinition(masked=True))  # 02/E-3321
+    return declared
 
 
 def require_name(name: str, kind: str = "TaskDef") -> None:
@@ -300,7 +344,7 @@ def request_with_defaults(function: Callable[..., Any], name: str, stored: TaskD
     """
     inputs = []
     for parameter, definition in task_inputs(function):
-        default = _default_value(parameter, definition.type_def)
+        default = stored_default(parameter, definition.type_def, traits_of(function).call_rules)
         inputs.append(VariableDef(name=definition.name, type_def=definition.type_def, default_value=default))
     if _defaults(inputs).items() <= _defaults(stored.input_vars).items():
         return None

@@ -170,7 +170,7 @@ def _input_text(variable: VariableDef | None) -> str:
 
 
 def _result_text(result: ReturnType) -> str:
-    return type_text(result.return_type) if result.HasField("return_type") else "nothing"
+    return type_text(result.return_type) if result.return_type.WhichOneof("defined_type") else "nothing"
 
 
 def type_text(definition: TypeDefinition) -> str:

@@ -29,7 +29,7 @@ def parts_of(definition: WorkflowDefinition[..., object]) -> dict[str, object]:
         from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
         from littlehorse.durable.compiler.pipeline import apply_passes
 
-        compiled = replace(apply_passes(definition, FreezingChoices(goes_by_folders=True)), code=earlier)
+        compiled = replace(apply_passes(definition, FreezingChoices(goes_by_folders=True)), code=earlier.forms[-1])
     assert compiled.code is not None
     assert compiled.source is not None
     bundle = compiled.code.bundle

@@ -46,6 +46,7 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import is_current, status_word, word
 from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.runs.fallback.names import named_task
+from littlehorse.text.definition_names import event_name
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import trimmed
@@ -165,7 +166,9 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     options = read_options(arguments)
     wf_spec = _workflow_to_start(connection, arguments)
     for name in arguments.awaited:
-        connection.call("GetWorkflowEventDef", WorkflowEventDefId(name=name))  # fails before the run is started
+        connection.call(
+            "GetWorkflowEventDef", WorkflowEventDefId(name=event_name(name))
+        )  # fails before the run is started
     request = RunWfRequest(
         wf_spec_name=arguments.wf_spec,
         major_version=arguments.major,
@@ -208,6 +211,7 @@ def _start_with_options(
     request = with_options(run, options)
     if arguments.event is not None:
         name, mark, value = arguments.event.partition("=")
+        name = event_name(name)
         typed = argparse.Namespace(event=name, value=value if mark else None, type=None)
         request.event.external_event_def_id.name, request.event.guid = name, request.request_id
         request.event.content.CopyFrom(event_content(connection, typed))

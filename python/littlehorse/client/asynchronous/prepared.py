@@ -17,12 +17,13 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id
-from littlehorse.client.other_versions import Receiver, has_records, record_type
+from littlehorse.client.other_versions import Receiver, drop_needless_spelling, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
+from littlehorse.definitions.calls import SPELLING
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import (
     ExternalEvent,
@@ -37,6 +38,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
+from littlehorse.text.definition_names import definition_name, event_name
 
 T = TypeVar("T")
 
@@ -103,6 +105,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
                 calls safe, even if the run has ended meanwhile.
             wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
+        name = event_name(name)
         connection, value = self._connection, to_request_value(content, name)
         guid = new_id(self._options.get("request_id") if event_id is None else event_id)
         definition = ExternalEventDefId(name=name)
@@ -235,6 +238,11 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
         return known
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        if isinstance(rejection, InvalidRequest) and SPELLING in request.variables:
+            latest = GetLatestWfSpecRequest(name=self._workflow.name)
+            wf_spec = await self._connection.read(self._connection.rpcs.GetLatestWfSpec, latest)
+            if wf_spec is not None and drop_needless_spelling(request, wf_spec):
+                return request
         if not isinstance(rejection, NotFound):
             raise rejection
         advice = f"Deploy it with `lh deploy FILE` or `littlehorse.durable.deploy({self._workflow.__name__})`"
@@ -246,7 +254,7 @@ class AsyncNamedStart(AsyncPreparedStart[Any]):
 
     def __init__(self, connection: AsyncConnection, key: Key | None, workflow: str, inputs: Mapping[str, Any]) -> None:
         super().__init__(connection, key, Any)
-        self._workflow = workflow
+        self._workflow = definition_name(workflow)
         self._inputs = inputs
 
     async def _request(self) -> RunWfRequest:

@@ -16,6 +16,7 @@ from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_v
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.connection.admin.admin_pb2 import Schedule as StoredSchedule
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
+from littlehorse.definitions.calls import SPELLING
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
@@ -66,7 +67,11 @@ class AsyncSchedule:
         set_dates(request, {name: day for name, day in dates.items() if day is not NOT_GIVEN})
         if inputs:
             await self._connection.fetch_with(lambda call: register_if_missing(call, self.workflow, creates=False))
-            request.MergeFrom(ChangeScheduleRequest(inputs=await _declared(self._connection, self.workflow, inputs)))
+            declared = await _declared(self._connection, self.workflow, inputs)
+            if SPELLING in declared:
+                unnamed = ", ".join(inputs.keys() - declared.keys())
+                raise InvalidRequest(f"{unnamed} is no input: give all keywords to client.schedule(..., update=True)")
+            request.MergeFrom(ChangeScheduleRequest(inputs={name: declared[name] for name in inputs}))
         return await self._call("ChangeSchedule", request)
 
     async def pause(self) -> ScheduleStatus:
@@ -121,6 +126,7 @@ async def store_schedule(
         declared = await _declared(connection, request.wf_spec_name, inputs)
         if declared == dict(request.variables):
             raise
+    request.variables.clear()
     for name, value in declared.items():
         request.variables[name].CopyFrom(value)
     return await _store(connection, request, options)

@@ -21,6 +21,7 @@ from littlehorse.client.catalog.schemas import (
     to_json,
 )
 from littlehorse.client.errors import InvalidRequest
+from littlehorse.definitions.calls import SPELLING
 from littlehorse.definitions.spec_extensions import EXPIRES, PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable.deploying.job_workflow import DELAY, OPTIONS
@@ -58,6 +59,7 @@ def own_variables(wf_spec: WfSpec) -> list[ThreadVarDef]:
         hidden = {name for name in names if name.startswith("_")}
     elif changed >= _EARLIER_AGENT_VARIABLES:
         hidden |= _EARLIER_AGENT_VARIABLES
+    hidden.add(SPELLING)
     return [
         declared
         for declared in thread.variable_defs

@@ -16,7 +16,7 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id
-from littlehorse.client.other_versions import Receiver, has_records, record_type
+from littlehorse.client.other_versions import Receiver, drop_needless_spelling, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
@@ -26,6 +26,7 @@ from littlehorse.client.values import inputs_as_declared, to_request_value, to_r
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.client.workflow_call import inputs_of_call
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
+from littlehorse.definitions.calls import SPELLING
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import (
     ExternalEvent,
@@ -40,6 +41,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.names import is_job_workflow
+from littlehorse.text.definition_names import definition_name, event_name
 
 T = TypeVar("T")
 
@@ -106,6 +108,7 @@ class PreparedStart(ABC, Generic[R]):
                 calls safe, even if the run has ended meanwhile.
             wait: Maximum time to wait until the event is taken or lost, in seconds.
         """
+        name = event_name(name)
         connection, value = self._connection, to_request_value(content, name)
         guid = new_id(self._options.get("request_id") if event_id is None else event_id)
         definition = ExternalEventDefId(name=name)
@@ -238,6 +241,11 @@ class FunctionStart(PreparedStart[R]):
         return known
 
     def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
+        if isinstance(rejection, InvalidRequest) and SPELLING in request.variables:
+            latest = GetLatestWfSpecRequest(name=self._workflow.name)
+            wf_spec = self._connection.read(self._connection.rpcs.GetLatestWfSpec, latest)
+            if wf_spec is not None and drop_needless_spelling(request, wf_spec):
+                return request
         if not isinstance(rejection, NotFound):
             raise rejection
         advice = f"Deploy it with `lh deploy FILE` or `littlehorse.durable.deploy({self._workflow.__name__})`"
@@ -249,7 +257,7 @@ class NamedStart(PreparedStart[Any]):
 
     def __init__(self, connection: Connection, key: Key | None, workflow: str, inputs: Mapping[str, Any]) -> None:
         super().__init__(connection, key, Any)
-        self._workflow = workflow
+        self._workflow = definition_name(workflow)
         self._inputs = inputs
 
     def _request(self) -> RunWfRequest:

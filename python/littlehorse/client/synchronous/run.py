@@ -82,6 +82,7 @@ from littlehorse.runs.story.failure_trace import failure_traceback
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.run_data import fetch_failed_steps, fetch_history
 from littlehorse.runs.story.wait_reasons import handled_events
+from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.notes.secrets import has_replaced_fields
 
@@ -274,6 +275,7 @@ class Run(Generic[R]):
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
         guid, end, began = new_id(key), deadline(timeout), time.monotonic()
+        name = event_name(name)
         definition = ExternalEventDefId(name=REQUEST_PREFIX + name)
         id = ExternalEventId(wf_run_id=self.wf_run_id, external_event_def_id=definition, guid=REPLY_PREFIX + guid)
         if (run := self._fetch()).status not in ENDS:
@@ -310,7 +312,7 @@ class Run(Generic[R]):
                 values.
             timeout: Maximum time to wait, in seconds; None waits as long as the run takes.
         """
-        definition = WorkflowEventDefId(name=name)
+        definition = WorkflowEventDefId(name=event_name(name))
         request = AwaitWorkflowEventRequest(wf_run_id=self.wf_run_id, event_def_ids=[definition])
         first = WorkflowEventId(wf_run_id=self.wf_run_id, workflow_event_def_id=definition, number=0)
         end, await_seconds = deadline(timeout), AWAIT_SECONDS_MIN
@@ -349,9 +351,9 @@ class Run(Generic[R]):
             is_complete = run is None or run.status in ENDS
             new = self._connection.persist(wait, new_events, self._connection, self.wf_run_id, seen)
             for event in new:
-                if name in (None, event.id.workflow_event_def_id.name):
+                if name is None or event_name(name) == event.id.workflow_event_def_id.name:
                     content = read(event.content, annotation)
-                    yield Event(event.id.workflow_event_def_id.name, content, moment(event.created_at))
+                    yield Event(name or event.id.workflow_event_def_id.name, content, moment(event.created_at))
             if run is not None and run.thread_runs:
                 earlier, began = began, run.thread_runs[0].start_time
                 if earlier is not None and earlier != began:

@@ -34,6 +34,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.story.run_data import without_rescue
+from littlehorse.text.definition_names import event_name
 from littlehorse.text.run_ids import run_name
 
 _log = Log("client")
@@ -57,6 +58,7 @@ def post_to_run(
     by_key: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
     """Returns the stored event, if it can be read, and whether it is new. `record` is its `record_type`."""
+    name = event_name(name)
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
     if record and (receiver := _receiver(connection, id, name, record)):
         receiver.adapt({name: value})
@@ -153,7 +155,7 @@ def send_to_key(
     connection: Connection, name: str, key: Key, content: Any, record: Any, event_id: Key | None
 ) -> SentEvent:
     """Sends an event with a correlation key. `record` is the `record_type` of its content."""
-    definition, rpcs = ExternalEventDefId(name=name), connection.rpcs
+    definition, rpcs = ExternalEventDefId(name=event_name(name)), connection.rpcs
     request = PutCorrelatedEventRequest(
         key=key_text(key), external_event_def_id=definition, content=to_request_value(content, name)
     )

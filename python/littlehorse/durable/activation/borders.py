@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse.definitions.calls import is_omitted
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
@@ -60,7 +61,7 @@ def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool
 
 def validate_inputs(variables: Iterable[ActivationVariable], parameters: Sequence[inspect.Parameter]) -> None:
     """Raises Fault for an input that a validator in the annotation of its parameter refuses."""
-    by_name = {variable.name: variable for variable in variables}
+    by_name = {variable.name: variable for variable in variables if not is_omitted(variable.value)}
     for parameter in parameters:
         if (variable := by_name.get(input_name(parameter))) is not None:
             value = read_value(variable.value, parameter.annotation, f"the input {parameter.name}", variable.is_masked)

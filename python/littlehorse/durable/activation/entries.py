@@ -37,7 +37,7 @@ from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.corrections import CORRECTIONS
 from littlehorse.durable.format.functions import STEP_NAME, StoredFunction
 from littlehorse.durable.format.own_code import OwnCode
-from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.format.rows import ConstantRows, Settings
 from littlehorse.durable.format.trees import codes_of
 from littlehorse.durable.format.units import (
     DecoratedUnit,
@@ -80,14 +80,21 @@ def _live_places(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tuple[Map
 
 
 class Entries(Table):
-    """The objects of a version, by their names. Raises CannotExecute."""
+    """The objects of a version, by their names. Raises CannotExecute.
 
-    def __init__(self, bundle: Bundle, own: OwnCode, shares_classes: bool = True) -> None:
+    `settings` replace constants by `ENTRY`, and attributes of classes by `ENTRY.ATTRIBUTE` (03/E-3312).
+    """
+
+    def __init__(
+        self, bundle: Bundle, own: OwnCode, shares_classes: bool = True, settings: Settings | None = None
+    ) -> None:
         super().__init__(bundle.code["packages"])
         if bundle.code["machine"] > runtime.VERSION:
             raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
         self.bundle = bundle
         self.facts = bundle.code
+        self.settings = settings or {}
+        self._own = own
         self.decimal_context = own.decimal_context
         self.own_definitions = own.definitions
         is_own = self._is_own = bundle.code_digest == own.bundle.code_digest
@@ -211,6 +218,8 @@ class Entries(Table):
     def _watch(self, entry: Entry, names: list[str]) -> None:
         cls = self._entries[entry]
         for name in names:
+            if (rows := self.settings.get(f"{entry}.{name}")) is not None:
+                setattr(cls, name, self._value(rows, f"{entry}.{name}"))
             self._class_attributes.append((cls, name))
             value = vars(cls).get(name)
             if isinstance(value, _CONTAINERS):
@@ -296,7 +305,7 @@ class Entries(Table):
             case "member":
                 return getattr(self.entry(unit["owner"]), unit["name"])
             case "value":
-                return self._value(unit.get("rows") or self.bundle.data[entry], entry)
+                return self._value(self.settings.get(entry) or unit.get("rows") or self.bundle.data[entry], entry)
             case "decorated":
                 return self._decorated(entry, unit)
             case _:

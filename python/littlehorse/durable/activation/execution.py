@@ -23,12 +23,14 @@ from inspect import Parameter
 
 import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
+from littlehorse.durable.activation.inputs import take_call_input
 from littlehorse.durable.activation.joins import JOINED_OPERATIONS_MIN, add_joins
 from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.log import WorkflowLogger
@@ -259,8 +261,11 @@ class _Activation:
         inputs = self._loop.inputs
         cells = self._state.cells()
         assignments = self._request.assignments
+        has_call_rules = self._program.plan.own_rules is not PLAIN_CALLS
         for written in self._request.variables[:]:
-            if written.name.startswith(HIDDEN):
+            if written.name.startswith(HIDDEN) or (
+                has_call_rules and take_call_input(self._state, self._masks, written)
+            ):
                 continue
             variable = self._program.plan.variables[written.name]
             cell = cells.get(variable.name)

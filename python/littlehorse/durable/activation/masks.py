@@ -181,6 +181,10 @@ class Masks:
         self._add(*([name] if is_named else self._flows["unnamed"]))
         self._add_texts(value)
 
+    def on_unknown_place(self) -> None:
+        """Records that a masked value has arrived, which any other value may derive from."""
+        self._add(_EVERYTHING)
+
     def on_public(self, value: object) -> None:
         """Records that a value has arrived without a mask, so that its texts are no secrets."""
         if known := self._notes.get("texts"):

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
 from littlehorse.durable.activation.failed_handlers import Holds, handler_failures
+from littlehorse.durable.activation.inputs import workflow_arguments
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
@@ -151,16 +153,24 @@ class Delivery:
         loop = touch(self._loop)
         inputs = touch(loop.inputs) or {}
         loop.inputs = None
-        by_position = []
-        by_name = {}
-        for name, kind, _, annotation, *default in self._program.signature.parameters:
-            if default and inputs.get(name) is None and name in self._program.facts.get("hidden_defaults", ()):
-                inputs[name] = self._hidden_default(name, annotation, default[0])
-            if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD:
-                by_position.append(inputs.get(name))
-            else:
-                by_name[name] = inputs.get(name)
-        call = self._program.main(*by_position, **by_name)
+        by_position: list[object] = []
+        by_name: dict[str, object] = {}
+        if self._program.plan.own_rules is not PLAIN_CALLS:
+            arguments = workflow_arguments(self._state, self._masks, inputs)
+            by_position += arguments.args
+            by_name |= arguments.kwargs
+        else:
+            for name, kind, _, annotation, *default in self._program.signature.parameters:
+                if default and inputs.get(name) is None and name in self._program.facts.get("hidden_defaults", ()):
+                    inputs[name] = self._hidden_default(name, annotation, default[0])
+                if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD:
+                    by_position.append(inputs.get(name))
+                else:
+                    by_name[name] = inputs.get(name)
+        try:
+            call = self._program.main(*by_position, **by_name)
+        except TypeError as error:  # only the function itself can check a spelled call
+            raise Fault(f"Invalid input: {error}") from error
         loop.main = Task(call)
         if self._program.facts["main_step"] is not None:
             loop.frame = call

@@ -14,7 +14,9 @@ from dataclasses import dataclass
 from types import NoneType
 from typing import Any
 
-from littlehorse.durable.machine.operations import HANDLE, RECEIVE, TASK, Definition
+from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING_ANNOTATION, CallRules
+from littlehorse.durable.format.bundle import call_key
+from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.compiled import Reader, Writer, converter_for
@@ -37,16 +39,19 @@ class ArgumentPlan:
 class CallPlan:
     """The calls of a task or a child workflow at one place in the source."""
 
-    def __init__(self, definition: Definition, node: str, is_external: bool) -> None:
+    def __init__(self, definition: Definition, node: str, is_external: bool, rules: CallRules) -> None:
         self._definition = definition
         self.node = node
+        self.is_external = is_external
+        self.rules = rules
         self.parameters = definition.parameters
         self.arguments = tuple(_argument_plan(definition, parameter, is_external) for parameter in self.parameters)
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
-        self.may_send_rows = not is_external and may_have_rows(
-            annotation for _, _, _, annotation, *_ in self.parameters
-        )
+        annotations = [annotation for _, _, _, annotation, *_ in self.parameters]
+        if rules.is_spelled:
+            annotations.append(SPELLING_ANNOTATION)
+        self.may_send_rows = not is_external and may_have_rows(annotations)
         self._task_node: tuple[object, bytes] = (None, b"")
 
     def task_node(self, options: tuple[tuple[str, Any], ...]) -> bytes:
@@ -102,6 +107,9 @@ class VersionPlan:
     def __init__(self, facts: Mapping[str, Any], signature: Definition, types: Mapping[str, Any]) -> None:
         self._signature = signature
         self._external_tasks = frozenset(facts["external"])
+        self._rules = {key: CallRules.from_stored(stored) for key, stored in facts.get("calls", {}).items()}
+        self.own_rules = self._rules.get(call_key(CHILD, signature.name), PLAIN_CALLS)
+        """The rules for the call of the workflow function."""
         self._nodes: dict[tuple[str, str | None, int | None], str] = {}
         for name, node in sorted(facts["nodes"].items()):
             self._nodes[node["kind"], node["target"], node["place"]] = name
@@ -150,7 +158,8 @@ class VersionPlan:
         # Two declarations of an external task may have the same name.
         if plan is None or plan.parameters is not definition.parameters:
             is_external = kind == TASK and definition.name in self._external_tasks
-            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external)
+            rules = self._rules.get(call_key(definition.kind, definition.name), PLAIN_CALLS)
+            plan = self._calls[key] = CallPlan(definition, self.node_of(*key), is_external, rules)
         return plan
 
     def result_reader(self, definition: Definition) -> Reader:

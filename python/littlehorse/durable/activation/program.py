@@ -17,12 +17,16 @@ from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.format.functions import StoredSite
+from littlehorse.durable.format.rows import Settings
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.inner_variables import INNER, inner_variables
 from littlehorse.durable.state.instances import is_local_class
 from littlehorse.values.passing.differences import differences
 from littlehorse.values.registry.contexts import load_context_variables
+
+_VARIANTS_MAX = 32
+"""Number of the sets of settings for which a version stays loaded. Each change of the workers' environment adds one."""
 
 _NEVER_LIVE = (*ATOMS, Tracked)
 
@@ -41,6 +45,25 @@ class Program(Entries):
 
     is_changed = False
     """Whether a run has changed a constant, so that the version must be loaded again."""
+
+    @functools.cached_property
+    def variants(self) -> dict[str, Program]:
+        """The programs of this version by the JSON of their settings. All of them have the same dict."""
+        return {}
+
+    def with_settings(self, settings: Settings) -> Program:
+        """Returns the version with the settings of a run. Raises CannotExecute."""
+        if settings == self.settings:
+            return self
+        key = json.dumps(settings)
+        variant = self.variants.get(key)
+        if variant is None:
+            variant = Program(self.bundle, self._own, settings=json.loads(key))
+            variant.variants = self.variants
+            if len(self.variants) >= _VARIANTS_MAX:
+                self.variants.clear()
+            self.variants[key] = variant
+        return variant
 
     @functools.cached_property
     def plan(self) -> VersionPlan:

@@ -11,15 +11,17 @@ from typing import Any, Protocol
 
 from littlehorse.connection.admin.worker_views_pb2 import EncodedNode
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
+from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
+from littlehorse.durable.activation.spelled_calls import inputs_by_rules
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request
 from littlehorse.durable.machine.tracking import touch
-from littlehorse.durable.values.assignments import argument, literal
+from littlehorse.durable.values.assignments import argument, literal, spelling
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.prefill import prefilled_results
@@ -55,10 +57,10 @@ def _task(call: Call, context: RequestContext) -> Request:
     assignments = node.task.variables
     context.sent_changes = None
     inputs = _inputs_with_rows(call, plan, context) if plan.may_send_rows else _inputs(call, plan, context.masks)
-    for _, value, is_masked in inputs:
-        if is_masked:
-            masked = argument(VariableValue.FromString(value), is_masked=True)
-            assignments.add().MergeFromString(masked.SerializeToString())
+    for name, value, is_masked in inputs:
+        if is_masked or name == SPELLING:
+            given = argument(VariableValue.FromString(value), is_masked)
+            assignments.add().MergeFromString((spelling(given) if name == SPELLING else given).SerializeToString())
         else:
             assignments.add().literal_value = value
     return plan.node, node.SerializeToString()
@@ -78,6 +80,8 @@ def _run(call: Call, context: RequestContext) -> Request:
 
 def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, bool]]:
     """Returns the name and the serialized value of each input, and whether it is masked."""
+    if plan.rules is not PLAIN_CALLS:
+        return inputs_by_rules(call, plan, masks)
     values: Iterable[Any] = call.args or ()
     if call.kwargs or len(call.args or ()) != len(plan.arguments) or not plan.is_positional:
         values = _bound_arguments(call, plan)

@@ -19,7 +19,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResul
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.notes import Notes
-from littlehorse.durable.format.rows import Header
+from littlehorse.durable.format.rows import Header, Settings
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.machine.tracking import reads
@@ -29,9 +29,9 @@ from littlehorse.durable.state.parts import Rows
 from littlehorse.values.notes.records import add_missing_defaults
 from littlehorse.worker.calling.activations import CannotExecute
 
-STATE_VERSION = 2
-"""The latest stored form of rows; 2 has added the ids of unread events. A change names the lowest that it needs, so
-that older workers serve what they can read, and hand back the rest."""
+STATE_VERSION = 3
+"""The latest stored form of rows; 2 has added the ids of unread events, and 3 settings. A change names the lowest that
+it needs, so that older workers serve what they can read, and hand back the rest."""
 
 STATE_BYTES_MAX = 64 << 20
 """Maximum size of the rows of a run as JSON, which is that of about 700,000 small records (03/E-1122)."""
@@ -74,6 +74,7 @@ class _DecodedChange(NamedTuple):
     notes: Notes
     rows: Rows
     size: int
+    settings: Settings
 
 
 def _compressed(text: bytes) -> bytes:
@@ -97,7 +98,9 @@ def _decoded(change: StateChange) -> _DecodedChange:
         if type(header["count"]) is not int or type(header["notes"]) is not dict:
             raise TypeError("its header is invalid")
         by_number = dict(zip(map(int, rows), rows.values(), strict=True))
-        return _DecodedChange(change.id, header["count"], header["notes"], by_number, len(text))
+        return _DecodedChange(
+            change.id, header["count"], header["notes"], by_number, len(text), header.get("settings", {})
+        )
     except (zlib.error, ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise DamagedRows(f"a change cannot be read: {error}") from error
 
@@ -122,8 +125,10 @@ class RunState:
     @classmethod
     def load(cls, program: Program, changes: Sequence[StateChange]) -> RunState:
         """Builds a run from a whole state and its later changes. Raises DamagedRows."""
-        state = cls(program)
         decoded = [_decoded(change) for change in changes]
+        if decoded[-1].settings or program.settings:
+            program = program.with_settings(decoded[-1].settings)
+        state = cls(program)
         with reading_rows():
             state.loop = state.heap.load(merge([change.rows for change in decoded]))
             state._adopt(decoded[-1])
@@ -190,6 +195,8 @@ class RunState:
         """Makes the written rows the next state, or the whole state without garbage if that is due. Raises Fault."""
         base = self.id
         header = {"machine": self._version() if self.loop.unread else 1, "count": self.heap.count, "notes": self.notes}
+        if self.program.settings:
+            header |= {"machine": 3, "settings": self.program.settings}
         text = self.heap.encode(header)
         is_small = self.chain_bytes <= _CHAIN_BYTES_MIN and len(text) + self.whole_bytes <= STATE_BYTES_MAX
         if base and (self.must_write_whole or (not is_small and self._is_whole_due(len(text)))):

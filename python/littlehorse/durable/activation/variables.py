@@ -14,6 +14,7 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, ActivationVariable
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, raise_reading_fault, read_value
+from littlehorse.durable.activation.inputs import has_worker_default
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.plan import VariablePlan
@@ -152,6 +153,9 @@ class Variables:
         self, result: ActivationResult, variable: VariablePlan, value: Any, shown: bytes, is_forced: bool = False
     ) -> None:
         """Adds a variable, unless the server has that value already."""
+        is_default = "defaults" in self._state.notes and has_worker_default(self._state, variable.name, value)
+        if is_default and not variable.is_searchable:
+            return
         space = _VALUE_BYTES_MAX if variable.is_searchable else _BYTES_MAX - self._total_bytes
         if len(shown) > space or len(shown) > _VALUE_BYTES_MAX:
             shown = _described(value, "too large to show")

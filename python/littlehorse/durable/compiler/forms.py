@@ -4,7 +4,10 @@
 
 Earlier releases stored the value of the deploying machine instead. A worker without a key executes only code that it
 has compiled itself, so it also compiles that form, for the runs that began before its upgrade. The same holds
-for the form in which the decorators of libraries were not replaced (decision 075).
+for the form in which the decorators of libraries were not replaced (decision 075), and for the form in which calls
+lost their spelling, and the deployer decided about defaults and about chosen code (decision 077).
+
+Most workflows have only one form. Each later form is compiled only if the earlier form shows that it would differ.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ import contextlib
 import sys
 from dataclasses import replace
 
+from littlehorse.durable.compiler.freezing.origins import VariableKey
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
@@ -22,6 +26,33 @@ from littlehorse.text.installed import is_in_library_folder
 
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
+    try:
+        forms = _earlier_forms(definition)
+    except CompileError:  # the reason may be a default that only these would store
+        return _following_worker(definition, FreezingChoices(follows_worker=True))
+    newest = forms[0]
+    has_worker = _has_worker(definition, newest)
+    is_spelled = any(callee.call_rules.is_spelled for callee in (definition, *newest.tasks, *newest.children))
+    if is_spelled or (has_worker and (newest.stored_choices or newest.stored_defaults or newest.embeds_mutable)):
+        choices = FreezingChoices(
+            replaces_decorators=bool(newest.replaced_packages), follows_worker=True, may_stand_alone=not has_worker
+        )
+        forms.insert(0, _following_worker(definition, choices))
+    code = None
+    for form in reversed(forms):
+        assert form.code is not None
+        code = replace(form.code, earlier=code)
+    return replace(forms[0], code=code)
+
+
+def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
+    """Returns the form that leaves all that it can to the worker."""
+    storing = apply_passes(definition, choices)
+    return _with_live_settings(definition, storing, choices) if _has_worker(definition, storing) else storing
+
+
+def _earlier_forms(definition: AnyWorkflow) -> list[CompiledWorkflow]:
+    """Returns what the releases without call rules have made of a workflow, the newest first."""
     try:
         forms = _forms(definition, FreezingChoices())
     except CompileError:  # the reason may be in a decorated function that the workflow holds, but never awaits
@@ -34,11 +65,7 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
         forms = [compiled, *_with_original_decorators(definition)]
     if differs_from_folders and not _has_tenacity_by_folder(compiled):
         forms += _by_folders(definition)
-    code = None
-    for form in reversed(forms):
-        assert form.code is not None
-        code = replace(form.code, earlier=code)
-    return replace(compiled, code=code)
+    return forms
 
 
 def _forms(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWorkflow]:
@@ -84,11 +111,21 @@ def _with_live_settings(
 ) -> CompiledWorkflow:
     """Compiles a workflow with as many live settings as possible. The WfSpec may need one, as the name of an event."""
     settings = [setting.key for setting in storing.stored_settings]
+    chosen = [choice.key for choice in storing.stored_choices if choice.can_be_live and choices.follows_worker]
+
+    def with_live(before: FreezingChoices, keys: set[VariableKey]) -> FreezingChoices:
+        live_settings = before.live_settings | keys.intersection(settings)
+        return replace(
+            before, live_settings=live_settings, live_choices=before.live_choices | keys.intersection(chosen)
+        )
+
+    if not (settings or chosen):
+        return storing
     with contextlib.suppress(CompileError):
-        return apply_passes(definition, replace(choices, live_settings=frozenset(settings)))
+        return apply_passes(definition, with_live(choices, {*settings, *chosen}))
     compiled = storing
-    for setting in settings:
-        further = replace(choices, live_settings=choices.live_settings | {setting})
+    for key in dict.fromkeys([*settings, *chosen]):
+        further = with_live(choices, {key})
         with contextlib.suppress(CompileError):
             compiled = apply_passes(definition, further)
             choices = further

@@ -35,6 +35,11 @@ class FreezingChoices:
     """Whether to select the project's modules by their folders alone, to reproduce a bundle of an earlier release."""
     replaces_decorators: bool = True
     """False leaves the decorators and retry loops of libraries as they are, for the same purpose."""
+    follows_worker: bool = False
+    """Whether calls keep their spelling, and workers supply the settings in defaults and classes (decision 077)."""
+    live_choices: frozenset[VariableKey] = frozenset()
+    """As `live_settings`, for the variables of `freezing/choices.py`."""
+    may_stand_alone: bool = True
 
 
 @dataclass(frozen=True)
@@ -67,7 +72,10 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
     while True:
         project = Project(package, shared, choices.goes_by_folders)
         revisions = Revisions(
-            shared_packages=set(shared), settings=choices.live_settings, replaces_decorators=choices.replaces_decorators
+            shared_packages=set(shared),
+            settings=choices.live_settings,
+            choices=choices.live_choices,
+            replaces_decorators=choices.replaces_decorators,
         )
         workflow = _freeze_project(definition, project, revisions)
         if revisions.shared_packages == shared:

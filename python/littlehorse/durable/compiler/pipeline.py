@@ -25,9 +25,12 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
+from littlehorse.definitions.calls import PLAIN_CALLS, spelling_variable
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
+from littlehorse.durable.compiler.freezing.choices import Choice, frozen_choices, settings_in_definitions
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.freezing.settings import Setting, stored_settings
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
@@ -48,6 +51,7 @@ from littlehorse.durable.compiler.masking.masked_sources import (
     mark_returns,
     readable_events,
 )
+from littlehorse.durable.compiler.provenance import has_replaced_globals, provenance_of
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
@@ -79,7 +83,7 @@ from littlehorse.durable.definitions import (
     TaskDefinition,
     WorkflowDefinition,
 )
-from littlehorse.durable.format.bundle import Bundle, Code, Interface, Lines
+from littlehorse.durable.format.bundle import Bundle, Code, Interface, Lines, call_key
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.units import Entry
@@ -88,6 +92,7 @@ from littlehorse.durable.options import RESULT
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.values.passing.annotations import has_plain_type
 from littlehorse.values.passing.conditions import has_own_code
+from littlehorse.values.schemas.settings import stores_settings
 
 
 @dataclass(frozen=True)
@@ -110,6 +115,13 @@ class CompiledWorkflow:
     """The exception classes of the project that it names."""
     stored_settings: tuple[Setting, ...] = ()
     """The variables whose values it stores, although they may differ between machines."""
+    stored_choices: tuple[Choice, ...] = ()
+    stored_defaults: tuple[str, ...] = ()
+    """The defaults and enum values that it stores, although they may differ between machines."""
+    embeds_mutable: bool = False
+    """As in `ShortcutsResult`."""
+    written_events: frozenset[str] = frozenset()
+    """The names of its events as the source has them."""
     is_standalone: bool = False
     """Whether the server executes it without a Python worker."""
     differs_from_folders: bool = False
@@ -130,6 +142,7 @@ class _Analysis:
     annotations: dict[str, Annotation]
     guessed_types: dict[str, Annotation]
     stated_types: dict[str, Annotation]
+    choices: tuple[Choice, ...]
     places: Places
     flow: set[tuple[Stop, Stop]]
     survey: Survey
@@ -140,11 +153,14 @@ class _Analysis:
 
 def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
+    token = stores_settings.set(not choices.follows_worker)
     try:
-        return _compile(definition, choices, may_expand=True)
+        return _compile(definition, choices, may_expand=choices.may_stand_alone)
     except NeedsWorker as need:  # the expansion has changed the trees, so all passes begin again
         compiled = _compile(definition, choices, may_expand=False)
         return replace(compiled, worker_location=Location(location_of(definition).file, need.line))
+    finally:
+        stores_settings.reset(token)
 
 
 def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool) -> CompiledWorkflow:
@@ -170,6 +186,17 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
     callees = freezer.definitions.values()
     originals = {(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name): callee for callee in callees}
+    code = OwnCode(
+        bundle,
+        analysis.shared_classes,
+        live,
+        originals,
+        caches=analysis.shared_caches,
+        provenance=provenance_of(freezer, shortcuts.embedded),
+        global_names=freezer.global_names,
+        has_replaced_globals=has_replaced_globals(freezer),
+    )
+    defaults = settings_in_definitions(definition, freezer, inlines_helpers=expansion is not None)
     return CompiledWorkflow(
         request=graph.request,
         source=source,
@@ -177,9 +204,13 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         steps={},
         children=[callee for callee in callees if isinstance(callee, WorkflowDefinition)],
         definitions=interfaces.requests,
-        code=OwnCode(bundle, analysis.shared_classes, live, originals, caches=analysis.shared_caches),
+        code=code,
         exceptions=_exception_classes(workflow),
         stored_settings=stored_settings(freezer),
+        stored_choices=analysis.choices,
+        stored_defaults=() if choices.follows_worker else tuple(defaults),
+        embeds_mutable=shortcuts.embeds_mutable,
+        written_events=frozenset(name for place in analysis.places.all for name in place.written_names),
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),
@@ -214,6 +245,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         annotations=annotations,
         guessed_types={} if workflow.is_wrapped else guess_types(tree, annotations | parameters),
         stated_types={} if workflow.is_wrapped else stated_annotations(tree, freezer.main),
+        choices=tuple(frozen_choices(freezer)),
         places=places,
         flow=find_flow(places, tree),
         survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
@@ -292,9 +324,21 @@ def _add_shortcuts(
 ) -> ShortcutsResult:
     """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker."""
     needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
+    # Before anything happens, a worker must fill in its defaults, and compare a stored choice with its own.
+    has_choices = bool(analysis.choices) and not stores_settings.get()
+    only_corrects = has_choices or call_rules(workflow.definition) != PLAIN_CALLS
+    needs_worker |= only_corrects and expansion is not None
     if not needs_worker and not omits_shortcuts.get():
-        variables = analysis.variables
-        return add_shortcuts(workflow, analysis.survey, expansion, lowered, graph, variables, analysis.annotations)
+        return add_shortcuts(
+            workflow,
+            analysis.survey,
+            expansion,
+            lowered,
+            graph,
+            analysis.variables,
+            analysis.annotations,
+            only_corrects,
+        )
     if expansion is not None:
         raise NeedsWorker(workflow.location.line)
     return ShortcutsResult(stored={}, annotations=analysis.annotations)
@@ -346,10 +390,15 @@ def _declare_variables(
     options = workflow.definition.options
     parameters = workflow.definition.signature.parameters
     hidden = hidden_defaults(workflow.definition)
+    rules = call_rules(workflow.definition)
+    if rules.is_spelled:
+        graph.thread.variable_defs.append(spelling_variable(rules.is_masked))
     for name in variables.values():
         is_searchable = name in options.searchable
         if name in parameters:
-            declared = input_definition(parameters[name], name in hidden, workflow.location, workflow.freezer.refusals)
+            declared = input_definition(
+                parameters[name], rules, name in hidden, workflow.location, workflow.freezer.refusals
+            )
         else:
             declared = local_definition(name, types.get(name, UNKNOWN), is_searchable)
         declared.searchable = is_searchable
@@ -400,7 +449,7 @@ def _bundle(
         "shortcuts": shortcuts.stored,
         "external": sorted(task.name for task in tasks if task.is_external),
         "aliases": {alias: class_name(cls) for cls in exceptions for alias in other_class_names(cls)},
-        "machine": runtime.VERSION,
+        "machine": 1,  # the lowest that suffices, so that older workers serve what they can
         "units": stored.units,
         "namespaces": freezer.namespaces,
         "functions": stored.functions,
@@ -409,6 +458,11 @@ def _bundle(
         "packages": sorted(freezer.packages),
         "uses_context": uses_context(freezer),
     }
+    for callee in (workflow.definition, *freezer.definitions.values()):
+        if call_rules(callee) != PLAIN_CALLS:
+            key = call_key(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name)
+            code.setdefault("calls", {})[key] = callee.call_rules.to_stored()
+            code["machine"] = runtime.VERSION
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)
     lines = Lines(

@@ -35,6 +35,7 @@ from littlehorse.durable.deploying.task_schemas import put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.limit import Limit
+from littlehorse.durable.options import RESULT
 from littlehorse.durable.replacements import as_mocked
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.exceptions import TaskSchemaMismatchException
@@ -45,6 +46,7 @@ from littlehorse.model import (
     VariableValue,
 )
 from littlehorse.runs.story.run_data import Call
+from littlehorse.text.definition_names import event_name
 from littlehorse.worker.step_workers import TaskFunctions
 from littlehorse.worker.task import check_declaration
 from littlehorse.worker.task_definition import task_methods
@@ -76,6 +78,7 @@ class Deployment:
             if isinstance(definition, TaskDefinition):
                 _require_same(listed_tasks.setdefault(definition.name, definition), definition)
         self.tasks |= listed_tasks
+        _require_distinct({name for workflow in self._workflows.values() for name in workflow.compiled.written_events})
 
     def _add_workflow(self, definition: AnyWorkflow, ancestors: dict[str, AnyWorkflow]) -> None:
         if definition.name in self._workflows:
@@ -263,6 +266,15 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
             effective.close()
 
 
+def _require_distinct(events: set[str]) -> None:
+    by_encoding: dict[str, str] = {}
+    for name in sorted(events):
+        if (other := by_encoding.setdefault(event_name(name), name)) != name:
+            raise DeploymentError(
+                f"The events {other} and {name} are both named {event_name(name)}: rename one of them"
+            )
+
+
 def _unbound(function: object) -> object:
     return getattr(function, "__func__", function)
 
@@ -294,3 +306,10 @@ def _check_external(call: Call, task: AnyTask) -> None:
         check_declaration(task.implementation, task_def)
     except TaskSchemaMismatchException as error:
         raise DeploymentError(f"The external task {task.name} differs from its TaskDef. {error}") from error
+    types = dict(zip(task.signature.parameters, (input.type_def for input in task_def.input_vars), strict=False))
+    types[RESULT] = task_def.return_type.return_type
+    if readable := sorted(name for name in task.options.masked & types.keys() if not types[name].masked):
+        raise DeploymentError(
+            f"The external task {task.name} cannot mask {', '.join(readable)}, because its TaskDef does not: "
+            "add the mask in the program that executes it"
+        )

@@ -22,7 +22,7 @@ _log = logging.getLogger("littlehorse.workflow")
 def update_jobs(task: AnyTask, config: LHConfig, *, creates: bool = False) -> None:
     """Gives the workflow `task-NAME` the inputs and the options of a task. Logs a warning if that fails."""
     try:
-        set_task_options(calls_on(config.channel(), CALL_SECONDS), task.name, task.declared_options, creates=creates)
+        set_task_options(calls_on(config.channel(), CALL_SECONDS), task.name, task.job_options, creates=creates)
     except (grpc.RpcError, ValueError) as error:
         _log.warning("Task %s: schedules and calls by name do not get its options: %s", task.name, _reason(error))
 

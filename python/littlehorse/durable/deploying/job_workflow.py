@@ -15,11 +15,21 @@ from functools import partial
 import grpc
 
 from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
+from littlehorse.definitions.calls import (
+    PLAIN_CALLS,
+    SPELLING,
+    USUAL_SPELLING,
+    CallRules,
+    is_omitted,
+    rules_by_name,
+    spelling_variable,
+)
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE
 from littlehorse.definitions.spec_extensions import EXPIRES
 from littlehorse.definitions.spec_schemas import task_of_jobs
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.options import DEFAULT_BACKOFF, OPTION_MAX, Backoff, TaskOptions, check_attempts
+from littlehorse.durable.values.assignments import literal, spelling
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -27,6 +37,7 @@ from littlehorse.model import (
     TaskDef,
     TaskDefId,
     ThreadSpec,
+    VariableAssignment,
     VariableDef,
     VariableValue,
     WfSpec,
@@ -63,6 +74,7 @@ class Job:
     delay_seconds: int = 0
     backoff: Backoff | None = None
     expiry_seconds: int | None = None
+    masks_spelling: bool = False
 
     def __post_init__(self) -> None:
         check_attempts(0 if self.retries is None else self.retries, self.timeout_seconds)
@@ -127,12 +139,20 @@ def stored_options(options: TaskOptions) -> dict[str, object]:
     """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later."""
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     backoff = Backoff.from_message(options.backoff.to_message())  # a job may add retries
-    if own == _DEFAULT_BRANCH and backoff == DEFAULT_BACKOFF and options.retention_seconds is None:
+    if not _shapes_jobs(options) and backoff == DEFAULT_BACKOFF:
         return {}
     stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}
     if options.retention_seconds is not None:
         stored["retention"] = options.retention_seconds
+    if options.call_rules.is_spelled:
+        stored["calls"] = options.call_rules.to_stored()
     return {"options": stored}
+
+
+def _shapes_jobs(options: TaskOptions) -> bool:
+    """Returns whether the workflow of a task depends on more than its TaskDef."""
+    own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
+    return own != _DEFAULT_BRANCH or options.retention_seconds is not None or options.call_rules.is_spelled
 
 
 def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
@@ -146,7 +166,10 @@ def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
     if not stored:
         return None
     backoff = Backoff(*stored["backoff"])
-    return TaskOptions(stored["retries"], backoff, stored["timeout"], retention_seconds=stored.get("retention"))
+    rules = CallRules.from_stored(stored.get("calls"))
+    return TaskOptions(
+        stored["retries"], backoff, stored["timeout"], retention_seconds=stored.get("retention"), call_rules=rules
+    )
 
 
 class JobWorkflow:
@@ -163,6 +186,7 @@ class JobWorkflow:
         """The branch with the options of the task, which runs take by default."""
         self.backoff = self.own.backoff
         """That of the task. A branch without retries lacks it."""
+        self.call_rules = rules_by_name(wf_spec)
         self.has_expiry = EXPIRES in self._variables
         self._required = {variable.var_def.name for variable in thread.variable_defs if variable.required}
 
@@ -172,11 +196,16 @@ class JobWorkflow:
         optional = [variable for variable in self.task_def.input_vars if variable.HasField("default_value")]
         defaults = {variable.name: variable.default_value for variable in optional}
         # A version from before the TaskDef got an optional input serves the jobs that leave it at its default.
+        defaults[SPELLING] = USUAL_SPELLING
         variables = {
-            name: value for name, value in job.inputs.items() if name in self._variables or value != defaults.get(name)
+            name: value
+            for name, value in job.inputs.items()
+            if name in self._variables or not (value == defaults.get(name) or is_omitted(value))
         }
         # A version from before the TaskDef got a default requires the input.
         variables = {name: defaults[name] for name in defaults.keys() & self._required} | variables
+        if job.masks_spelling and not self.call_rules.is_masked:
+            return None
         if job.expiry_seconds:
             variables[EXPIRES] = VariableValue(int=job.expiry_seconds)
         if branch not in self.branches or not variables.keys() <= self._variables.keys():
@@ -204,15 +233,22 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
     return _register(call, task_def, job, options, latest)
 
 
+def job_call_rules(call: Call, task_def: TaskDef) -> CallRules:
+    """Returns the rules for a caller that lacks the function of a task. Raises grpc.RpcError."""
+    latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
+    if latest is not None:
+        return latest.call_rules
+    deployed = (_deployed_options(call, task_def) or TaskOptions()).call_rules
+    return replace(deployed, is_wrapped=deployed.is_spelled)
+
+
 def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bool) -> None:
     """Gives the task's workflow the inputs of its TaskDef, and these options. Raises as `register_job_workflow`.
 
     If the task has no workflow yet, it gets one only with `creates`, and only if it has options.
     """
-    own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     latest = _find_latest(call, TaskDef(), f"task-{task}")
-    has_options = own != _DEFAULT_BRANCH or options.retention_seconds is not None
-    if latest is None and not (creates and has_options):
+    if latest is None and not (creates and _shapes_jobs(options)):
         return
     if latest is not None and task_of_jobs(latest.wf_spec) is None:  # a workflow of the user has this name
         return
@@ -233,6 +269,11 @@ def _register(
         branches.append(branch)
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
+    known_rules = [options.call_rules, PLAIN_CALLS if latest is None else latest.call_rules]
+    if SPELLING in job.inputs or any(rules.is_spelled for rules in known_rules):
+        _add_spelling(wanted, is_masked=job.masks_spelling or any(rules.is_masked for rules in known_rules))
+    elif any(is_omitted(input.default_value) for input in task_def.input_vars):
+        _pass_spelling(wanted, literal(USUAL_SPELLING))  # a server that would lose the marks refuses this
     if options.retention_seconds is not None:
         wanted.retention_policy.seconds_after_wf_termination = options.retention_seconds
     candidates = [latest]
@@ -329,10 +370,7 @@ def _compile(
             timeout_seconds=branch.timeout_seconds,
             exponential_backoff=branch.backoff.to_message() if branch.retries else None,
         )
-        if task_def.return_type.HasField("return_type"):
-            thread.complete(result)
-        elif len(branches) > 1:
-            thread.complete()
+        thread.complete(result)  # a task without a declared result may have any
 
     def entrypoint(thread: WorkflowThread) -> None:
         inputs = [_declare_input(thread, input) for input in task_def.input_vars]
@@ -353,6 +391,18 @@ def _compile(
     request = Workflow(name, entrypoint).compile()
     set_release(request, None)  # programs of all releases share the workflow, and each may add a branch (02/V-8)
     return request
+
+
+def _add_spelling(request: PutWfSpecRequest, is_masked: bool) -> None:
+    """Gives the workflow of a task the variable SPELLING, and passes it on."""
+    _entrypoint(request).variable_defs.append(spelling_variable(is_masked))
+    _pass_spelling(request, VariableAssignment(variable_name=SPELLING))
+
+
+def _pass_spelling(request: PutWfSpecRequest, assignment: VariableAssignment) -> None:
+    for node in _entrypoint(request).nodes.values():
+        if node.HasField("task"):
+            node.task.variables.append(spelling(assignment))
 
 
 def _declare_input(thread: WorkflowThread, input: VariableDef) -> WfRunVariable:

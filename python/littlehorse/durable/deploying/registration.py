@@ -115,13 +115,16 @@ class Registration(Workflow):
         code = self.compiled.code
         if code is None:
             return create_workflow_spec(self, config, CALL_SECONDS)
-        if names := sorted(setting.name for setting in self.compiled.stored_settings):
+        variables = (*self.compiled.stored_settings, *self.compiled.stored_choices)
+        if names := sorted({*(variable.name for variable in variables), *self.compiled.stored_defaults}):
             why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
         for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
             self.warn(f"Workflow {self.name}: {text}")
         try:
-            put = partial(put_with_code, bundle=code.bundle, config=config, timeout=CALL_SECONDS)
+            put = partial(
+                put_with_code, bundle=code.bundle.with_provenance(code.provenance), config=config, timeout=CALL_SECONDS
+            )
             register_workflow(self, config, CALL_SECONDS, put)
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":
@@ -143,6 +146,11 @@ class Registration(Workflow):
         with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
             workers = ExpectedWorkers(config, self.name, CALL_SECONDS)
             for latest in workers.versions[-1:]:
+                if names := latest.code.workers.difference:
+                    self.warn(
+                        f"Workflow {self.name}: its workers begin no run of this version, because their environment "
+                        f"gives {names} another value. Deploy with their environment"
+                    )
                 reason = workers.code_refusal(latest)
                 if reason is None and lacks_shared_key and not (workers.have_reported or latest.code.deployer):
                     reason = "only a key in the home folder of this machine has signed it"

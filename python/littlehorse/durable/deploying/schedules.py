@@ -12,6 +12,7 @@ import grpc
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.admin.schedules import find_schedule_id
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+from littlehorse.definitions.calls import keywords_as_inputs
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.deploying.registration import DeploymentError
@@ -47,7 +48,7 @@ class DeclaredSchedules:
             first = self._by_id[id].definition.name
             raise DeploymentError(f"The schedule {schedule.key} is declared twice, for {first} and {definition.name}")
         try:
-            definition.signature.bind(**schedule.inputs)
+            definition.check_call((), schedule.inputs)
         except TypeError as error:
             raise DeploymentError(f"The schedule {schedule.key} cannot start {definition.name}: {error}") from None
         self._by_id[id] = _Declaration(schedule, definition)
@@ -129,10 +130,11 @@ def _inputs(schedule: Schedule, definition: AnyDefinition, wf_spec: WfSpec) -> d
     variables = wf_spec.thread_specs[wf_spec.entrypoint_thread_name].variable_defs
     types = {variable.var_def.name: variable.var_def.type_def for variable in variables}
     inputs = {}
-    for keyword, value in definition.signature.bind(**schedule.inputs).arguments.items():
-        name = input_name(definition.signature.parameters[keyword])
+    names = {keyword: input_name(parameter) for keyword, parameter in definition.signature.parameters.items()}
+    keywords = {names.get(keyword, keyword): value for keyword, value in schedule.inputs.items()}
+    for name, value in keywords_as_inputs(keywords, wf_spec).items():
         try:
             inputs[name] = with_escaped_json(send_content(value, declared=types.get(name, TypeDefinition())))
         except (SerdeException, ValueError, TypeError) as error:
-            raise DeploymentError(f"The schedule {schedule.key} cannot pass {keyword}: {error}") from error
+            raise DeploymentError(f"The schedule {schedule.key} cannot pass {name}: {error}") from error
     return inputs

@@ -48,7 +48,7 @@ def put_with_schemas(
     known: dict[str, object] = {"function": function_path(task)}
     if release is not None:
         known["release"] = release
-    known |= stored_options(task.declared_options)
+    known |= stored_options(task.job_options)
     try:
         _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)
     except TaskDefDiffers:

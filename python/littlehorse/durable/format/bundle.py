@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NotRequired, TypedDict
 
+from littlehorse.definitions.calls import StoredCallRules
 from littlehorse.durable.format.flows import Flows
 from littlehorse.durable.format.functions import StoredAwait, StoredFunction
 from littlehorse.durable.format.nodes import StoredNode
@@ -58,6 +59,8 @@ class Code(Interface):
     shortcuts: StoredShortcuts
     unchecked_events: NotRequired[list[str]]
     """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
+    calls: NotRequired[dict[str, StoredCallRules]]
+    """The rules of the workflow and of its callees by `call_key`, unless they are plain (04/E-3300)."""
     external: list[str]
     """The names of the tasks that other programs execute."""
     aliases: dict[str, str]
@@ -95,6 +98,27 @@ class ReliedOn(TypedDict):
     attributes: list[str]
 
 
+class FrozenGlobal(TypedDict):
+    """A global whose object a version stores, or an attribute of such a class."""
+
+    module: str
+    name: str
+    """Its name in the namespaces of the module that reads it."""
+    attribute: str
+    entry: Entry
+    digest: str
+    is_fixed: bool
+    """Whether a shortcut contains its value, so that no worker can replace it."""
+
+
+class Provenance(TypedDict):
+    """What a worker needs to compare a version with its own program (03/E-3312)."""
+
+    sources: dict[str, str]
+    """The digests of the modules that the compiler has read."""
+    globals: list[FrozenGlobal]
+
+
 class Lines(TypedDict):
     """What a version knows beyond its behaviour. A deployment adds the keys that are not required."""
 
@@ -112,6 +136,12 @@ class Lines(TypedDict):
     """By the names of the classes."""
     live_parameters: NotRequired[dict[str, list[list[str]]]]
     """The positional and the keyword-only parameters of the live functions and classes, by `MODULE.NAME`."""
+    provenance: NotRequired[Provenance | None]
+
+
+def call_key(kind: str, name: str) -> str:
+    """Returns the key of a task or a workflow in `calls`."""
+    return f"{kind}:{name}"
 
 
 def _digest(data: object) -> str:
@@ -140,6 +170,10 @@ class Bundle:
     def header(self) -> str:
         """The first input of the version's activations."""
         return json.dumps({"code": self.code_digest, "data": self.data_digest})
+
+    def with_provenance(self, provenance: Provenance | None) -> Bundle:
+        """Returns the bundle as a deployment stores it."""
+        return Bundle(self.code, self.data, {**self.lines, "provenance": provenance})
 
     def to_bytes(self) -> bytes:
         """Returns the form that the server stores."""

@@ -26,6 +26,12 @@ class Notes(TypedDict, total=False):
     clock: int
     """The time of the latest early activation in ms, which came from its worker's clock. Time does not go back."""
 
+    # Inputs (03/E-3310)
+    omitted: list[str]
+    """The parameters that the start has omitted, until the workflow function is called."""
+    defaults: list[str]
+    """The parameters that have got a worker's default. Their Variables do not show it."""
+
     # Masks (03/E-1136)
     masked: list[Source]
     """The sources that were masked."""

@@ -4,7 +4,7 @@ import decimal
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.bundle import Bundle, Provenance
 from littlehorse.durable.format.units import Entry
 
 
@@ -24,6 +24,11 @@ class OwnCode:
     """What earlier releases have compiled from the same source, if that differs (03/E-2481)."""
     caches: Mapping[Entry, object] = field(default_factory=dict)
     """The functions under `lru_cache` that need no frozen copy."""
+    provenance: Provenance | None = None
+    global_names: Mapping[tuple[str, str], tuple[Mapping[str, object], str]] = field(default_factory=dict)
+    """The namespace and the name of each global that it reads, by the `module` and the `name` of a FrozenGlobal."""
+    has_replaced_globals: bool = False
+    """Whether this process has changed a global that its deployer may have taken for a constant."""
 
     @property
     def forms(self) -> list["OwnCode"]:

@@ -13,7 +13,7 @@ changed or added, or from time to time a whole state without garbage. Its bytes 
 | `s` | 32 bytes of HMAC-SHA256, and then one of the other two forms |
 """
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from littlehorse.durable.format.notes import Notes
 
@@ -47,6 +47,10 @@ NAME_PREFIXES: Final = {
 """How the names of objects begin. Rows can name nothing else, so they never choose code."""
 
 
+Settings = dict[str, ConstantRows]
+"""The values that a run has in place of constants of its version (03/E-3312)."""
+
+
 class Header(TypedDict):
     """What a change says about the whole state."""
 
@@ -54,6 +58,7 @@ class Header(TypedDict):
     """The lowest version of this format that can read it: 2 if an unread event has its id, else 1."""
     count: int
     """The highest row number so far."""
+    settings: NotRequired[Settings]
     notes: Notes
 
 

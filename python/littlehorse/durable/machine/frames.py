@@ -24,6 +24,7 @@ from littlehorse.durable.machine.catchers import could_handle_cancellation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
+from littlehorse.text.forgotten_awaits import task_line
 
 Action = tuple[Any, ...]
 
@@ -327,7 +328,8 @@ def awaitable(value: Any) -> Any:
         if _is_call_of_mock(value):
             return _await_mock(value)
         value.close()
-        raise Fault(f"A workflow cannot await {value.__qualname__}(), which is not deployed with it: make it a task")
+        advice = f"make it a task, as in `{task_line(f'client.{value.__name__}')}`"
+        raise Fault(f"A workflow cannot await {value.__qualname__}(), which is not deployed with it: {advice}")
     if isinstance(value, Coroutine):
         if value.pc is None:
             raise RuntimeError("cannot reuse already awaited coroutine")

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
+from littlehorse.definitions.calls import SPELLING, is_omitted, is_spelling
 from littlehorse.durable.format.nodes import NodeKind
-from littlehorse.model import Node, VariableAssignment, VariableValue
+from littlehorse.model import Node, TaskDef, VariableAssignment, VariableValue, VarNameAndVal
 
 
 @dataclass(eq=False, slots=True)
@@ -44,3 +45,20 @@ def inputs_of(node: Node) -> list[ActivationVariable]:
         ActivationVariable(name=name, value=value_of(argument), is_masked=is_masked(argument))
         for name, argument in node.run_child_wf.inputs.items()
     ]
+
+
+def task_inputs_of(node: Node, task_def: TaskDef) -> list[VarNameAndVal]:
+    """Returns the inputs of the task of a step, with its spelling (04/E-3300)."""
+    arguments = node.task.variables[:]
+    spelling = arguments.pop().format_string.args[0] if arguments and is_spelling(arguments[-1]) else None
+    inputs = [
+        VarNameAndVal(
+            var_name=declared.name, value=value_of(argument), masked=declared.type_def.masked or is_masked(argument)
+        )
+        for declared, argument in zip(task_def.input_vars, arguments, strict=False)
+    ]
+    if spelling is not None:
+        inputs.append(VarNameAndVal(var_name=SPELLING, value=value_of(spelling), masked=is_masked(spelling)))
+    elif any(is_omitted(given.value) for given in inputs):
+        inputs.append(VarNameAndVal(var_name=SPELLING))
+    return inputs

@@ -8,6 +8,7 @@ The new version then loads these rows like any others, and `complete` looks at e
 from __future__ import annotations
 
 import gc
+import inspect
 from types import CellType, CodeType, FunctionType
 from typing import Any, TypeVar
 
@@ -244,6 +245,8 @@ class Translation(Table):
         for parameter, _, _, _, *default in self._new.signature.parameters:
             if parameter == name:
                 require_no_rename(_parameter_names(self._old) - _parameter_names(self._new), {name}, "The workflow")
+                if name in self._new.plan.own_rules.worker_defaults:
+                    default = [inspect.signature(self._new.main).parameters[name].default]
                 cell = CellType(*default)
         return self._added_cells.setdefault((id(frame.step), name), cell)
 

@@ -24,9 +24,11 @@ def state_for(
     """
     state_id = request.state
     if not state_id:
+        if version.refusal:
+            raise CannotExecute(version.refusal)
         return RunState(version.program)
     kept = RUNS.take(request.run_id)
-    if kept is not None and kept.program is not version.program:
+    if kept is not None and kept.program.variants is not version.program.variants:
         kept = None
     if kept is not None and kept.id == state_id:
         return kept

@@ -10,14 +10,19 @@ import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.workflow_code_pb2 import ListWfSpecCodeResponse, PutWorkerTrustRequest
+from littlehorse.durable.format.bundle import Bundle
+from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.serving.comparison import describe_difference, irreplaceable_globals
 from littlehorse.durable.serving.trust import Trust
+from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 
 _log = logging.getLogger("littlehorse.workflow")
 
 
-async def report_trust(config: LHConfig, workflow: str) -> None:
+async def report_trust(config: LHConfig, own: OwnCode) -> None:
     """Reports the keys of a worker that starts. Warns if its successor would not continue the runs of today."""
+    workflow = own.bundle.code["workflow"]
     trust = Trust.of(config, workflow)
     put = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "PutWorkerTrust")
     request = PutWorkerTrustRequest(name=workflow, trust=trust.report())
@@ -27,6 +32,8 @@ async def report_trust(config: LHConfig, workflow: str) -> None:
         _log.debug("Workflow %s: the server was not told which code this worker trusts: %s", workflow, error.details())
         return
     for version in latest.versions:
+        if version.header != own.bundle.header:
+            await _report_difference(config, own, version.id, request)
         if refusal := trust.refusal(version.header, version.code):
             _log.warning(
                 "Workflow %s: workers with changed code will not continue the runs of version %s.%s, because %s",
@@ -35,3 +42,17 @@ async def report_trust(config: LHConfig, workflow: str) -> None:
                 version.id.revision,
                 refusal,
             )
+
+
+async def _report_difference(config: LHConfig, own: OwnCode, id: WfSpecId, request: PutWorkerTrustRequest) -> None:
+    """Repeats the report if this worker will decline the latest version, so that `lh deploy` shows why (03/E-3313)."""
+    channel = config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
+    timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
+    try:
+        code = await rpc_on(channel, "GetWfSpecCode")(id, timeout=timeout)
+        if names := irreplaceable_globals(Bundle.from_bytes(code.bundle), own):
+            _log.error("Workflow %s: this worker begins no run, because %s", id.name, describe_difference(names))
+            request.trust.difference = ", ".join(sorted(names))
+            await rpc_on(channel, "PutWorkerTrust")(request, timeout=timeout)
+    except (grpc.RpcError, ValueError) as error:  # the first run of the version compares it again
+        _log.debug("Workflow %s: its latest version was not compared: %s", id.name, error)

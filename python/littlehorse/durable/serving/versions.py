@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from dataclasses import dataclass, field, replace
@@ -11,6 +12,7 @@ from littlehorse.durable.activation.live import missing_parameters
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.serving.comparison import compare, describe_difference
 from littlehorse.durable.serving.stored_values import warn_of_other_values
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model.object_id_pb2 import WfSpecId
@@ -22,6 +24,8 @@ VERSIONS_MAX = 256
 UNUSED_SECONDS = 600
 """Time without an activation after which a version is dropped when another one is loaded."""
 
+_log = logging.getLogger("littlehorse.workflow")
+
 _Key = tuple[str, tuple[str, ...], str, str]
 """The tenant, the keys, the name of the workflow, and the header."""
 
@@ -31,11 +35,14 @@ class Version:
     """A loaded version of a workflow."""
 
     program: Program
+    """With the settings that new runs get."""
     trust: Trust
     has_own_code: bool
     """Whether it has the code that this process has compiled. Its computed constants may differ."""
     header: str
     last_used: float = 0
+    refusal: str = ""
+    """Why this worker begins no run of it, if so (03/E-3313)."""
     has_adopted_runs: bool = False
     resumed_nodes: set[str | None] = field(default_factory=set)
     """The nodes at which the workflow function was in the states that had to be loaded."""
@@ -84,14 +91,27 @@ class Versions:
                 program = Program(own if code is None else self._bundle(trust, header, code, own), form)
             except CannotExecute as error:
                 raise CannotExecute(f"This worker cannot execute {number}: {error}", is_of_version=True) from error
-            if code is not None and workflow == self.workflow:
-                warn_of_other_values(number, program.bundle, self._own)
             now = time.monotonic()
             version = Version(program, trust, program.bundle.code_digest == own.code_digest, header, now)
+            if workflow == self.workflow:
+                self._apply_own_settings(version, number, form, is_stored=code is not None)
             recent = [item for item in self._versions.items() if item[1].last_used > now - UNUSED_SECONDS]
             recent.sort(key=lambda item: item[1].last_used, reverse=True)
             self._versions = dict(recent[: VERSIONS_MAX - 1]) | {key: version}  # other threads read it without the lock
             return version
+
+    def _apply_own_settings(self, version: Version, number: str, form: OwnCode, is_stored: bool) -> None:
+        """Gives new runs the data of this process, which may also have changed since it has compiled the workflow."""
+        bundle = version.program.bundle
+        found = compare(version.program, bundle.lines.get("provenance") if is_stored else form.provenance, self._own)
+        if found.irreplaceable and is_stored:
+            version.refusal = f"This worker cannot begin a run of {number}: {describe_difference(found.irreplaceable)}"
+        elif found.settings:
+            version.program = version.program.with_settings(found.settings)
+            names = ", ".join(found.replaced)
+            _log.warning("New runs of %s use this worker's values of %s, not those of the deployment", number, names)
+        elif is_stored:
+            warn_of_other_values(number, bundle, self._own)
 
     def _bundle(self, trust: Trust, header: str, code: WfSpecCode, own: Bundle) -> Bundle:
         """Returns the stored code. Of a version with the worker's own code, it takes only the computed constants."""
@@ -106,7 +126,9 @@ class Versions:
             stored = Bundle.from_bytes(code.bundle)
         except ValueError as error:
             raise CannotExecute(f"its stored code is damaged ({error})") from error
-        bundle = replace(own, data=stored.data) if has_own_code else stored
+        bundle = stored
+        if has_own_code:
+            bundle = replace(own, data=stored.data).with_provenance(stored.lines.get("provenance"))
         if (bundle.code_digest, bundle.data_digest) != digests:
             raise CannotExecute("its stored code does not match the digest in its WfSpec")
         if reason := next(missing_parameters(bundle), None):

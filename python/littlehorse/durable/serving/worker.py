@@ -16,6 +16,7 @@ from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.migration.rows import migrate, refusal
+from littlehorse.durable.serving.comparison import require_same_shortcuts
 from littlehorse.durable.serving.early import EarlyActivation, Previews
 from littlehorse.durable.serving.interruption import interrupt
 from littlehorse.durable.serving.states import keep, state_for
@@ -26,6 +27,7 @@ from littlehorse.values.passing.conditions import has_own_code
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationHost, CannotExecute, Stages, run_to_end
 from littlehorse.worker.calling.traits import TaskTraits, set_traits
+from littlehorse.worker.execution import VERSION_CHECKS
 
 if TYPE_CHECKING:
     from littlehorse.config import LHConfig
@@ -41,6 +43,9 @@ class Activations:
 
     def __init__(self, own: OwnCode, validated: Sequence[Parameter] = (), package: str = "") -> None:
         self.versions = Versions(own)
+        self._own = own
+        if own.has_replaced_globals:
+            VERSION_CHECKS[self.versions.workflow] = functools.partial(require_same_shortcuts, own)
         self._validated = validated
         self._logger_for = functools.cache(functools.partial(WorkflowLogger, package))
         self._previews = Previews()
@@ -72,7 +77,7 @@ class Activations:
 
     async def on_start(self, config: LHConfig) -> None:
         """See `ActivationFunction`."""
-        await report_trust(config, self.versions.workflow)
+        await report_trust(config, self._own)
 
     def interrupt(self, thread: int, seconds: float) -> str | None:
         """See `ActivationFunction`."""
@@ -118,6 +123,8 @@ class Activations:
             version = self.versions.get(call, request.migration.destination, request.migration.header)
         except CannotExecute as error:  # the run would otherwise wait for ever if no worker can
             return refusal(str(error))
+        if version.refusal:
+            return refusal(version.refusal)
         has_parent = call.task.task_run_id.wf_run_id.HasField("parent_wf_run_id")
         result = call.in_hooks(migrate, state, request, version.program, has_parent)
         if result.HasField("change"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from littlehorse.definitions.calls import SPELLING_FUNCTION
 from littlehorse.model import VariableAssignment, VariableValue
 
 
@@ -19,6 +20,11 @@ def call(function: str, *arguments: VariableAssignment) -> VariableAssignment:
 def argument(value: VariableValue, is_masked: bool) -> VariableAssignment:
     """Returns the assignment of a value, which the server hides from clients if it is masked."""
     return call("masked", literal(value)) if is_masked else literal(value)
+
+
+def spelling(assignment: VariableAssignment) -> VariableAssignment:
+    """Returns the last input of a TASK node whose call has a spelling (04/E-3300)."""
+    return call(SPELLING_FUNCTION, assignment)
 
 
 UNSET = call("argument")

@@ -22,6 +22,7 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
+from littlehorse.runs.display.arguments import written_arguments
 from littlehorse.runs.fallback.messages import own_error, titled
 from littlehorse.runs.fallback.tracebacks import reason_of
 from littlehorse.runs.story.build import threads_of
@@ -263,6 +264,7 @@ def _attempt_record(attempt: TaskAttempt) -> AttemptRecord:
 
 def arguments_text(arguments: list[tuple[str, VariableValue]]) -> str:
     """Returns arguments as a call has them: `customer="Acme", cents=4500`."""
+    arguments = list(written_arguments(arguments))
     shown = [f"{name}={short_text(value)}" for name, value in arguments[:ARGUMENTS_MAX]]
     if len(arguments) > ARGUMENTS_MAX:
         shown.append("…")

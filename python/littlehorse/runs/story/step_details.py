@@ -26,6 +26,7 @@ from littlehorse.model import (
     WaitForThreadsRun,
     WorkflowEvent,
 )
+from littlehorse.runs.display.arguments import written_arguments
 from littlehorse.runs.fallback.messages import titled
 from littlehorse.runs.fallback.tracebacks import own_part
 from littlehorse.runs.story.model import (
@@ -221,7 +222,8 @@ def _task(run: TaskRun, workers: Mapping[str, TaskWorkerGroup | None]) -> Task:
                 same_as=same[0] if same else None,
             )
         )
-    inputs = tuple(NamedValue(input.var_name, input.value) for input in run.input_variables)
+    arguments = written_arguments((input.var_name, input.value) for input in run.input_variables)
+    inputs = tuple(NamedValue(*argument) for argument in arguments)
     name, status = run.task_def_id.name, TaskStatus.Name(run.status)
     polling = _workers(workers[name]) if status == "TASK_SCHEDULED" and name in workers else None
     workflow = run.source.wf_spec_id.name if name == COMPUTING_TASK else ""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import Any
 
+from littlehorse.definitions.calls import is_omitted
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.debugging import without_shortcuts_if
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition
@@ -37,6 +38,9 @@ class Version:
         thread = compiled.request.thread_specs[compiled.request.entrypoint_thread_name]
         self.nodes = thread.nodes
         self.masked = {variable.var_def.name for variable in thread.variable_defs if variable.var_def.type_def.masked}
+        defaults = {variable.var_def.name: variable.var_def.default_value for variable in thread.variable_defs}
+        self.omissions = {name: default for name, default in defaults.items() if is_omitted(default)}
+        """The values that the server gives to omitted inputs whose defaults the worker fills in."""
         self.targets = {node["target"] for node in self.program.facts["nodes"].values()}
         """The names of the tasks, workflows, events and forms that it uses."""
         self._source = compiled.source

@@ -53,6 +53,8 @@ class Engine:
         return self.runs[run_id]
 
     def _call_workflow(self, run: ServedRun, inputs: list[ActivationVariable]) -> None:
+        for name in sorted(run.version.omissions.keys() - {variable.name for variable in inputs}):
+            inputs.append(ActivationVariable(name=name, value=run.version.omissions[name]))
         for variable in inputs:
             variable.is_masked |= variable.name in run.version.masked
         run.variables = {variable.name: variable.value for variable in inputs}

@@ -14,7 +14,7 @@ from typing import Any, TypeVar, cast
 
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.durable.definitions import AnyTask
-from littlehorse.durable.memory.calls import OpenCall, is_masked, value_of
+from littlehorse.durable.memory.calls import OpenCall, task_inputs_of
 from littlehorse.durable.replacements import with_function
 from littlehorse.model import (
     Checkpoint,
@@ -98,9 +98,7 @@ class Executor:
         """Executes an attempt of a call, and completes `execution`. Returns the result, or the report of a failure."""
         worker_task = self._worker_task(task)
         delivered.task_def_id.name = task.name
-        for declared, argument in zip(worker_task.task_def.input_vars, call.node.task.variables, strict=False):
-            masked = declared.type_def.masked or is_masked(argument)
-            delivered.variables.add(var_name=declared.name, value=value_of(argument), masked=masked)
+        delivered.variables.extend(task_inputs_of(call.node, worker_task.task_def))
         attempt = RunningAttempt(delivered)
         self._current = execution
         _outside_of_loops(partial(self._run, run_task(worker_task, attempt, cast(Any, None))))

@@ -16,6 +16,7 @@ from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import CANCELLATION
 from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
+from littlehorse.text.definition_names import event_name
 from littlehorse.values.converter import json_text
 from littlehorse.values.passing.contents import form_name
 
@@ -96,12 +97,13 @@ class WorldRun(Generic[R]):
 
     def emitted(self, name: str, annotation: Any = Any) -> list[Any]:
         """Returns the contents of the events of this name that the run has emitted so far."""
+        name = event_name(name)
         self._require_use(name)
         return [read(event.content, annotation) for event in self._run.emitted if event.name == name]
 
     def send_event(self, name: str, content: object = None) -> None:
         """Sends an event now. Raises InvalidRequest if the workflow has no such event."""
-        self._post(Event(name, to_request_value(content, name)))
+        self._post(Event(event_name(name), to_request_value(content, name)))
 
     def answer(self, form: object, *, user: str | None = None) -> None:
         """Completes the oldest or the next user task that asks for the class of `form`, and perhaps of this user."""
@@ -112,7 +114,7 @@ class WorldRun(Generic[R]):
         run = self._run
         request_id = str(next(_request_numbers))
         address = REPLY_PREFIX + request_id
-        self.send_event(REQUEST_PREFIX + name, {"id": request_id, "content": content})
+        self.send_event(REQUEST_PREFIX + event_name(name), {"id": request_id, "content": content})
         self._director.play(is_done=lambda: address in run.replies or run.status != "RUNNING")
         if address in run.replies:
             return read_reply(ExternalEvent(content=run.replies[address]), reply, f"Run {self.id}", name)

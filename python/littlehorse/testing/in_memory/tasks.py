@@ -43,7 +43,10 @@ class Effect:
     @cached_property
     def arguments(self) -> dict[str, Any]:
         """The arguments by the names of their parameters, without a WorkerContext."""
-        bound = self._definition.__signature__.bind_partial(*self._execution.args, **self._execution.kwargs)
+        try:
+            bound = self._definition.__signature__.bind_partial(*self._execution.args, **self._execution.kwargs)
+        except TypeError:  # its decorator has other parameters
+            return {"args": self._execution.args, **self._execution.kwargs}
         bound.apply_defaults()
         return {name: value for name, value in bound.arguments.items() if not isinstance(value, WorkerContext)}
 

@@ -20,6 +20,7 @@ from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.handles import WorldRun, answer_of
 from littlehorse.testing.in_memory.tasks import Effect
+from littlehorse.text.definition_names import event_name
 from littlehorse.text.keys import Key, key_text
 
 P = ParamSpec("P")
@@ -141,7 +142,8 @@ class World:
             key: The key in `receive(name, key=...)`. Without it, the oldest run that waits gets the event.
             after: The time from now before which it does not arrive.
         """
-        self._plan(Event(name, to_request_value(content, name), "" if key is None else key_text(key)), name, after)
+        event = Event(event_name(name), to_request_value(content, name), "" if key is None else key_text(key))
+        self._plan(event, name, after)
 
     def answer(self, form: object, *, user: str | None = None, after: timedelta = timedelta(0)) -> None:
         """Does the same for the answer to a user task that asks for the class of `form`, and perhaps of this user."""

@@ -14,11 +14,14 @@ from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.values.compiled.converters import converter_for
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_record
-from littlehorse.values.notes.annotations import declared_type, is_passable
+from littlehorse.values.notes.annotations import AnyArgument, declared_type, is_passable
 from littlehorse.values.passing.conditions import has_conditions, require_conditions
 from littlehorse.values.passing.differences import SEQUENCES, SETS, field_names
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.saved_rows import ReceivedRows, SentRows
+
+_ANY_PARAMETER = Parameter("args", Parameter.POSITIONAL_ONLY, annotation=AnyArgument)
+"""Stands for `*args`, `**kwargs`, and the parameters of decorators."""
 
 _rejections: ContextVar[list[Unstorable] | None] = ContextVar("rejections", default=None)
 """The errors for the values that the workflow of the current direct call could not pass."""
@@ -66,11 +69,11 @@ def _is_passed(value: Any, annotation: Any) -> bool:
 
 
 @contextlib.contextmanager
-def as_task(call: partial[Any], signature: Signature, name: str) -> Iterator[partial[Any]]:
+def as_task(call: partial[Any], signature: Signature, name: str, is_wrapped: bool) -> Iterator[partial[Any]]:
     """Yields a call `with_passed_arguments`. Afterwards, the caller's rows know what it has saved (03/E-2215)."""
     sent = SentRows()
     received = ReceivedRows()
-    call = sent.write(with_passed_arguments, call, signature, name, received)
+    call = sent.write(with_passed_arguments, call, signature, name, is_wrapped, received)
     changes = sent.changes()
     try:
         yield call
@@ -81,25 +84,47 @@ def as_task(call: partial[Any], signature: Signature, name: str) -> Iterator[par
 
 
 def with_passed_arguments(
-    call: partial[Any], signature: Signature, name: str, rows_of_task: ReceivedRows | None = None
+    call: partial[Any], signature: Signature, name: str, is_wrapped: bool, rows_of_task: ReceivedRows | None = None
 ) -> partial[Any]:
-    """Returns a call with its arguments and defaults as the function receives them in a run.
+    """Returns a call with its arguments as the function receives them in a run. A decorator sees it as it was written.
 
     Raises Unstorable for a value that a run could not pass, and TypeError as the call.
     """
-    bound = signature.bind(*call.args, **call.keywords)
-    bound.apply_defaults()
-    for key, value in bound.arguments.items():
-        parameter = signature.parameters[key]
-        is_single = parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
-        if is_single and _is_passed(value, parameter.annotation):
-            converter = converter_for(parameter.annotation)
-            write = converter.argument_writer(f"the parameter {key} of {name}")
-            read = converter.read_input if rows_of_task is None else partial(rows_of_task.read, converter.read)
-            bound.arguments[key] = _passed(value, write, read)
-            with _ending_the_run():
-                _require_conditions(bound.arguments[key], parameter, name)
-    return partial(call.func, *bound.args, **bound.kwargs)
+
+    def passed(value: Any, parameter: Parameter | None) -> Any:
+        if parameter is None or parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+            parameter = _ANY_PARAMETER
+        if not _is_passed(value, parameter.annotation):
+            return value
+        converter = converter_for(parameter.annotation)
+        write = converter.argument_writer(f"the parameter {parameter.name} of {name}")
+        if is_wrapped and parameter is not _ANY_PARAMETER and not _fits(write, value):
+            return passed(value, None)
+        read = converter.read_input if rows_of_task is None else partial(rows_of_task.read, converter.read)
+        argument = _passed(value, write, read)
+        with _ending_the_run():
+            _require_conditions(argument, parameter, name)
+        return argument
+
+    parameters = signature.parameters
+    try:
+        given = signature.bind(*call.args, **call.keywords).arguments
+    except TypeError:
+        if not is_wrapped:
+            raise
+        given = {}
+    positional = iter([parameters[key] for key in given if parameters[key].kind <= Parameter.POSITIONAL_OR_KEYWORD])
+    args = [passed(value, next(positional, None)) for value in call.args]
+    keywords = {key: passed(value, parameters.get(key)) for key, value in call.keywords.items()}
+    return partial(call.func, *args, **keywords)
+
+
+def _fits(write: Callable[[Any], bytes], value: Any) -> bool:
+    try:
+        write(value)
+    except Unstorable:
+        return False
+    return True
 
 
 def _require_conditions(value: Any, parameter: Parameter, name: str) -> None:

@@ -55,6 +55,7 @@ from littlehorse.values.converter.reflection import (
 from littlehorse.values.passing.conditions import flattened, is_field_info
 from littlehorse.values.passing.unions import has_validators, unions_in
 from littlehorse.values.schemas.constraints import constrained, notes
+from littlehorse.values.schemas.settings import settings_in
 
 _FORMATS = {
     bytes: "byte",
@@ -237,6 +238,7 @@ class SchemaBuilder:
         for each in dataclasses.fields(cls):
             has_value, factory = each.default is not dataclasses.MISSING, each.default_factory
             default = _default(each.default if has_value else _NO_DEFAULT, factory)
+            default = _NO_DEFAULT if each.name in settings_in(cls) else default
             texts = notes(*(each.metadata.get(name) for name in ("label", "description", "multiline")))
             if is_field_info(default):  # only a model around the class reads it
                 properties[each.name] = {}
@@ -260,7 +262,7 @@ class SchemaBuilder:
         properties, required = {}, []
         for name, field in fields.items():
             stored, aliases = self._names_of(name, field)
-            has_value = not field.is_required() and field.default_factory is None
+            has_value = not field.is_required() and field.default_factory is None and name not in settings_in(cls)
             default = _default(field.default if has_value else _NO_DEFAULT, field.default_factory)
             schema = self.field(field.annotation, _NO_DEFAULT if field.exclude else default, [field])
             properties[stored] = schema | ({ALIASES: aliases} if aliases else {})
@@ -319,6 +321,8 @@ def _with_members(schema: Schema, members: abc.Mapping[str, Enum]) -> Schema:
 
 
 def _enum(cls: Any) -> Schema:
+    if settings_in(cls):
+        return {}
     if issubclass(cls, Flag):
         bits = functools.reduce(operator.or_, (member.value for member in cls.__members__.values()), 0)
         bounds = {"minimum": ~bits, "maximum": bits} if cls._boundary_ is STRICT and bits > 0 else {}
@@ -332,7 +336,7 @@ def _has_own_lookup(cls: Any) -> bool:
 
 
 def is_completed_by_reader(annotation: Any) -> bool:
-    """Returns whether only code gives some values their final form: the factory of a default, or `_missing_`."""
+    """Returns whether only code gives some values their final form: a setting, a default's factory, or `_missing_`."""
     pending, seen = [annotation], set()
     while pending:
         for member in itertools.chain.from_iterable(unions_in(pending.pop())):
@@ -340,6 +344,8 @@ def is_completed_by_reader(annotation: Any) -> bool:
             if not isinstance(cls, type) or cls in seen:
                 continue
             seen.add(cls)
+            if settings_in(cls):
+                return True
             fields = getattr(cls, "__pydantic_fields__", None) or getattr(cls, "__dataclass_fields__", {})
             known = None, dataclasses.MISSING, *_EMPTY_FACTORIES
             if any(each.default_factory not in known for each in fields.values()) or (

@@ -20,6 +20,7 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import WfRunId
 from littlehorse.runs.fallback.names import named_task
+from littlehorse.text.definition_names import definition_name, event_name
 from littlehorse.text.keys import KEY_PREFIX, id_of_key
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.converter import ValueMismatch
@@ -133,7 +134,8 @@ class Call:
         self.request = request
         self.body = body
         self.services = services
-        self.path = {name: unquote(text) for name, text in request.path_params.items()}
+        on_server = {"workflow": definition_name, "event": event_name}
+        self.path = {name: on_server.get(name, str)(unquote(text)) for name, text in request.path_params.items()}
         tenant = request.headers.get(TENANT_HEADER)
         if tenant is not None and not _TENANT.fullmatch(tenant):
             raise Problem(400, f"The header {TENANT_HEADER} is not the name of a tenant")

@@ -48,7 +48,7 @@ class Misfits:
     def added_to(self, poll: PollTaskRequest) -> PollTaskRequest:
         """Returns a poll after adding the worker's schemas, and as much as fits of what it declines."""
         declined = [misfit for misfit, _ in self._declined.values()]
-        fit = WorkerFit(schemas_id=self._schemas_id, declined=declined, reads_type_notes=True)
+        fit = WorkerFit(schemas_id=self._schemas_id, declined=declined, reads_type_notes=True, reads_calls=True)
         space = _POLL_BYTES_MAX - poll.ByteSize()
         for misfit in fit.declined:
             misfit.reason = misfit.reason if fit.ByteSize() <= space else ""

@@ -7,7 +7,7 @@ import contextvars
 import decimal
 import inspect
 import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from inspect import Parameter
@@ -24,18 +24,23 @@ from littlehorse.worker.calling.traits import is_coroutine_function
 
 
 class TaskFunction:
-    """A function with its hooks. `processes` is the pool in which it runs, if any."""
+    """A function with its hooks. `processes` is the pool in which it runs, if any.
+
+    Its arguments have a value for each of the `parameters`. Without these, they are the pair of `args` and `kwargs`.
+    """
 
     def __init__(
         self,
         function: Callable[..., Any],
-        parameters: list[Parameter],
+        parameters: list[Parameter] | None,
         hooks: Sequence[Hook] = (),
         processes: ProcessPool | None = None,
     ) -> None:
         self.is_coroutine_function = is_coroutine_function(function)
-        names = [parameter.name for parameter in parameters if parameter.kind is Parameter.KEYWORD_ONLY]
+        names = [parameter.name for parameter in parameters or () if parameter.kind is Parameter.KEYWORD_ONLY]
         self._function = partial(_call_with_keywords, function, names) if names else function
+        if parameters is None:
+            self._function = partial(_call_as_written, function)
         self._declared = function
         self._processes = processes
         # Under a decorator without `async`, only the wrapper of a coroutine function runs in a thread.
@@ -137,6 +142,10 @@ def _call_plain(function: Callable[..., Any], arguments: list[Any]) -> Any:
         return with_lazy_parts_loaded(function(*arguments))
     except (StopIteration, GeneratorExit) as error:
         raise RuntimeError(f"the task function raised {type(error).__name__}") from error
+
+
+def _call_as_written(function: Callable[..., Any], args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
+    return function(*args, **kwargs)
 
 
 def _call_with_keywords(function: Callable[..., Any], names: list[str], *arguments: Any) -> Any:

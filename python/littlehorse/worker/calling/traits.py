@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from littlehorse.definitions.calls import PLAIN_CALLS, CallRules
+
 if TYPE_CHECKING:
     from littlehorse.config import LHConfig
     from littlehorse.worker.calling.activations import ActivationFunction
@@ -23,6 +25,10 @@ class TaskTraits:
     """Returns the JSON Schemas of the inputs and the result. Every function with `@task` has it."""
     result_name: str = ""
     """How errors refer to the result, as in "the result of charge"."""
+    masks_result: bool = False
+    call_rules: CallRules = PLAIN_CALLS
+    leading_parameters: int | None = None
+    """The number of parameters that a worker can pass by position, if the function has others than its inputs."""
     heartbeat_timeout: float | None = None
     is_final: Callable[[BaseException], bool] | None = None
     """Returns whether a retry is useless after an exception."""

@@ -22,6 +22,7 @@ name from the workflow function on, and decides for each object how a later work
 | `live.py` | finds the classes that live code can reach |
 | `origins.py` | decides whether a global is a constant, is computed at import, or changes |
 | `settings.py` | finds the computed constants that should be the worker's instead |
+| `choices.py`, `replaced.py` | find the other variables that the environment may have chosen or changed |
 | `sources.py` | reads the source of the project |
 | `shared_packages.py` | decides which installed modules belong to it |
 """

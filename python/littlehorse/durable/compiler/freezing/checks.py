@@ -29,6 +29,7 @@ from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, with
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
+from littlehorse.text.forgotten_awaits import task_line
 
 CONTEXT_METHODS = ("__aenter__", "__aexit__")
 NOT_A_VARIABLE = "{} is not a variable of the workflow, so a run cannot change it: use a task"
@@ -126,6 +127,8 @@ class Checks(Lookup):
             return
         why = "has a decorator from a package" if is_own and function is value else "is not deployed with the workflow"
         advice = "use it in a task"
+        if isinstance(operand, ast.Call) and not is_context and inspect.iscoroutinefunction(inspect.unwrap(function)):
+            advice += f", or make it one with `{task_line(ast.unparse(callee))}`"
         if not is_own or function is value:
             advice += ". If it only awaits what a workflow can, name its package in @workflow(packages=...)"
         self._refuse(f"{ast.unparse(callee)} {why}, so a run cannot wait for it: {advice}", operand)

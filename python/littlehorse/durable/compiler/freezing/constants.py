@@ -16,6 +16,7 @@ from collections.abc import Collection
 from inspect import Parameter
 from types import BuiltinFunctionType, FunctionType, MappingProxyType, ModuleType
 
+from littlehorse.definitions.calls import PLAIN_CALLS, CallRules
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.origins import Global, is_record_class
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -31,12 +32,16 @@ from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
 from littlehorse.durable.state.shapes.registered import REGISTERED
 from littlehorse.durable.state.table import Table
 from littlehorse.values.passing.annotations import plain_annotation
+from littlehorse.values.schemas.settings import stores_settings
 from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 
 _CODE = (type, FunctionType, ModuleType, *DEFINITION_CLASSES)
 _STATEFUL_CLASSES = ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper")
 """A run can store instances of these, but as globals they belong to the worker."""
+
+_WORKER_DEFAULT = "<the default of the worker>"
+"""Only makes a parameter optional. No call passes it."""
 
 _HOLDING_DEPTH_MAX = 3
 """Number of levels of containers in which coroutine functions are looked for."""
@@ -93,6 +98,11 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
     return None
 
 
+def call_rules(definition: AnyDefinition) -> CallRules:
+    """Returns the rules for calling a task or a workflow in the form that is being compiled."""
+    return PLAIN_CALLS if stores_settings.get() else definition.call_rules
+
+
 def _stand_in(definition: AnyDefinition) -> operations.Definition:
     """Returns what frozen code calls in place of a task or a workflow."""
     plain_annotations: dict[object, object] = {}
@@ -100,6 +110,8 @@ def _stand_in(definition: AnyDefinition) -> operations.Definition:
     def described(parameter: Parameter) -> tuple[object, ...]:
         annotation = plain_annotation(parameter.annotation, plain_annotations)
         fields = parameter.name, int(parameter.kind), input_name(parameter), annotation
+        if parameter.name in call_rules(definition).worker_defaults:
+            return *fields, _WORKER_DEFAULT
         return fields if parameter.default is parameter.empty else (*fields, parameter.default)
 
     parameters = tuple(map(described, definition.signature.parameters.values()))

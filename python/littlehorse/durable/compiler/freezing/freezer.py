@@ -27,11 +27,11 @@ from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
-from littlehorse.durable.compiler.freezing.settings import place_of_wrapper
+from littlehorse.durable.compiler.freezing.settings import is_configured, place_of_wrapper
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
 from littlehorse.durable.compiler.freezing.sources import Module, Namespace, Project, attribute, globals_of
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
-from littlehorse.durable.compiler.freezing.units import Cells, Unit, import_places, name_defaults
+from littlehorse.durable.compiler.freezing.units import Cells, Unit, import_places, name_defaults, renew_defaults
 from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.syntax.trees import copied
 from littlehorse.durable.definitions import DEFINITION_CLASSES
@@ -50,6 +50,7 @@ from littlehorse.durable.format.units import (
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.policies import Policy, package_of, policy_of_wrapper
 from littlehorse.durable.state.table import runtime_name
+from littlehorse.values.schemas.settings import stores_settings
 
 _DEPTH_MAX = 8
 """Number of nested definitions from which further ones are rewritten later, so that the stack suffices."""
@@ -80,6 +81,8 @@ class Freezer(UnitTable):
 
     def __init__(self, function: Callable[..., object], project: Project, revisions: Revisions) -> None:
         super().__init__(project, revisions)
+        has_spelled_call = hasattr(function, "__wrapped__") and not stores_settings.get()
+        self._below_decorators = inspect.unwrap(function) if has_spelled_call else None
         self.packages: set[str] = set()
         """The installed ones that it uses."""
         self._namespace_numbers: dict[int, int] = {}
@@ -265,6 +268,7 @@ class Freezer(UnitTable):
             return self._make_live(unit)
         qualname = re.sub(r"<\w+comp>\.", "", function.__qualname__)  # as from Python 3.12 on
         closure = Cells(f"{qualname} {unit.variable.name if unit.variable else ''}".strip(), function)
+        closure.is_configured = bool(closure) and is_configured(unit, function, self)
         if function in _library_parts:
             tree: ast.AST = _library_parts[function].tree
         else:
@@ -273,6 +277,8 @@ class Freezer(UnitTable):
                 definition.decorator_list = []  # their results are units of their own
             if source.tree not in source.module.tree.body:
                 name_defaults(definition, function, closure)
+            elif function is self._below_decorators and isinstance(definition, ast.AsyncFunctionDef):
+                renew_defaults(definition, function, closure)
         unit.origin = min(self._origin(unit), Origin.COMPUTED) if closure else Origin.COMPUTED
         self._locate(unit, source.module, function.__globals__, closure)
         unit.stored = stored = FunctionUnit(

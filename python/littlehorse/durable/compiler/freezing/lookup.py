@@ -17,7 +17,7 @@ from littlehorse.durable.compiler.freezing.constants import holds_coroutines
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin, is_record_class
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
-from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.freezing.units import Unit, lasting_key
 from littlehorse.durable.compiler.syntax.names import (
     NamedFunction,
     bound_names,
@@ -54,6 +54,8 @@ class Binding(NamedTuple):
     variable: Global | None
     replaces_path: bool = False
     """Whether frozen code has this name in place of the path, so that it does not need the rest of the module."""
+    is_choice: bool = False
+    """Whether its value is unknown because each worker chooses it."""
 
 
 class Use(NamedTuple):
@@ -129,8 +131,15 @@ class Lookup(ScopedTransformer):
             return None
         for namespace in (self._unit.closure, self._unit.variables, vars(builtins)):
             if name in namespace:
-                return Binding(name, self._task_or_value(namespace[name]), Global(namespace, name))
+                return self._unless_chosen(Binding(name, self._task_or_value(namespace[name]), Global(namespace, name)))
         return Binding(name, UNKNOWN, Global(self._unit.variables, name))
+
+    def _unless_chosen(self, binding: Binding) -> Binding:
+        """Hides the value of a variable that stays live, so that nothing in the version depends on it."""
+        choices = self._table.revisions.choices
+        if choices and binding.variable is not None and lasting_key(binding.variable) in choices:
+            return binding._replace(value=UNKNOWN, is_choice=True)
+        return binding
 
     def _follow_path(self, node: ast.expr) -> Binding | None:
         """Returns what a path through modules, classes and computed records stands for."""
@@ -154,7 +163,11 @@ class Lookup(ScopedTransformer):
             if not isinstance(owner, ModuleType):
                 return Binding(name, value, None, is_substituted or isinstance(value, DEFINITION_CLASSES))
             is_frozen = self._table.project.has_module(owner.__name__) or owner.__name__.startswith("asyncio")
-            return Binding(name, value, Global(vars(owner), attribute), is_substituted or is_frozen)
+            if is_frozen and outer.variable is not None and not self._unit.is_library:
+                self._table.read_variables.setdefault(outer.variable.key, (outer.variable, ""))
+            return self._unless_chosen(
+                Binding(name, value, Global(vars(owner), attribute), is_substituted or is_frozen)
+            )
         if outer.variable is not None and self._is_computed_field(outer, attribute):  # the others may be secrets
             self._table.computed_records.setdefault(id(vars(owner)), outer.variable)
             return Binding(name, vars(owner)[attribute], Global(vars(owner), attribute), replaces_path=True)
@@ -215,7 +228,7 @@ class Lookup(ScopedTransformer):
         if isinstance(statement, ast.Import):
             return [Binding(name, names[name], None) for name in originals]
         return [
-            Binding(name, self._task_or_value(names[name]), Global(source, original))
+            self._unless_chosen(Binding(name, self._task_or_value(names[name]), Global(source, original)))
             for name, original in originals.items()
         ]
 

@@ -24,6 +24,7 @@ from littlehorse.durable.compiler.freezing.origins import Global
 from littlehorse.durable.compiler.syntax.names import Definition, Function, NamedFunction, is_lowered
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
 from littlehorse.durable.compiler.syntax.trees import NodeT, Replacement, children, path_of, walk, without_call
+from littlehorse.durable.format.units import Entry
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 
@@ -176,6 +177,8 @@ class References(DecoratorUses):
         if is_read and node.id in variables and isinstance(self.owner_of(node.id), ast.ClassDef):  # `date: date = None`
             self._global_name(node.id, self._entry_of(variables[node.id], Global(variables, node.id)))
         binding = self._lookup(node.id)
+        if binding is not None and binding.is_choice and is_read:
+            return self._reference(node, binding)
         if binding is None or (self._annotation_depth and (binding.value is UNKNOWN or not is_read)):
             return node
         if binding.value is UNKNOWN and not any(isinstance(scope.node, Function) for scope in self.scopes):
@@ -210,6 +213,8 @@ class References(DecoratorUses):
             entry = self._entry_of(value, binding.variable, is_needed, node.lineno)
         else:
             entry = self._table.live(binding.variable, value).entry
+        if binding.variable is not None and not self._unit.is_library:
+            self._record_read(binding.name, binding.variable, entry)
         is_variable = self._table.is_live(entry) and not (isinstance(value, type) and is_read)
         if is_variable and not self._annotation_depth:  # the worker's program may assign it at any time
             looked_up = ast.Subscript(ast.Name("_live_", ast.Load()), ast.Constant(entry), node.ctx)
@@ -217,6 +222,12 @@ class References(DecoratorUses):
         name = ast.copy_location(ast.Name(self._global_name(binding.name, entry), ast.Load()), node)
         resolve(name, value)
         return name
+
+    def _record_read(self, name: str, variable: Global, entry: Entry) -> None:
+        table = self._table
+        table.read_variables[variable.key] = variable, entry
+        if variable.module and not name.startswith("__") and not table.project.is_foreign(variable.namespace):
+            table.global_names.setdefault((table.namespaces[self._unit.namespace]["module"], name), variable)
 
     def _check_reference(self, node: ast.expr, binding: Binding) -> None:
         value = binding.value

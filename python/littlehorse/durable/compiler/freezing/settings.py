@@ -17,18 +17,14 @@ from littlehorse.durable.compiler.freezing.origins import (
     is_settings,
     variable_at,
 )
+from littlehorse.durable.compiler.freezing.replaced import FURTHER_PURE_MODULES
 from littlehorse.durable.compiler.freezing.sources import Namespace, Path
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
-from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.compiler.syntax.trees import children, path_of
+from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.policies import RETRY_FACTORIES
 from littlehorse.durable.policy_settings import Place
-
-_FURTHER_PURE_MODULES = frozenset((
-    "base64", "binascii", "bisect", "calendar", "copy", "hashlib", "heapq", "http", "ipaddress", "itertools", "pytz",
-    "statistics", "struct", "unicodedata",
-))  # fmt: skip
-"""What these compute from constants follows from the source too. It stays stored as data, for its digest."""
 
 _OPTION_MODULES = frozenset((*RETRY_FACTORIES, "logging", "loguru", "opentelemetry"))
 """These make the options of decorators. They only hold the functions and classes that they are given."""
@@ -43,7 +39,7 @@ class Setting(NamedTuple):
 
 def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
     """Returns the settings whose values, or some of whose fields, the units store."""
-    origins = Origins(table.project, PURE_MODULES | _FURTHER_PURE_MODULES)
+    origins = Origins(table.project, PURE_MODULES | FURTHER_PURE_MODULES)
     settings = {}
     for unit in table.units:
         if unit.data is not None and unit.variable is not None:
@@ -78,7 +74,7 @@ class _OptionOrigins(Origins):
 
 def place_of_options(variable: Global, attributes: Path, table: UnitTable) -> Place | None:
     """Returns where a worker has the options in a variable; None if they follow from the source, or in a closure."""
-    origins = _OptionOrigins(table.project, PURE_MODULES | _FURTHER_PURE_MODULES | _OPTION_MODULES)
+    origins = _OptionOrigins(table.project, PURE_MODULES | FURTHER_PURE_MODULES | _OPTION_MODULES)
     variable = origins.defining(variable)
     if isinstance(variable.value, type):
         is_literal = origins._is_constant(variable, is_evaluated=True)
@@ -100,3 +96,15 @@ def place_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> Pl
         if value is not None:
             return place_of_options(variable, attributes, table)
     return None
+
+
+def is_configured(unit: Unit, function: FunctionType, table: UnitTable) -> bool:
+    """Returns whether a statement of a module has made a closure from a setting, as `@requires(ROLE)` may."""
+    variable = unit.variable
+    if variable is not None and isinstance(variable.namespace, Cells):
+        return variable.namespace.is_configured
+    if variable is None:
+        namespace = getattr(inspect.unwrap(function), "__globals__", {})
+        workflows = {name: value for name, value in namespace.items() if type(value) is WorkflowDefinition}
+        variable = next((Global(namespace, name) for name in workflows if workflows[name].function is function), None)
+    return variable is not None and place_of_options(variable, (), table) is not None

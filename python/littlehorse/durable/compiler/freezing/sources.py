@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import functools
+import hashlib
 import importlib.util
 import linecache
 import sys
@@ -36,6 +37,7 @@ class Module:
 
     def __init__(self, text: str) -> None:
         self.lines = text.splitlines(keepends=True)
+        self.digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
         self.tree = ast.parse(text)
         self.has_lazy_annotations = any(map(_imports_lazy_annotations, self.tree.body))
         self.functions: dict[tuple[str, int], list[Function]] = {}
@@ -178,9 +180,13 @@ class Project:
         self.differs_from_folders = False
         """Whether it has answered otherwise than one that goes by folders."""
         self._modules: dict[str, Module | None] = {}
+        self.read_modules: dict[str, Module] = {}
+        """The project's sources that it has returned, by the names of their modules."""
 
     def _has(self, module: str, file: str | None) -> bool:
         top = module.partition(".")[0]
+        if module == self._package == "__main__":  # in a notebook, it has no file
+            return True
         if file is None or top == "littlehorse":
             return module.startswith(LIBRARY)
         by_folder = top == self._package or not is_in_library_folder(file)
@@ -226,6 +232,9 @@ class Project:
         file = file or str(namespace.get("__file__") or "")
         if file not in self._modules:
             self._modules[file] = None if self.is_foreign(namespace) else _read(file, namespace)
+            name = str(namespace.get("__name__"))
+            if (module := self._modules[file]) is not None and not name.startswith(LIBRARY):
+                self.read_modules[name] = module
         return self._modules[file]
 
     def function_source(self, function: FunctionType) -> FunctionSource | None:

@@ -34,6 +34,8 @@ class Revisions:
     """The installed packages that are frozen like the program's own. With a further one, all revisions are void."""
     settings: frozenset[VariableKey] = frozenset()
     """The computed variables that stay live although a coroutine reads them."""
+    choices: frozenset[VariableKey] = frozenset()
+    """The variables that stay live whatever they hold, by their `lasting_key`."""
     replaces_decorators: bool = True
     """As in `FreezingChoices`."""
 
@@ -63,6 +65,10 @@ class UnitTable(abc.ABC):
         """The constants with the options of these decorators."""
         self.policy_expressions: set[ast.AST] = set()
         """The expressions that give them options in a run."""
+        self.read_variables: dict[VariableKey, tuple[Global, Entry]] = {}
+        """The variables that the user's code names, with their entries. A module in a path has an empty entry."""
+        self.global_names: dict[tuple[str, str], Global] = {}
+        """The project's globals among them, by the reading module and the name that frozen code has for them."""
         self._known: dict[Hashable, Unit] = {}
         """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
         self._live_variables: dict[tuple[str, str], VariableKey] = {}

@@ -11,12 +11,14 @@ from dataclasses import dataclass, field
 from types import CellType, FunctionType
 
 from littlehorse.durable.compiler.freezing.classes import ClassStatement
-from littlehorse.durable.compiler.freezing.origins import Global, Origin, Origins
+from littlehorse.durable.compiler.freezing.origins import Global, Origin, Origins, VariableKey
 from littlehorse.durable.compiler.freezing.sources import LIBRARY, Module, Namespace, Project, attribute
 from littlehorse.durable.compiler.refusal import Location
-from littlehorse.durable.compiler.syntax.names import Function
+from littlehorse.durable.compiler.syntax.names import Function, names_in
+from littlehorse.durable.compiler.syntax.templates import statement
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.units import Entry, StoredUnit, ValueUnit
+from littlehorse.worker.task_definition import written_signature
 
 _WRAPPER_MODULES = ("functools", "typing", "typing_extensions")
 
@@ -70,6 +72,8 @@ class Cells(dict[str, object]):
 
     def __init__(self, label: str, *functions: FunctionType) -> None:
         self.label = label
+        self.is_configured = False
+        """Whether the statement that has made its function reads a setting."""
         self.cells: dict[str, CellType] = {
             name: cell
             for function in functions
@@ -83,6 +87,13 @@ class Cells(dict[str, object]):
 
     def __setitem__(self, name: str, value: object) -> None:
         self.cells[name].cell_contents = value
+
+
+def lasting_key(variable: Global) -> VariableKey:
+    """Identifies a variable in all compilations, each of which makes its own Cells."""
+    if isinstance(variable.namespace, Cells) and variable.name in variable.namespace.cells:
+        return id(variable.namespace.cells[variable.name]), variable.name
+    return variable.key
 
 
 def name_defaults(tree: Function, function: FunctionType, closure: Cells) -> None:
@@ -99,6 +110,25 @@ def name_defaults(tree: Function, function: FunctionType, closure: Cells) -> Non
 
     tree.args.defaults = [named(default) for default in tree.args.defaults]
     tree.args.kw_defaults = [default and named(default) for default in tree.args.kw_defaults]
+
+
+def renew_defaults(tree: ast.AsyncFunctionDef, function: FunctionType, closure: Cells) -> None:
+    """Gives each run of a decorated workflow its own `[]` or `{}`. As an argument, the decorator would see it."""
+    parameters = written_signature(function).parameters
+    positional = [*tree.args.posonlyargs, *tree.args.args]
+
+    def renewed(parameter: ast.arg, default: ast.expr) -> ast.expr:
+        if not isinstance(default, ast.List | ast.Dict | ast.Set) or any(names_in([default])):
+            return default
+        name = parameter.arg
+        shared = f"_default_{name}_"
+        closure.update({shared: parameters[name].default})
+        tree.body.insert(0, statement(f"if {name} is {shared}: {name} = V", default, V=default))
+        return ast.copy_location(ast.Name(shared, ast.Load()), default)
+
+    tree.args.defaults = list(map(renewed, positional[-len(tree.args.defaults) :], tree.args.defaults))
+    keywords = zip(tree.args.kwonlyargs, tree.args.kw_defaults, strict=True)
+    tree.args.kw_defaults = [default and renewed(parameter, default) for parameter, default in keywords]
 
 
 def import_places(unit: Unit, project: Project, origins: Origins) -> Iterator[tuple[str, str]]:

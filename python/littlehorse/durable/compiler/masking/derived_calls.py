@@ -262,7 +262,7 @@ class Calls(Values):
         self._add(self._arguments[Argument(source, line, ANY)], options)
         for key, value in arguments:
             name = parameters[key] if isinstance(key, int) and key < len(parameters) else str(key)
-            for taker in parameters if name == ANY else [name]:
+            for taker in parameters if name == ANY and parameters else [name]:
                 self._add(self._arguments[Argument(source, line, taker)], value)
         failure = {self._source(f"!{source}")}
         self._add(self._raised.parts[ANY], failure)

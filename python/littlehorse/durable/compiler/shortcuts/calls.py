@@ -18,7 +18,9 @@ from inspect import Parameter
 from types import NoneType
 from typing import NamedTuple, get_origin
 
+from littlehorse.definitions.calls import SPELLING
 from littlehorse.definitions.spec_extensions import NOW
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, is_json, plain
 from littlehorse.durable.compiler.shortcuts.conversions import Conversions
 from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
@@ -44,6 +46,7 @@ from littlehorse.durable.compiler.spec.graph import Graph, Step, is_void
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
+from littlehorse.durable.values.assignments import spelling
 from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model
@@ -143,15 +146,21 @@ def milliseconds(node: ast.expr, path: Path) -> Term:
     return term("int", term("neg", term("floordiv", term("mul", seconds, -1000), 1)))
 
 
-def inputs_of(step: Step) -> dict[str, Input]:
+def inputs_of(step: Step, has_spelling: bool = False) -> dict[str, Input]:
     """Returns the inputs of a task or a child run, by their names in the WfSpec. Raises Unsupported."""
     assert step.place.call is not None
     callee = step.definition
     given = bound_arguments(callee.signature, step.place.call)
+    rules = call_rules(callee)
+    lacks_spelling = bool(step.place.call.keywords) and not has_spelling  # a corrected task keeps that of its worker
+    if rules.is_spelled and (lacks_spelling or len(step.place.call.args) > rules.positions):
+        raise Unsupported
     masked = set(masked_defaults(callee)) - given.keys()
     hidden = set(hidden_defaults(callee)) - given.keys()
 
     def operand(parameter: Parameter, node: ast.expr, path: Path) -> Term:
+        if parameter.name not in given and rules.marks_omission(parameter.name):
+            raise Unsupported
         # Without a worker, a literal has no other place than the WfSpec.
         if parameter.name in (hidden if path.is_standalone else masked):
             raise Unsupported
@@ -172,7 +181,7 @@ def with_inputs(node: Node, inputs: Mapping[str, Term]) -> Node:
     filled.CopyFrom(node)
     for index, (name, value) in enumerate(inputs.items()):
         if node.HasField("task"):
-            filled.task.variables[index].CopyFrom(message(value))
+            filled.task.variables[index].CopyFrom(spelling(message(value)) if name == SPELLING else message(value))
         elif node.HasField("run_child_wf"):
             filled.run_child_wf.inputs[name].CopyFrom(message(value))
     return filled

@@ -12,6 +12,8 @@ import ast
 import contextlib
 from collections.abc import Set
 
+from littlehorse.definitions.calls import SPELLING
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions
 from littlehorse.durable.compiler.shortcuts import calls
@@ -69,15 +71,17 @@ def _inputs(step: Step, call: ast.Call, variables: Locals, visible: Set[str], is
         return term("argument", *map(variable, names))
 
     try:
-        given = calls.inputs_of(step)
-    except Unsupported:  # `*` or `**` may give any input
-        parameters = step.definition.signature.parameters.values()
-        return {input_name(parameter): left_to_worker(_variables_in(call)) for parameter in parameters}
+        given = calls.inputs_of(step, has_spelling=True)
+    except Unsupported:  # `*`, `**` or a decorator may give any input
+        names = [input_name(parameter) for parameter in step.definition.signature.parameters.values()]
+        if call_rules(step.definition).is_spelled:
+            names.append(SPELLING)
+        return dict.fromkeys(names, left_to_worker(_variables_in(call)))
     inputs = {}
     for name, (expression, operand) in given.items():
         read = _variables_in(expression)
         inputs[name] = left_to_worker(read)
-        if read and read <= visible:
+        if read and read <= visible and read.isdisjoint(variables.worker_defaults):
             with contextlib.suppress(Unsupported):
                 inputs[name] = calls.from_variables(operand, variables)
     return inputs

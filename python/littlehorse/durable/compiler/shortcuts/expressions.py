@@ -49,8 +49,10 @@ from littlehorse.durable.compiler.shortcuts.terms import (
 from littlehorse.durable.compiler.shortcuts.values import CONTAINING, SHARED, Value, built, common_annotation
 from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
+from littlehorse.values.classes import has_declared_fields
 from littlehorse.values.converter.json_values import is_pydantic_model, to_json_value
 from littlehorse.values.converter.reflection import field_annotations
+from littlehorse.values.schemas.settings import stores_settings
 
 _ARITHMETIC: dict[type, str] = {
     ast.Add: "add", ast.Sub: "sub", ast.Mult: "mul", ast.Div: "truediv", ast.FloorDiv: "floordiv", ast.Mod: "mod",
@@ -72,12 +74,18 @@ class Expressions(Conversions, abc.ABC):
     def known(self, node: ast.expr) -> object:
         """Returns a constant that the WfSpec may contain; UNKNOWN for any other expression."""
         value = static_value(node)
-        if self.is_standalone:
-            return value
-        if isinstance(node, ast.Name) and node.id in self.variables.computed:
-            return UNKNOWN
+        is_computed = isinstance(node, ast.Name) and node.id in self.variables.computed
         is_frozen = isinstance(node, (ast.Constant, ast.Name)) or isinstance(value, enum.Enum)
-        return value if is_frozen else UNKNOWN
+        if value is UNKNOWN or (not self.is_standalone and (is_computed or not is_frozen)):
+            return UNKNOWN
+        is_attribute = isinstance(node, ast.Attribute) and node.attr not in getattr(type(value), "__members__", ())
+        if is_attribute or (isinstance(node, ast.Name) and _is_mutable(value)):
+            if not (stores_settings.get() or self.is_standalone):  # a worker compares it with its own (03/E-3312)
+                return UNKNOWN
+            self.variables.embeds_mutable = True
+        if isinstance(node, ast.Name):
+            self.variables.embedded.add(node.id)
+        return value
 
     def evaluate(self, node: ast.expr, expected: Annotation = UNKNOWN_TYPE) -> Value:
         """Returns the value of an expression. A display gets the plain annotation `expected`."""
@@ -405,6 +413,12 @@ def bound_arguments(signature: inspect.Signature, call: ast.Call) -> dict[str, a
         return signature.bind(*call.args, **keywords).arguments
     except TypeError as error:
         raise Unsupported from error
+
+
+def _is_mutable(value: object) -> bool:
+    if isinstance(value, tuple):
+        return any(map(_is_mutable, value))
+    return isinstance(value, list | dict | set) or has_declared_fields(type(value))
 
 
 def _names_by_value(cls: enum.EnumType) -> dict[str, str]:

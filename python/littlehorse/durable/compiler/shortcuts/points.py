@@ -48,6 +48,12 @@ class Locals:
     loops: dict[ast.AST, Loop] = field(default_factory=dict)
     """By the expressions that they iterate over."""
     is_settled: bool = False
+    worker_defaults: tuple[str, ...] = ()
+    """The parameters whose Variables may lack their values."""
+    embedded: set[str] = field(default_factory=set)
+    """The globals whose values a shortcut may contain."""
+    embeds_mutable: bool = False
+    """Whether it may contain a value that a program can change without assigning a global."""
 
     def annotation_of(self, name: str) -> Annotation:
         """Returns the annotation by which a worker reads a variable."""

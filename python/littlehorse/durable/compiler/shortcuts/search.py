@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
 from littlehorse.durable.compiler import shortcuts
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
@@ -62,6 +63,9 @@ class ShortcutsResult(NamedTuple):
     stored: StoredShortcuts
     annotations: Mapping[str, Annotation]
     """Those of all variables, with the hidden ones and those that only the shortcuts have found."""
+    # These two are as in `Locals`.
+    embedded: frozenset[str] = frozenset()
+    embeds_mutable: bool = False
 
 
 def may_stand_alone(table: UnitTable) -> bool:
@@ -78,6 +82,7 @@ def add_shortcuts(
     graph: Graph,
     variable_names: Mapping[str, str],
     annotations: Mapping[str, Annotation],
+    only_corrects: bool,
 ) -> ShortcutsResult:
     """Changes the WfSpec. With an expansion, it raises NeedsWorker unless the shortcuts execute everything."""
     function = lowered[workflow.tree]
@@ -85,17 +90,19 @@ def add_shortcuts(
     variables = _locals(workflow, survey, expansion, function, variable_names, annotations)
     plan = Plan(workflow.definition, survey, graph, function, variables)
     _PointFinder(plan, function, graph, survey).find_all(first_block)
-    if shortcuts.IS_ENABLED:
+    has_shortcuts = shortcuts.IS_ENABLED and not only_corrects
+    if has_shortcuts:
         plan.explore()
     gap = plan.first_gap() if variables.is_standalone else None
     if gap is not None:
         raise NeedsWorker(gap)
+    variables.worker_defaults = call_rules(workflow.definition).worker_defaults
     add_corrections(graph, function, lowered, survey, variables)
     found = dict(annotations)
     found |= {
         name: annotation for name, annotation in variables.annotations.items() if name not in variables.parameters
     }
-    if not shortcuts.IS_ENABLED:
+    if not has_shortcuts:
         return ShortcutsResult({}, found)
     hidden = plan.edges.apply()
     if variables.is_standalone:
@@ -106,7 +113,7 @@ def add_shortcuts(
         unbound=sorted(variables.unbound),
         has_definitions=first_block != 0,
     )
-    return ShortcutsResult(stored, found)
+    return ShortcutsResult(stored, found, frozenset(variables.embedded), variables.embeds_mutable)
 
 
 def _split_off_definitions(function: Blocks) -> int:

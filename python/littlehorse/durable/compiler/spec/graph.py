@@ -17,7 +17,9 @@ from dataclasses import dataclass
 from types import NoneType
 
 from littlehorse.definitions import spec_extensions as names
+from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, USUAL_SPELLING
 from littlehorse.durable.compat import task_of_workflow
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE, Stop
 from littlehorse.durable.compiler.spec.interfaces import Interfaces
 from littlehorse.durable.compiler.spec.places import Place, Target
@@ -40,7 +42,7 @@ from littlehorse.durable.format.nodes import (
 )
 from littlehorse.durable.format.units import unit_index
 from littlehorse.durable.options import Backoff
-from littlehorse.durable.values.assignments import UNSET, call, literal
+from littlehorse.durable.values.assignments import UNSET, call, literal, spelling
 from littlehorse.model import PutWfSpecRequest, TaskNode, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.worker.task_definition import input_name
@@ -141,9 +143,15 @@ class Graph:
     def _node(self, place: Place, kind: NodeKind, target: Target) -> tuple[str, Node]:
         """Returns the node of each kind, after what its label is about."""
         if kind == TASK and isinstance(target, TaskDefinition):
-            return target.name, Node(task=target.node([UNSET] * len(target.signature.parameters)))
+            arguments = [UNSET] * len(target.signature.parameters)
+            # Even without a spelling, this keeps the version from servers that would lose the marks of omissions.
+            if call_rules(target) != PLAIN_CALLS and not target.is_external:
+                arguments.append(spelling(literal(USUAL_SPELLING)))
+            return target.name, Node(task=target.node(arguments))
         if kind in (CHILD, START, RENEW) and isinstance(target, DEFINITION_CLASSES):
             inputs = {input_name(parameter): UNSET for parameter in target.signature.parameters.values()}
+            if call_rules(target).is_spelled:
+                inputs[SPELLING] = literal(USUAL_SPELLING)
             child = {"wf_spec_name": target.name, "major_version": _LATEST, "inputs": inputs}
             return target.name, Node(run_child_wf=child)
         if kind == SLEEP:

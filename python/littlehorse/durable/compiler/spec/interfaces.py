@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import Location
@@ -147,7 +148,7 @@ class Interfaces:
         attributes = attributes_of_structs(workflow.signature.return_annotation)
         if attributes:
             schemas["attributes"] = attributes
-        for name in masked_defaults(workflow):
+        for name in (*masked_defaults(workflow), *call_rules(workflow).worker_defaults):
             schemas["inputs"]["properties"][input_name(workflow.signature.parameters[name])].pop("default", None)
         for callee in sorted(self._table.definitions.values(), key=lambda callee: callee.name):
             schemas["tasks" if isinstance(callee, TaskDefinition) else "children"][callee.name] = _expected(callee)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import ast
 import inspect
 
+from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.syntax.names import defaults_of
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition
@@ -31,7 +32,8 @@ def masked_defaults(definition: AnyDefinition) -> list[str]:
         name
         for name, parameter in definition.signature.parameters.items()
         if name in definition.options.masked or is_marked_masked(parameter)
-        if parameter.default is not parameter.empty and parameter.default
+        if name in call_rules(definition).worker_defaults
+        or (parameter.default is not parameter.empty and parameter.default)
     ]
 
 

@@ -13,7 +13,6 @@ from __future__ import annotations
 import ast
 import asyncio
 import inspect
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -44,6 +43,7 @@ from littlehorse.durable.format.nodes import (
     WAIT,
     NodeKind,
 )
+from littlehorse.text.definition_names import event_name
 
 Target = AnyDefinition | str | type | None
 """What a node executes: a task or a workflow, the name of an event, or a form."""
@@ -65,7 +65,6 @@ _KINDS_OF_FUNCTIONS: dict[object, NodeKind] = {
 """The functions that start operations. What replaces each in `library/` takes the number of the place as `_place_`."""
 _KINDS_OF_METHODS: dict[str, NodeKind] = {"start": START, "continue_as_new": RENEW}
 _KINDS_WITH_DEFINITIONS = (TASK, CHILD, START, RENEW)
-_EVENT_NAME = re.compile(r"[A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?")
 
 _ASSIGNMENTS_MAX = 4
 """Number of the assignments and calls through which the name of an event is followed."""
@@ -90,6 +89,8 @@ class Place:
     site: Site | None = None
     label: str = ""
     """What an await waits for."""
+    written_names: Sequence[str] = ()
+    """The names of its events as the source has them. Its targets are their names on the server."""
 
 
 class _Position(NamedTuple):
@@ -169,11 +170,15 @@ class Places:
             self._table.refuse(str(error), position.unit, call.lineno)
             return
 
+        written_names = [target for target in targets if isinstance(target, str)]
+        targets = [event_name(name) for name in written_names] or targets
+
         def add(kind: NodeKind, targets: Sequence[Target]) -> Place:
             place = self.add_statement(position.unit, position.function, position.statement or call)
             place.kind = kind
             place.targets = targets
             place.call = call
+            place.written_names = written_names
             return place
 
         if callee is primitives.on_request:
@@ -196,11 +201,9 @@ class Places:
             if not forms or len(forms) < len(values):
                 raise _InvalidTarget("the form must be a dataclass or a Pydantic model: write its name")
             return forms
-        names = [value for value in values if isinstance(value, str) and _EVENT_NAME.fullmatch(value)]
+        names = [value for value in values if isinstance(value, str) and value]
         if not names or len(names) < len(values):
-            raise _InvalidTarget(
-                "an event needs a constant name of letters, digits, `-`, `_` and `.`: put the rest in its key"
-            )
+            raise _InvalidTarget("an event needs a constant name: put the rest in its key")
         return names
 
     def _constants(self, node: ast.AST | None, function: NamedFunction | None, depth: int) -> Iterator[object]:
@@ -275,6 +278,9 @@ class Numbering(Transformer):
             return node
         if place.kind in _KINDS_WITH_DEFINITIONS:  # all their keywords belong to the user
             return expression(f"_rt_.placed(V, {place.number})", node, V=node)
+        on_server = {name: event_name(name) for name in place.written_names}
+        if any(name != encoded for name, encoded in on_server.items()):
+            node.args[0] = expression(f"{on_server!r}[V]", node, V=node.args[0])
         node.keywords.append(ast.keyword("_place_", expression(str(place.number), node)))
         return node
 

@@ -35,7 +35,9 @@ def require_signature(definition: AnyDefinition, location: Location, refusals: R
     is_valid = True
     for parameter in signature.parameters.values():
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
-            refusals.add(f"{definition.__name__} cannot have *{parameter.name}: name each parameter", location)
+            refusals.add(
+                f"the external task {definition.__name__} cannot have *{parameter.name}: name each parameter", location
+            )
             return False
         what = f"the parameter {parameter.name} of {definition.__name__}"
         is_valid &= require_type(parameter.annotation, what, location, refusals)

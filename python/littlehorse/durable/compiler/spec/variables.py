@@ -18,6 +18,7 @@ import ast
 import inspect
 from types import NoneType
 
+from littlehorse.definitions.calls import CallRules, as_omitted
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.spec.annotations import Annotation, evaluated, passed_type
@@ -156,7 +157,7 @@ def local_definition(name: str, annotation: Annotation = None, is_searchable: bo
 
 
 def input_definition(
-    parameter: inspect.Parameter, hides_default: bool, location: Location, refusals: Refusals
+    parameter: inspect.Parameter, rules: CallRules, hides_default: bool, location: Location, refusals: Refusals
 ) -> ThreadVarDef:
     """Returns the variable of a parameter of the workflow."""
     declared = ThreadVarDef(access_level=WfRunVariableAccessLevel.PRIVATE_VAR, var_def={"name": input_name(parameter)})
@@ -165,17 +166,20 @@ def input_definition(
     variable.type_def.masked = is_marked_masked(parameter)
     # The server replaces an explicit None by the default, unless the input is required (03/E-1404).
     is_ambiguous = is_optional(parameter.annotation) and parameter.default is not None
+    is_ambiguous &= not rules.marks_omission(parameter.name)
     declared.required = parameter.default is parameter.empty or is_ambiguous
     if not declared.required:
         variable.default_value.SetInParent()  # the explicit null distinguishes it from a local variable
     if is_field_info(parameter.default):
         advice = f"write `{parameter.name}: Annotated[TYPE, Field(...)] = DEFAULT`"
         refusals.add(f"the default of {parameter.name} is a Field: {advice}", location)
-    elif not declared.required and parameter.default is not None:
+    elif not declared.required and parameter.default is not None and rules.has_stored_default(parameter):
         try:
             variable.default_value.CopyFrom(default_value(parameter.default, parameter.annotation, variable.type_def))
         except (SerdeException, TypeError, ValueError) as error:
             refusals.add(f"the default of {parameter.name} cannot be stored: {error}", location)
         if hides_default:
             variable.default_value.Clear()
+    if not declared.required and rules.marks_omission(parameter.name):
+        variable.default_value.CopyFrom(as_omitted(variable.default_value))
     return declared

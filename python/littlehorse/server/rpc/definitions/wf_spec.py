@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
+from littlehorse.definitions.calls import needs_call_rules
 from littlehorse.definitions.retry_policy import has_expiry, has_extended_policy
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
@@ -40,6 +41,9 @@ ACTIVATIONS_SINCE = 12
 RETRY_OPTIONS_SINCE = 14
 """First machine version with jitter, deadlines of retries and expiry (`knows_retry_options` in version/)."""
 
+CALLS_SINCE = 19
+"""First machine version that passes on spellings and omitted arguments (`keeps_calls` in version/)."""
+
 
 def put(
     services: Services,
@@ -53,6 +57,8 @@ def put(
     if has_extensions(request):
         since = ACTIVATIONS_SINCE if is_resumable(request) else EXTENSIONS_SINCE
         require_upgraded_members(services, since, f"WfSpec '{request.name}' cannot run")
+    if needs_call_rules(request):
+        require_upgraded_members(services, CALLS_SINCE, f"WfSpec '{request.name}' cannot pass on its calls")
     if has_extended_policy(request) or has_expiry(request):
         refusal = f"WfSpec '{request.name}' cannot have jitter, a deadline for retries or an expiry"
         require_upgraded_members(services, RETRY_OPTIONS_SINCE, refusal)

@@ -37,6 +37,9 @@ SIGNATURES_MAX = 32
 
 SIGNATURE_BYTES_MAX = 64
 
+DIFFERENCE_CHARACTERS_MAX = 1_000
+"""Length of the list of globals that a version keeps from a worker's report. A message shows it."""
+
 
 def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> WfSpec:
     """Stores a version like PutWfSpec, and its code in the same write."""
@@ -133,6 +136,7 @@ def put_worker_trust(services: Services, call: Call, request: PutWorkerTrustRequ
         code = WfSpecCode.FromString(stored.value)
         were_keyless = code.HasField("workers") and (code.workers.were_keyless or not code.workers.has_code_key)
         code.workers.CopyFrom(request.trust)
+        code.workers.difference = request.trust.difference[:DIFFERENCE_CHARACTERS_MAX]
         code.workers.were_keyless = were_keyless and request.trust.has_code_key
         _put_if_changed(change, code, stored)
         if needs_worker(spec):

@@ -1,0 +1,94 @@
+"""Calls the workflow function with the inputs of its run, as its starter has written the call (03/E-3310)."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+from inspect import Parameter
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
+from littlehorse.definitions.calls import (
+    OMITTED,
+    SPELLING,
+    SPELLING_ANNOTATION,
+    Arguments,
+    checked_spelling,
+    has_arguments,
+    is_omitted,
+)
+from littlehorse.durable.activation.borders import converting, read_value
+from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.machine.tracking import mark_changed
+from littlehorse.values.notes.annotations import AnyArgument
+from littlehorse.values.passing.annotations import is_optional
+from littlehorse.values.passing.differences import differences
+from littlehorse.worker.written_calls import written_call
+
+
+def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:
+    """Records a spelling or an omitted argument. Returns False for any other variable. Raises Fault."""
+    inputs = state.loop.inputs
+    if written.name == SPELLING:
+        if inputs is not None:
+            spelling = read_value(written.value, SPELLING_ANNOTATION, "the spelling of the call", written.is_masked)
+            mark_changed(inputs)[SPELLING] = spelling
+            if written.is_masked and has_arguments(spelling):
+                masks.on_unknown_place()
+        return True
+    name = state.program.plan.variables[written.name].name
+    if not is_omitted(written.value):
+        if name in state.notes.get("omitted", ()):
+            state.notes["omitted"].remove(name)
+        return False
+    if written.is_masked:
+        masks.on_variable(name, None)
+    if inputs is not None:
+        state.notes.setdefault("omitted", []).append(name)
+    return True
+
+
+def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object]) -> Arguments:
+    """Returns the call for a version with call rules. Removes the inputs that are no variables. Raises Fault."""
+    program = state.program
+    rules = program.plan.own_rules
+    parameters = list(program.signature.stored_signature().parameters.values())
+    omitted = state.notes.pop("omitted", [])
+    values = []
+    for parameter in parameters:
+        # Clients in other languages send a null for an input that they leave out.
+        stands_for_default = inputs.get(parameter.name) is None and not _allows_none(parameter)
+        has_default = parameter.default is not Parameter.empty
+        if parameter.name in omitted or (stands_for_default and has_default):
+            inputs.pop(parameter.name, None)
+            values.append(_omitted_value(state, masks, parameter))
+        else:
+            values.append(inputs.get(parameter.name))
+    with converting("Invalid input", masks.has_sources):
+        spelling = checked_spelling(inputs.pop(SPELLING, None))
+        if rules.is_spelled:
+            spelling.setdefault("positional", rules.positions)
+        return written_call(program.main, parameters, values, spelling)
+
+
+def _allows_none(parameter: Parameter) -> bool:
+    return parameter.default is None or parameter.annotation is AnyArgument or is_optional(parameter.annotation)
+
+
+def _omitted_value(state: RunState, masks: Masks, parameter: Parameter) -> object:
+    """Returns OMITTED, or a copy of a default that runs could change, and would otherwise share."""
+    default = inspect.signature(state.program.main).parameters[parameter.name].default
+    if parameter.name in state.program.plan.own_rules.worker_defaults:
+        state.notes.setdefault("defaults", []).append(parameter.name)
+    if parameter.name in state.program.facts["masked"]:
+        masks.on_variable(parameter.name, default)
+    is_copied = isinstance(default, list | dict | set) and not state.program.plan.own_rules.is_wrapped
+    return copy.deepcopy(default) if is_copied else OMITTED
+
+
+def has_worker_default(state: RunState, name: str, value: object) -> bool:
+    """Returns whether a parameter still has the default that a worker has filled in, which may be a secret."""
+    if name not in state.notes.get("defaults", ()):
+        return False
+    parameter = inspect.signature(state.program.main).parameters.get(name)
+    return parameter is not None and not differences(value, parameter.default)

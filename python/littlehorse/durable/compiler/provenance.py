@@ -1,0 +1,106 @@
+"""Records which source a version was compiled from, and what its globals were (03/E-3312)."""
+
+from __future__ import annotations
+
+import ast
+import enum
+import functools
+import hashlib
+import inspect
+from collections import deque
+from collections.abc import Iterator, Mapping, Set
+from types import ModuleType
+
+from littlehorse.definitions.spec_extensions import class_name, stable_module_name
+from littlehorse.durable.compiler.freezing.constants import is_annotation
+from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
+from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.format.bundle import FrozenGlobal, Provenance
+from littlehorse.durable.format.units import UNIT_PREFIX
+from littlehorse.values.classes import declared_fields, is_installed
+
+
+def provenance_of(freezer: Freezer, in_wf_spec: Set[str]) -> Provenance:
+    """Describes a frozen workflow. `in_wf_spec` has the globals of its function whose values shortcuts contain."""
+    main_module = stable_module_name(freezer.main.module)
+    found: list[FrozenGlobal] = []
+    for (module, name), variable in freezer.global_names.items():
+        _, entry = freezer.read_variables[variable.key]
+        if not entry.startswith(UNIT_PREFIX) or freezer.unit(entry).kind in ("import", "live"):
+            continue
+        is_fixed = module == main_module and name in in_wf_spec
+        for attribute, value in _parts(freezer.unit(entry), variable.value):
+            digest = digest_of(value)
+            found.append(
+                FrozenGlobal(
+                    module=module, name=name, attribute=attribute, entry=entry, digest=digest, is_fixed=is_fixed
+                )
+            )
+    sources = {stable_module_name(name): module.digest for name, module in freezer.project.read_modules.items()}
+    return Provenance(sources=sources, globals=found)
+
+
+def has_replaced_globals(freezer: Freezer) -> bool:
+    """Returns whether this process has changed a global that looks like a constant."""
+    return any(map(VerifiedOrigins(freezer.project).is_replaced, freezer.global_names.values()))
+
+
+def _parts(unit: Unit, value: object) -> Iterator[tuple[str, object]]:
+    """Yields an object, and the literal attributes of a class. Each worker computes the other attributes itself."""
+    yield "", value
+    for name, expression in unit.statement.values.items() if unit.statement else ():
+        if name != "model_config" and not any(isinstance(node, ast.Name) for node in walk(expression)):
+            yield name, vars(value)[name]
+
+
+def digest_of(value: object) -> str:
+    """Returns a text that is the same for equal data, and for the same code, in all processes with the same source."""
+    return hashlib.sha256(ascii(_described(value, frozenset())).encode()).hexdigest()[:16]
+
+
+def _described(value: object, holders: frozenset[int]) -> object:
+    if type(value) in (type(None), bool, int, float, str, bytes):
+        return value
+    if id(value) in holders:
+        return ...
+    if (name := _name_of_code(value)) is not None:
+        return (name,)
+    describe = functools.partial(_described, holders=holders | {id(value)})
+    if isinstance(value, Set):
+        return sorted(ascii(describe(item)) for item in value)
+    return type(value).__name__, list(map(describe, _contents(value)))
+
+
+def _name_of_code(value: object) -> str | None:
+    if isinstance(value, DEFINITION_CLASSES):
+        return value.name
+    if isinstance(value, enum.Enum):
+        return f"{type(value).__name__}.{value.name}"
+    if isinstance(value, ModuleType):
+        return stable_module_name(value.__name__)
+    if is_annotation(value):
+        return "a type"
+    code = inspect.unwrap(value) if callable(value) and not isinstance(value, type) else value
+    if isinstance(code, DEFINITION_CLASSES):
+        return code.name
+    if isinstance(code, type):
+        return code.__name__ if is_installed(code) else class_name(code)
+    if inspect.isfunction(code) and not is_installed(code):
+        return f"{stable_module_name(code.__module__)}.{code.__name__}:{code.__code__.co_firstlineno}"
+    return code.__name__ if inspect.isroutine(code) else None
+
+
+def _contents(value: object) -> list[object]:
+    if isinstance(value, Mapping):
+        return list(value.items())
+    if isinstance(value, list | tuple | deque):
+        return list(value)
+    if isinstance(value, functools.partial):
+        return [value.func, value.args, value.keywords]
+    if fields := declared_fields(type(value)):
+        return [getattr(value, name, None) for name in fields]
+    has_text = is_installed(type(value)) and " at 0x" not in str(value)  # a number, a time or a pattern
+    return [str(value)] if has_text else [getattr(value, "__dict__", None)]

@@ -1,0 +1,139 @@
+"""Compares a stored version with the program of this worker, if both have the same source (03/E-3312, E-3313).
+
+The same source can differ between two machines only in its settings, however these were applied. So the worker's
+program decides: new runs get its data, and it declines a version for which the environment has chosen other code.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+import grpc
+
+from littlehorse.definitions.spec_extensions import class_name
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.compiler.provenance import digest_of
+from littlehorse.durable.format.bundle import Bundle, FrozenGlobal, Provenance
+from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.format.units import unit_index
+from littlehorse.durable.state.heap import Heap
+from littlehorse.durable.state.shapes import NotStorable
+from littlehorse.durable.state.table import Table
+from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.worker.calling.activations import CallFailed, CannotExecute
+from littlehorse.worker.execution import CallAdmin
+
+_log = logging.getLogger("littlehorse.workflow")
+
+
+@dataclass
+class Comparison:
+    """How this worker's globals differ from those of a version. Values may be secrets, so only names are shown."""
+
+    settings: dict[str, ConstantRows] = field(default_factory=dict)
+    """As in `Entries`."""
+    replaced: list[str] = field(default_factory=list)
+    irreplaceable: list[str] = field(default_factory=list)
+
+
+def compare(program: Program, provenance: Provenance | None, own: OwnCode) -> Comparison:
+    """Compares a loaded version, which has recorded its provenance unless an earlier release has deployed it."""
+    comparison = Comparison()
+    for frozen, value in _differences(program.bundle, provenance, own):
+        rows = _OwnRows(program).rows(value) if _is_data(frozen, program.bundle) else None
+        if rows is None:
+            comparison.irreplaceable.append(_label(frozen))
+        else:
+            comparison.replaced.append(_label(frozen))
+            comparison.settings[f"{frozen['entry']}.{frozen['attribute']}".rstrip(".")] = rows
+    return comparison
+
+
+def irreplaceable_globals(stored: Bundle, own: OwnCode) -> list[str]:
+    """Returns the globals that keep this worker from starting runs of a version, without loading its code."""
+    differences = _differences(stored, stored.lines.get("provenance"), own)
+    return [_label(frozen) for frozen, _ in differences if not _is_data(frozen, stored)]
+
+
+def describe_difference(names: list[str]) -> str:
+    """Says why a worker declines a version, and what to do."""
+    return (
+        f"the environment has given {', '.join(sorted(names))} another value here than in the deployment. Deploy with "
+        "the environment of the workers, or let the workflow function itself read the setting that decides"
+    )
+
+
+async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: CallAdmin) -> None:
+    """Raises CannotExecute if the server may have computed a task from a value that this program has changed."""
+    id = task.source.wf_spec_id
+    try:
+        stored = Bundle.from_bytes((await call_admin(task, "GetWfSpecCode", id)).bundle)
+    except CallFailed as error:
+        code = error.__cause__.code() if isinstance(error.__cause__, grpc.RpcError) else None
+        if code not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED):
+            raise CannotExecute(f"This worker cannot compare the settings of {id.name} now: {error}") from error
+        _log.info("The settings of %s are not compared with those of this worker: %s", id.name, error)
+        return
+    differences = _differences(stored, stored.lines.get("provenance"), own)
+    if names := [_label(frozen) for frozen, _ in differences if frozen["is_fixed"]]:
+        version = f"version {id.major_version}.{id.revision} of {id.name}"
+        raise CannotExecute(f"This worker cannot execute {version}: {describe_difference(names)}", is_of_version=True)
+
+
+def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) -> Iterator[tuple[FrozenGlobal, object]]:
+    """Yields each global of a version that this worker has otherwise, with the worker's object."""
+    if provenance is None or own.provenance is None or not _is_same_source(provenance, own.provenance):
+        return
+    # No signature covers the provenance, so it must not decide which object a name in the code gets.
+    bound = {(space["module"], *pair) for space in stored.code["namespaces"] for pair in space["names"].items()}
+    for frozen in provenance["globals"]:
+        namespace, name = own.global_names.get((frozen["module"], frozen["name"]), ({}, ""))
+        if name not in namespace or (frozen["module"], frozen["name"], frozen["entry"]) not in bound:
+            continue
+        value = namespace[name]
+        if frozen["attribute"]:
+            value = getattr(value, frozen["attribute"], None)
+        if digest_of(value) != frozen["digest"]:
+            yield frozen, value
+
+
+def _is_same_source(theirs: Provenance, ours: Provenance) -> bool:
+    """The environment may have chosen other modules, so only those that both have read count."""
+    common = theirs["sources"].keys() & ours["sources"].keys()
+    return bool(common) and all(theirs["sources"][module] == ours["sources"][module] for module in common)
+
+
+def _is_data(frozen: FrozenGlobal, stored: Bundle) -> bool:
+    unit = stored.code["units"][unit_index(frozen["entry"])]
+    if unit["kind"] == "class":
+        return frozen["attribute"] in unit.get("watched", ())
+    is_task = unit["kind"] == "value" and "rt:Definition" in str(unit.get("rows"))
+    return unit["kind"] == "value" and not (is_task or frozen["is_fixed"] or frozen["attribute"])
+
+
+def _label(frozen: FrozenGlobal) -> str:
+    return f"{frozen['module']}.{frozen['name'].replace('__', '.')}.{frozen['attribute']}".rstrip(".")
+
+
+class _OwnRows(Table):
+    """Writes the worker's data with the names that its classes have in a version."""
+
+    def __init__(self, program: Program) -> None:
+        super().__init__(program.facts["packages"])
+        self._program = program
+
+    def rows(self, value: object) -> ConstantRows | None:
+        """Returns the rows of a constant; None if it has code, or a class that the version lacks."""
+        heap = Heap(self)
+        rows = heap.write_all([value])
+        return None if heap.lost else [rows[number] for number in sorted(rows)]
+
+    def own_name(self, value: object) -> str | None:
+        if isinstance(value, type):
+            return self._program.own_name(self._program.classes.get(class_name(value), value))
+        if callable(value):
+            raise NotStorable("code")
+        return None
