@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -225,6 +225,9 @@ control-seeds: $(STAMPS)/requirements ## apply random operations to random runs,
 durable-seeds: build ## compare generated Python workflows with CPython (SEEDS=10000 FIRST=0, or SEED=7)
 	$(PY) -m tests.durable.generated $(if $(SEED),--first $(SEED) --seeds 1,--first $(or $(FIRST),0) --seeds $(or $(SEEDS),10000))
 
+call-seeds: build ## compare generated calls and settings with plain Python (SEEDS=2000 FIRST=0)
+	$(PY) -m tests.durable.calls --first $(or $(FIRST),0) --seeds $(or $(SEEDS),2000)
+
 repair-seeds: build ## fail and repair generated Python workflows (SEEDS=5000)
 	$(PY) -m tests.durable.generated --repairs --seeds $(or $(SEEDS),5000)
 
@@ -277,7 +280,7 @@ test-python-slow: ready
 
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"
-	$(PY) -m pytest tests/packaging/test_install.py -k readme
+	$(PY) -m pytest tests/packaging/test_install.py -k "readme or annotations"
 
 # In one process, because the tests share their wheels.
 test-packaging: build

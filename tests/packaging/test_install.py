@@ -75,6 +75,18 @@ def test_the_readme_leads_to_a_run_in_the_dashboard(installed: Environment, repo
         assert reader.printed.strip() == installed.command("lh")[0]
 
 
+def test_a_job_without_annotations_has_a_result(installed: Environment) -> None:
+    """03/E-3320."""
+    (installed.folder / "sums.py").write_text(
+        "from littlehorse.durable import task\n@task\ndef add(x, y): return x + y\n"
+    )
+    job = "import sums; from littlehorse.client import Client; print(Client().run_task(sums.add, 2, y=3).result())"
+    with serving(installed) as client:
+        client.run("lh", "deploy", "sums.py")
+        with client.running("lh", "work", "sums.py"):
+            assert client.run("python", "-c", job).strip() == "5"
+
+
 def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path) -> None:
     """Its backend writes the same modules and metadata as maturin."""
     whole, sdk = files_of(wheel), files_of(sdk_wheel)

@@ -1,0 +1,207 @@
+"""Spelled calls, omitted arguments, missing annotations and encoded names, beside the other features of a run."""
+
+import functools
+import os
+import pickle
+from collections.abc import Callable
+from typing import Annotated, Any
+
+import httpx
+import openai
+import pytest
+from pydantic import Field
+
+from littlehorse.client import Client, RunFailed
+from littlehorse.connection.admin.worker_fit_pb2 import WorkerFit
+from littlehorse.durable import CompileError, Schedule, deploy, emit, external_task, receive, task, workflow
+from littlehorse.durable.deploying.registration import DeploymentError
+from littlehorse.testing import Server, World
+from littlehorse.worker.calling import misfits
+from tests.durable.calls.company import lh
+from tests.support.driver import eventually
+
+REGION = os.getenv("NO_SUCH_VARIABLE", "north")
+outages: list[Exception] = []
+
+
+def watched(function: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(function)
+    def wrapper(*args: object, **kwargs: object) -> str:
+        return f"{args} {kwargs} {function(*args, **kwargs)}"
+
+    return wrapper
+
+
+@task(name="billing.tasks.delete_account", schedules=Schedule("leap", "0 0 29 2 *", inputs={"user": "u", "why": 1}))
+@watched
+def delete(user: str, dry_run: bool = False, region: str = REGION, **further: object) -> str:
+    if outages:
+        raise outages.pop()
+    return region
+
+
+@workflow(name="billing.close_account")
+async def close(user: str, region: str = REGION) -> str:
+    deleted = await delete(user, dry_run=True)
+    await emit("app/user.deleted", user)
+    await receive("app/user.confirmed")
+    return f"{deleted} {region}"
+
+
+@workflow(name="billing.close_account")
+async def close_loudly(user: str, region: str = REGION) -> str:
+    deleted = await delete(user, dry_run=True)
+    await emit("app/user.deleted", user)
+    await receive("app/user.confirmed")
+    return f"{deleted} {region}!"
+
+
+def forwarded(function: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(function)
+    async def wrapper(*args: object, **kwargs: object) -> object:
+        return await function(*args, **kwargs)
+
+    return wrapper
+
+
+@workflow
+@forwarded
+async def collect(item: str, items: list[str] = []) -> list[str]:  # noqa: B006
+    items.append(item)
+    await emit("collected", item)
+    return items
+
+
+@task(masked=["token", "return"])
+def sign(text, **options):
+    return f"{text} signed with {options['token']}"
+
+
+@workflow
+async def signing() -> int:
+    return len(await sign("letter", token="hunter" + "2"))
+
+
+def test_a_failed_call_is_corrected_rescued_and_migrated(lh_server: Server) -> None:
+    """04/E-3300, 02/E-3330."""
+    outages.append(ConnectionError())
+    with Client() as client:
+        with lh_server.workers(close):
+            run = client.start("billing.close_account", inputs={"user": "ada"})
+            assert run.wait() == "ERROR"
+            run.set_variable("user", "eve")
+            run.rescue()
+            assert run.event("app/user.deleted") == "eve"
+        with lh_server.workers(close_loudly):
+            assert run.migrate()
+            lh("events", "send", run.id, "app/user.confirmed")
+            assert run.result() == "('eve',) {'dry_run': True} north north!"
+        assert 'user="eve", dry_run=True)' in lh("runs", "describe", run.id)
+
+
+def test_a_declared_schedule_passes_keywords(lh_server: Server) -> None:
+    """04/E-3302."""
+    deploy(delete)
+    with lh_server.workers(delete), Client() as client:
+        (schedule,) = client.schedules(delete)
+        schedule.run_now(key="now")
+        assert client.run("now").result() == "() {'user': 'u', 'why': 1} north"
+
+
+def test_masks_cover_keywords_and_a_result_without_annotation(lh_server: Server) -> None:
+    """02/E-3321."""
+    with lh_server.workers(signing, sign), Client() as client:
+        for run in (client.start(signing), client.run_task(sign, "letter", token="hunter2")):
+            assert run.wait() == "COMPLETED"
+            story = repr(run.story())
+            assert "letter" in story
+            assert "hunter2" not in story
+
+
+def test_a_mask_that_cannot_be_applied_is_refused(lh_server: Server) -> None:
+    """02/E-3321."""
+
+    def issue(user: str) -> str:
+        return user
+
+    deploy(task(issue))
+    with pytest.raises(DeploymentError, match="cannot mask return, because its TaskDef does not"):
+        deploy(external_task(masked="return")(issue))
+
+
+def test_an_earlier_worker_gets_only_the_calls_that_it_reads(lh_server: Server) -> None:
+    """04/E-3303."""
+    with Client() as client:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(misfits, "WorkerFit", lambda reads_calls, **fields: WorkerFit(**fields))
+            with lh_server.workers(delete):
+                waiting = [client.run_task(delete, "ada"), client.run_task(delete, "ada", True, region="east")]
+                assert client.run_task(delete, "ada", True, "east").result() == "('ada', True, 'east') {} east"
+                eventually(lambda: all("upgrade the worker" in job.explain() for job in waiting) or None, "the reason")
+        with lh_server.workers(delete):
+            assert [job.result() for job in waiting] == ["('ada',) {} north", "('ada', True) {'region': 'east'} east"]
+
+
+def test_a_spelling_cannot_evade_a_bound(lh_server: Server) -> None:
+    """04/E-3302."""
+
+    @task
+    @watched
+    def refund(cents: Annotated[int, Field(le=100)] = 1) -> str:
+        return "paid"
+
+    with lh_server.workers(refund), Client() as client:
+        assert client.run_task(refund, 100).result() == "(100,) {} paid"
+        for spelling in ({"args": [101]}, {"kwargs": {"cents": 101}}):
+            with pytest.raises(RunFailed, match="100"):
+                client.start("task-refund", inputs={"call-spelling": spelling}).result()
+
+
+def test_colliding_names_are_refused(lh_server: Server) -> None:
+    """02/E-3330."""
+    with pytest.raises(DeploymentError, match="mail-send"):
+        deploy(task(lambda: 1, name="mail.send"), task(lambda: 2, name="mail_send"))
+
+
+def answer(request: httpx.Request) -> httpx.Response:
+    text = {"type": "output_text", "text": request.content.decode(), "annotations": []}
+    message = {"type": "message", "id": "m", "role": "assistant", "status": "completed", "content": [text]}
+    required = {"object": "response", "model": "m", "parallel_tool_calls": True, "tool_choice": "auto", "tools": []}
+    return httpx.Response(200, json={"id": "r", "created_at": 1, "output": [message], **required})
+
+
+assistant = openai.AsyncOpenAI(api_key="unused", http_client=httpx.AsyncClient(transport=httpx.MockTransport(answer)))
+ask = task(assistant.responses.create, name="ask")
+
+
+@workflow
+async def asking(question: str) -> str:
+    response = await ask(model="m", input=question)
+    return response.output_text
+
+
+@workflow
+async def asking_directly(question: str) -> str:
+    response = await assistant.responses.create(model="m", input=question)
+    return response.output_text
+
+
+def test_the_method_of_a_library_is_a_task(lh_server: Server) -> None:
+    with lh_server.workers(asking), Client() as client:
+        assert client.start(asking, "why?").result() == '{"model":"m","input":"why?"}'
+    assert pickle.loads(pickle.dumps(ask)) is ask
+    with pytest.raises(CompileError, match=r'= task\(assistant.responses.create, name="responses_create"\)'):
+        asking_directly.compile()
+
+
+def test_the_runs_of_a_decorated_workflow_do_not_share_a_default(lh_server: Server) -> None:
+    with lh_server.workers(collect), Client() as client:
+        assert [client.start(collect, item).result() for item in "ab"] == [["a"], ["b"]]
+
+
+def test_a_world_makes_the_same_calls(world: World) -> None:
+    world.allow(delete)
+    world.send_event("app/user.confirmed")
+    run = world.run(close, "ada")
+    assert run.result() == "('ada',) {'dry_run': True} north north"
+    assert run.emitted("app/user.deleted") == ["ada"]

@@ -1,0 +1,95 @@
+"""What happens to versions and to open runs when the environments of the deployer and of the workers differ."""
+
+from tests.durable.calls.company import Company
+from tests.durable.calls.generator import SHARED_MODULES
+from tests.support.driver import eventually
+
+CHANGED_TABLE = """
+from littlehorse.durable import emit, receive, task, workflow
+from shop import kit
+
+CONFIG = {"mode": "dry-run"}
+kit.override(CONFIG, "mode", "MODE")
+
+
+@task
+def note(text: str) -> str:
+    return text
+
+
+@workflow
+async def pay() -> list[str]:
+    first = await note(CONFIG["mode"])
+    await emit("begun", first)
+    await receive("go")
+    return [first, CONFIG["mode"]]
+"""
+
+CHOSEN_COROUTINE = """
+import os
+
+from littlehorse.durable import task, workflow
+
+
+@task
+def note(text: str) -> str:
+    return text
+
+
+async def check() -> str:
+    return await note("checked")
+
+
+async def allow() -> str:
+    return await note("allowed")
+
+
+approve = check if os.getenv("STAGE") == "production" else allow
+
+
+@workflow
+async def pay() -> str:
+    return await approve()
+"""
+
+
+def test_a_run_keeps_the_values_of_its_first_worker(company: Company) -> None:
+    """03/E-3312."""
+    company.write({**SHARED_MODULES, "app": CHANGED_TABLE})
+    company.deploy()
+    with company.client() as client:
+        with company.working(MODE="live"):
+            earlier = client.start("pay")
+            assert earlier.event("begun") == "live"
+        with company.working(MODE="paused"):
+            later = client.start("pay")
+            for run in (earlier, later):
+                run.send_event("go")
+            assert earlier.result() == ["live", "live"]
+            assert later.result() == ["paused", "paused"]
+
+
+def test_a_worker_declines_code_that_another_environment_has_chosen(company: Company) -> None:
+    """03/E-3313."""
+    company.write({"app": CHOSEN_COROUTINE})
+    assert "approve" in company.deploy()
+    with company.client() as client, company.working(STAGE="production"):
+        declined = client.start("pay")
+        reason = "of pay: the environment has given shop.app.approve another value"
+        eventually(lambda: reason in company.worker_log() or None, "the worker's refusal", 120)
+        assert "its workers begin no run of this version" in company.deploy()
+        company.deploy(STAGE="production")
+        assert client.start("pay").result() == "checked"
+        assert declined.status() == "RUNNING"
+
+
+def test_a_worker_declines_a_task_whose_argument_it_would_have_changed(company: Company) -> None:
+    """03/E-3313."""
+    setting = 'import sys\nMODE = "dry-run"\nkit.override_attribute(sys.modules[__name__], "MODE", "MODE")'
+    source = CHANGED_TABLE.replace('kit.override(CONFIG, "mode", "MODE")', setting).replace('CONFIG["mode"]', "MODE")
+    company.write({**SHARED_MODULES, "app": source})
+    company.deploy()
+    with company.client() as client, company.working(MODE="live"):
+        run = client.start("pay")
+        eventually(lambda: "shop.app.MODE another value" in run.explain() or None, "the worker's refusal", 120)
+        assert "note" in run.explain()
