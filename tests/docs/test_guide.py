@@ -18,7 +18,8 @@ def test_the_tutorial_can_be_followed(repository: Path, tmp_path: Path) -> None:
         assert reader.server.log().count(" is starting; ") == 2
         reader.type("lh runs describe second")
         calls = re.findall(r"^[├└]─ ([\w-]+)", reader.printed, re.MULTILINE)
-        assert calls == ["brew", "check", "raise", "charge"], reader.printed
+        assert calls[:3] + calls[5:] == ["brew", "check", "raise", "charge"], reader.printed
+        assert sorted(calls[3:5]) == ["migration", "rescue"], reader.printed
     finally:
         reader.leave()
 
