@@ -3,6 +3,7 @@
 import difflib
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -24,6 +25,7 @@ _CHANGE = re.compile(r"\bchange the line\b[^`]*`(\w+\.py)`:\n$", re.IGNORECASE)
 _KILL = "kill -9 12345"
 # Commands that run until they are stopped: the page has a separate terminal for each.
 _SERVER, _WORKER, _BOTH = "lh server start", "lh work", "lh dev"
+_JAVA_WORKER = "java "
 # The server of a test has a dashboard on any free port instead.
 _DASHBOARD = "http://127.0.0.1:8080/"
 # A command that only reads. A person types it when the run has moved on, so a test may repeat it.
@@ -77,7 +79,7 @@ class Reader:
             self._environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port}
         elif block.text == _KILL:
             self._kill_server()
-        elif block.text.startswith(_WORKER):
+        elif block.text.startswith((_WORKER, _JAVA_WORKER)):
             self._work(block.text)
         elif block.text.startswith(_BOTH):
             self._develop(block.text)
@@ -161,9 +163,9 @@ class Reader:
         """Starts a command that runs until it is stopped; an earlier one with the same words is stopped first."""
         self._stop(command)
         with self._log(command).open("wb") as output:
-            words = [*command.split(), *more]
+            words = [*shlex.split(command), *more]
             self._workers[command] = subprocess.Popen(words, cwd=self.folder, env=self._environment, stdout=output)
-        if command.startswith(_BOTH) or "--deploy" in words:
+        if command.startswith((_BOTH, _JAVA_WORKER)) or "--deploy" in words:
             self._await_workers(command, 0)
 
     def _develop(self, command: str) -> None:
