@@ -44,7 +44,7 @@ def _annotation_of(shape: Any) -> Any:
     return reduce(getattr, name.split("."), sys.modules[module]) if shape else type(None)
 
 
-def restore_by_label(label: dict[str, Any], value: VariableValue, annotation: Any) -> Any:
+def restore_by_label(label: dict[str, Any], value: VariableValue, annotation: object) -> Any:
     """Returns the result of an earlier attempt. Raises RuntimeError if it would have other data."""
     if reason := label.get("changed"):
         raise RuntimeError(

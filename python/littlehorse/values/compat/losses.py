@@ -41,7 +41,13 @@ JSON_CLASSES = (bool, int, float, str, list, dict)
 
 
 def require_no_loss(
-    before: Any, after: Any, annotation: Any, what: str, must_be_equal: bool = False, *, hides_keys: bool = False
+    before: object,
+    after: object,
+    annotation: object,
+    what: str,
+    must_be_equal: bool = False,
+    *,
+    hides_keys: bool = False,
 ) -> None:
     """Raises Unstorable for the first part of a value that its copy has lost. `what` names the whole value.
 
@@ -61,7 +67,7 @@ def not_json(what: object) -> str:
     return f"Any stands for JSON data, so {what} would arrive changed: name its type, or convert it"
 
 
-def lost_in_text(value: Any) -> str | None:
+def lost_in_text(value: object) -> str | None:
     """Returns what a datetime or a time would lose as a text, with a way out."""
     if not isinstance(value, (datetime, time)):
         return None
@@ -114,7 +120,7 @@ def _is_any(members: Sequence[Any]) -> bool:
     return Any in members or object in members
 
 
-def _names(members: Sequence[Any], value: Any) -> bool:
+def _names(members: Sequence[Any], value: object) -> bool:
     """Returns whether an annotation names the class of a value itself."""
     return any(
         type(value) in (map(type, get_args(each)) if get_origin(each) is Literal else (get_origin(each) or each,))

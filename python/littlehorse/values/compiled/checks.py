@@ -117,7 +117,7 @@ def is_compiled_model(annotation: Any) -> bool:
     return is_pydantic_model(annotation) and annotation.__pydantic_complete__ and not has_own_methods(annotation)
 
 
-def _is_plain_dataclass(cls: Any) -> bool:
+def _is_plain_dataclass(cls: object) -> bool:
     """Returns whether a class is a dataclass whose constructor only assigns its fields."""
     if not (isinstance(cls, type) and dataclasses.is_dataclass(cls)) or is_lh_struct(cls):
         return False
@@ -134,7 +134,7 @@ def _is_plain_dataclass(cls: Any) -> bool:
     return all(field.init and not field.metadata and field.name in field_annotations(cls) for field in fields)
 
 
-def choices_of(annotation: Any) -> list[Any]:
+def choices_of(annotation: object) -> list[Any]:
     """Returns the values of an enum or a Literal."""
     if get_origin(annotation) is Literal:
         return [choice for choice in get_args(annotation) if choice is not None]
@@ -154,7 +154,7 @@ class Checks:
         self._has_rules = False
         """Whether the model that is being checked has validators, bounds or options."""
 
-    def value(self, annotation: Any, name: str) -> NoteVariable:
+    def value(self, annotation: object, name: str) -> NoteVariable:
         """Checks a part of JSON outside any model, which may be None whatever its annotation is."""
         check = functools.partial(self.present_value, unwrapped(annotation), name)
         return self._source.nested(f"if {name} is not None", check)

@@ -37,7 +37,7 @@ _ANNOTATIONS_MAX = 4096
 """Number of the converters that are kept. Each version of a workflow has its own classes."""
 
 
-def _codec_of(annotation: Any) -> TypeCodec | None:
+def _codec_of(annotation: object) -> TypeCodec | None:
     """Returns None for an annotation that determines nothing about its values."""
     return full_codec_for(Any if annotation is Signature.empty else annotation) if is_passable(annotation) else None
 
@@ -48,14 +48,14 @@ class Converter:
     A writer returns a serialized VariableValue. `what` names the value in errors, as in "the parameter order of ship".
     """
 
-    def __init__(self, annotation: Any) -> None:
+    def __init__(self, annotation: object) -> None:
         self.annotation = annotation
         self._codec = _codec_of(annotation)
         self._is_typed = self._codec is not None and self._codec is not ANYTHING
         self._makers: dict[Form, Callable[[Writer], Writer]] = {}
 
     def _writer(self, form: Form, write_unusual: Callable[[Any], VariableValue]) -> Writer:
-        def serialize_unusual(value: Any) -> bytes:
+        def serialize_unusual(value: object) -> bytes:
             return write_unusual(value).SerializeToString()
 
         if form not in self._makers:
@@ -90,7 +90,7 @@ class Converter:
         sender = Sender(self.annotation, what, Border.TASK_RESULT)
         is_usual = self._is_declared_as(declared)
 
-        def write(value: Any) -> VariableValue:
+        def write(value: object) -> VariableValue:
             try:
                 return sender.send(value, None if is_usual else declared)
             except Unstorable as error:
@@ -138,7 +138,7 @@ class Converter:
         """
         return self._writer(Form.PARAMETER, Sender(self.annotation, "the variable", Border.PARAMETER).send)
 
-    def with_unset_fields(self, written: bytes, value: Any) -> bytes:
+    def with_unset_fields(self, written: bytes, value: object) -> bytes:
         """Returns a serialized Variable with the notes that a shortcut must pass on. Raises Unstorable.
 
         Comparing what is read from it with the value shows any other loss, but not which fields were set.
@@ -217,11 +217,11 @@ class Converter:
 
 
 @functools.lru_cache(maxsize=_ANNOTATIONS_MAX)
-def _cached_converter(annotation: Any, spelling: str) -> Converter:
+def _cached_converter(annotation: object, spelling: str) -> Converter:
     return Converter(annotation)
 
 
-def converter_for(annotation: Any) -> Converter:
+def converter_for(annotation: object) -> Converter:
     """Returns the converter of any annotation, including None and `Signature.empty`."""
     try:
         hash(annotation)
@@ -230,7 +230,7 @@ def converter_for(annotation: Any) -> Converter:
     return _cached_converter(annotation, "" if type(annotation) is type else repr(annotation))  # unions have an order
 
 
-def _no_form(value: Any) -> Any:
+def _no_form(value: object) -> Any:
     return None
 
 

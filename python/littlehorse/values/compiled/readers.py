@@ -59,7 +59,7 @@ def _parser_of(plain: Any) -> _Parser | None:
     return None
 
 
-def prepare_reader(annotation: Any, read_unusual: Reader, applies_notes: bool = True) -> Reader:
+def prepare_reader(annotation: object, read_unusual: Reader, applies_notes: bool = True) -> Reader:
     """Returns a reader that gives all unusual and all wrong values to the general one."""
     plain = unwrapped(annotation)
     unknown_fields_of = UnknownFieldSet if applies_notes else _no_fields

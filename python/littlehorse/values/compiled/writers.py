@@ -56,7 +56,7 @@ class Form(Enum):
     """For another program."""
 
 
-def compile_writer(annotation: Any, form: Form) -> Callable[[Callable[[Any], Any]], Writer]:
+def compile_writer(annotation: object, form: Form) -> Callable[[Callable[[Any], Any]], Writer]:
     """Returns a function that makes a writer from the general one, which gets all unusual values."""
     source = Source()
     with source.block("def make(write_unusual)"):
@@ -88,7 +88,7 @@ class _Statements:
         self._short_varints = source.constant(wire.SHORT_VARINTS)
         self._varint = source.constant(wire.varint)
 
-    def return_value(self, annotation: Any, name: str) -> None:
+    def return_value(self, annotation: object, name: str) -> None:
         """Returns a whole VariableValue with its notes."""
         source = self._source
         written, note = self._value(annotation, name)
@@ -98,7 +98,7 @@ class _Statements:
                 source.add(f"return {written} + {notes}")
         source.add(f"return {written}")
 
-    def _value(self, annotation: Any, name: str) -> _Written:
+    def _value(self, annotation: object, name: str) -> _Written:
         source = self._source
         written = source.assign("b''")
 
@@ -109,7 +109,7 @@ class _Statements:
 
         return _Written(written, source.nested(f"if {name} is not None", append_present_value))
 
-    def _present_value(self, plain: Any, name: str) -> _Written:
+    def _present_value(self, plain: object, name: str) -> _Written:
         source = self._source
         if is_compiled_model(plain):
             text, note = self._checks.model(plain, name)
@@ -136,7 +136,7 @@ class _Statements:
                 source.add(f"{written} = {self._single(scalar, name)}")
         return written
 
-    def _single(self, cls: Any, name: str) -> str:
+    def _single(self, cls: object, name: str) -> str:
         source = self._source
         message = source.constant(VariableValue)
         if cls is str:
@@ -165,7 +165,7 @@ class _Statements:
         written = {key(choice): to_typed_value(choice, TypeDefinition()).SerializeToString() for choice in simple}
         return f"{self._source.constant(written)}[{f'id({name})' if key is id else name}]"
 
-    def _container(self, plain: Any, container: Container, name: str) -> _Written:
+    def _container(self, plain: object, container: Container, name: str) -> _Written:
         source = self._source
         declared = full_codec_for(plain).definition.WhichOneof("defined_type") if self._is_native else None
         is_list = container.cls is list
@@ -182,7 +182,7 @@ class _Statements:
         note = self._checks.present_value(plain, name)
         return _Written(self._json(wire.JSON_ARR if is_list else wire.JSON_OBJ, name), note)
 
-    def _array(self, annotation: Any, name: str) -> _Written:
+    def _array(self, annotation: object, name: str) -> _Written:
         items = self._source.assign("[]")
 
         def append_item(item: str) -> NoteVariable:
@@ -193,7 +193,7 @@ class _Statements:
         note = self._checks.items(list, name, append_item)
         return _Written(self._field(wire.ARRAY, f"b''.join({items})"), note)
 
-    def _map(self, key_annotation: Any, item_annotation: Any, name: str) -> _Written:
+    def _map(self, key_annotation: object, item_annotation: object, name: str) -> _Written:
         entries = self._source.assign("[]")
 
         def append_entry(key: str, item: str) -> NoteVariable:

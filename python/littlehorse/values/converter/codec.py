@@ -64,11 +64,11 @@ class TypeCodec(ABC):
     """Whether `from_json` changes JSON data. Containers skip elements that it leaves unchanged."""
 
     @abstractmethod
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         """Converts JSON data that is not null, or the result of `extract_value`. Raises ValueMismatch."""
 
     @abstractmethod
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         """Returns whether the data may represent such a value. A union uses it to find the matching member."""
 
     def read(self, value: VariableValue) -> Any:
@@ -85,7 +85,7 @@ class TypeCodec(ABC):
         return []
 
 
-def item_from_json(codec: TypeCodec, data: Any, name: object) -> Any:
+def item_from_json(codec: TypeCodec, data: object, name: object) -> Any:
     """Converts an element of a container; null is None, like NULL."""
     if data is None:
         return None
@@ -105,10 +105,10 @@ class JsonCodec(TypeCodec):
         self.kinds = kinds
         self.stands_alone = bool(kinds)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         return data
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return not self.kinds or type(data) in self.kinds
 
     def classes(self) -> tuple[type, ...]:
@@ -140,7 +140,7 @@ class FloatCodec(JsonCodec):
     def read(self, value: VariableValue) -> Any:
         return float(value.int) if value.HasField("int") else super().read(value)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         return float(data) if type(data) is int and not keeps_integers.get() else data
 
 
@@ -154,7 +154,7 @@ class TextCodec(TypeCodec):
         self._parse = parse
         self._write = TEXT_WRITERS[kind]
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if isinstance(data, self.kind):
             return data
         try:
@@ -162,7 +162,7 @@ class TextCodec(TypeCodec):
         except (ValueError, ArithmeticError) as error:
             raise ValueMismatch(f"{data!r} is not of type {self.kind.__name__}") from error
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         try:
             return isinstance(data, str) and self._write(self._parse(data)) == data
         except (ValueError, ArithmeticError):
@@ -202,7 +202,7 @@ class DatetimeCodec(TypeCodec):
         except (TypeError, ValueError) as error:
             raise ValueMismatch(f"{data!r} is not a datetime") from error
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         try:
             return isinstance(data, str) and datetime.fromisoformat(data).isoformat() == data
         except ValueError:
@@ -225,7 +225,7 @@ class BytesCodec(TypeCodec):
         except (TypeError, ValueError) as error:
             raise ValueMismatch(f"{data!r} is not base64 text") from error
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return isinstance(data, (str, bytes))
 
     def classes(self) -> tuple[type, ...]:
@@ -245,7 +245,7 @@ class WfRunIdCodec(TypeCodec):
         except (ParseError, TypeError, AttributeError) as error:
             raise ValueMismatch(f"{data!r} is not a WfRunId") from error
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return isinstance(data, dict) and "id" in data and set(data) <= {"id", "parentWfRunId"}
 
     def classes(self) -> tuple[type, ...]:
@@ -261,7 +261,7 @@ class ChoiceCodec(TypeCodec):
         self._parse = parse
         self.definition = TypeDefinition(primitive_type=_type_of(name, [data for data, _value in members]))
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         try:
             if (type(data), data) in self.members:
                 return self.members[type(data), data]
@@ -271,7 +271,7 @@ class ChoiceCodec(TypeCodec):
             raise ValueMismatch(f"{data!r} is not of type {self._name}") from error
         raise ValueMismatch(f"{data!r} is not of type {self._name}")
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return isinstance(data, (str, int)) and (type(data), data) in self.members
 
     def classes(self) -> tuple[type, ...]:

@@ -69,11 +69,11 @@ _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 @lru_cache(maxsize=1024)
-def _cached_codec(annotation: Any) -> TypeCodec:
+def _cached_codec(annotation: object) -> TypeCodec:
     return CodecBuilder().build(annotation)
 
 
-def codec_for(annotation: Any) -> TypeCodec:
+def codec_for(annotation: object) -> TypeCodec:
     """Returns the codec of an annotation. Raises UnsupportedAnnotation, which names the unsupported field."""
     try:
         return _cached_codec(annotation)
@@ -93,7 +93,7 @@ class CodecBuilder:
         self._path: list[str] = []
         self._unions: list[tuple[tuple[str, ...], UnionCodec]] = []
 
-    def build(self, annotation: Any) -> TypeCodec:
+    def build(self, annotation: object) -> TypeCodec:
         """Returns the codec of a whole annotation."""
         codec = self.codec(annotation)
         for path, union in self._unions:  # checked last, because it requires the fields of all classes
@@ -102,7 +102,7 @@ class CodecBuilder:
                 raise UnsupportedAnnotation(f"{reason}; {SEPARATE_MEMBERS}", path)
         return codec
 
-    def codec(self, annotation: Any) -> TypeCodec:
+    def codec(self, annotation: object) -> TypeCodec:
         """Returns the codec of a nested annotation, where `Any` and `object` are supported, too."""
         plain = unwrapped(annotation)
         origin, arguments = get_origin(plain), get_args(plain)
@@ -134,7 +134,7 @@ class CodecBuilder:
             return DictCodec(*parts)
         return TupleCodec(tuple, parts, len(parts)) if container.is_row else ListCodec(parts[0], container.cls)
 
-    def _class(self, plain: Any, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
+    def _class(self, plain: object, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
         if plain not in self._classes:
             if issubclass(kind, Enum):
                 return enum_codec(kind)
@@ -156,7 +156,7 @@ class CodecBuilder:
         codec.elements += [self._field(name, each) for name, each in row_of(kind).items()]
         return codec
 
-    def _with_fields(self, plain: Any, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
+    def _with_fields(self, plain: object, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
         """Adds the fields of a class after registering its codec, because fields may refer to the class itself."""
         self._classes[plain] = codec
         for name, annotation in self._field_annotations(codec.kind).items():
@@ -178,11 +178,11 @@ class CodecBuilder:
             return list(hints)
         return [field.name for field in dataclasses.fields(kind)]
 
-    def _record_field(self, codec: ObjectCodec, name: str, annotation: Any) -> TypeCodec:
+    def _record_field(self, codec: ObjectCodec, name: str, annotation: object) -> TypeCodec:
         has_own_rules = isinstance(codec, (PydanticCodec, StructCodec))
         return self._field_with_own_rules(name, annotation) if has_own_rules else self._field(name, annotation)
 
-    def _field(self, name: str, annotation: Any) -> TypeCodec:
+    def _field(self, name: str, annotation: object) -> TypeCodec:
         self._path.append(name)
         try:
             return self.codec(annotation)
@@ -191,7 +191,7 @@ class CodecBuilder:
         finally:
             self._path.pop()
 
-    def _field_with_own_rules(self, name: str, annotation: Any) -> TypeCodec:
+    def _field_with_own_rules(self, name: str, annotation: object) -> TypeCodec:
         """Returns the codec of a field that pydantic or the StructDef checks. Its type may be unsupported here."""
         count = len(self._unions)
         try:
@@ -213,7 +213,7 @@ def _literal(values: tuple[Any, ...]) -> TypeCodec:
     return codecs[0] if len(codecs) == 1 else UnionCodec(codecs)
 
 
-def type_arguments_of(kind: Any, arguments: tuple[Any, ...]) -> dict[Any, Any]:
+def type_arguments_of(kind: object, arguments: tuple[Any, ...]) -> dict[Any, Any]:
     """Returns the types that replace the type variables of a generic class and its bases."""
     known = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
     for base in getattr(kind, "__orig_bases__", ()):
@@ -277,13 +277,13 @@ def _validated_by_names(kind: Any, arguments: dict[str, Any]) -> Any:
     return kind.__pydantic_validator__.validate_python(given, self_instance=instance, by_alias=False, by_name=True)
 
 
-def all_aliases_of(kind: Any, field: dataclasses.Field[Any]) -> list[str]:
+def all_aliases_of(kind: object, field: dataclasses.Field[Any]) -> list[str]:
     """Returns the former names of a field of a dataclass, and those from Pydantic's `Field`."""
     metadata = getattr(field_annotations(kind).get(field.name), "__metadata__", ())
     return [*aliases_of(field), *aliases_in(getattr(kind, "__pydantic_fields__", {}).get(field.name), *metadata)]
 
 
-def _is_optional(annotation: Any) -> bool:
+def _is_optional(annotation: object) -> bool:
     plain = get_args(annotation)[0] if get_origin(annotation) is typing.Annotated else annotation
     return is_union(plain) and types.NoneType in get_args(plain)
 

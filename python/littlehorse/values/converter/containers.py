@@ -37,12 +37,12 @@ class ListCodec(TypeCodec):
             return self.make([self.element.read(item) for item in value.array.items])
         return super().read(value)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if not self.changes_data or not isinstance(data, list):
             return data  # values of another type stay unchanged, as everywhere
         return self.make([item_from_json(self.element, item, index) for index, item in enumerate(data)])
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return isinstance(data, list)
 
     def classes(self) -> tuple[type, ...]:
@@ -66,14 +66,14 @@ class TupleCodec(TypeCodec):
         """Returns the tuple with these items."""
         return tuple(items) if self.kind is tuple else self.kind(*items)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if not isinstance(data, list):
             return data
         if len(data) < self._required:
             raise ValueMismatch(f"{len(data)} elements are too few: {self._required} are needed")
         return self.make([item_from_json(codec, item, i) for i, (codec, item) in enumerate(zip(self.elements, data))])  # noqa: B905
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return isinstance(data, list)
 
     def classes(self) -> tuple[type, ...]:
@@ -104,12 +104,12 @@ class DictCodec(TypeCodec):
             return {self.key.read(entry.key): self.value.read(entry.value) for entry in value.map.entries}
         return super().read(value)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if not self.changes_data or not isinstance(data, dict):
             return data
         return {self.key_from_json(key): item_from_json(self.value, item, key) for key, item in data.items()}
 
-    def key_from_json(self, key: Any) -> Any:
+    def key_from_json(self, key: object) -> Any:
         """Converts a key of a JSON object. Raises ValueMismatch."""
         if self._key_is_text or not isinstance(key, str):
             return item_from_json(self.key, key, key)
@@ -118,7 +118,7 @@ class DictCodec(TypeCodec):
         except ValueError as error:
             raise ValueMismatch(f"the key {key!r} is not a number") from error
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return isinstance(data, dict)
 
     def classes(self) -> tuple[type, ...]:

@@ -44,7 +44,7 @@ def require_supported(text: str) -> None:
             raise UnsupportedJson(f"{'.'.join(path) or 'the value'} is {what}")
 
 
-def _unsupported_parts(data: Any, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], str]]:
+def _unsupported_parts(data: object, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], str]]:
     if isinstance(data, dict):
         for name, item in data.items():
             yield from _unsupported_parts(name, (*path, ascii(name)))
@@ -112,7 +112,7 @@ _JSON_WRITERS: tuple[tuple[type, Callable[[Any], Any]], ...] = (
 )
 
 
-def is_record(value: Any) -> bool:
+def is_record(value: object) -> bool:
     """Returns whether this is an instance of a dataclass or of a pydantic model."""
     return is_pydantic_model(type(value)) or (dataclasses.is_dataclass(value) and not isinstance(value, type))
 
@@ -135,13 +135,13 @@ def _step_of(cls: type) -> Callable[[Any], Any]:
     return _attributes
 
 
-def _attributes(value: Any) -> dict[str, Any]:
+def _attributes(value: object) -> dict[str, Any]:
     if not isinstance(value, type) and isinstance(attributes := getattr(value, "__dict__", None), dict):
         return attributes
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
-def _key_text(key: Any) -> str:
+def _key_text(key: object) -> str:
     """Returns the key of a JSON object. Raises TypeError for composite values."""
     while not isinstance(key, (str, int, float, type(None))):
         key = to_json_step(key)
@@ -150,7 +150,7 @@ def _key_text(key: Any) -> str:
     return key if isinstance(key, str) else json.dumps(key)
 
 
-def to_json_value(value: Any) -> Any:
+def to_json_value(value: object) -> Any:
     """Converts a value recursively. Raises TypeError as `to_json_step`, RecursionError for a circular reference."""
     if isinstance(value, dict):
         return {_key_text(key): to_json_value(item) for key, item in value.items()}
@@ -166,13 +166,13 @@ def _encoder(default: Callable[[Any], Any] | None) -> Callable[[Any], str]:
     return json.JSONEncoder(default=default, ensure_ascii=False).encode
 
 
-def dump_json(data: Any, default: Callable[[Any], Any] | None = None) -> str:
+def dump_json(data: object, default: Callable[[Any], Any] | None = None) -> str:
     """Returns JSON text that UTF-8 can encode. Only surrogates are escaped, as an escape has six bytes or twelve."""
     text = _encoder(default)(data)
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
-def storable_json(value: Any, to_step: Callable[[Any], Any]) -> str:
+def storable_json(value: object, to_step: Callable[[Any], Any]) -> str:
     """Returns the JSON text of a value; `to_step` converts what `json.dumps` does not support.
 
     Raises TypeError, ValueError or RecursionError if there is none, and UnsupportedJson as `require_supported`.
@@ -182,7 +182,7 @@ def storable_json(value: Any, to_step: Callable[[Any], Any]) -> str:
     return text
 
 
-def json_text(value: Any) -> str:
+def json_text(value: object) -> str:
     """Returns the JSON text of any value. Raises the exceptions of `storable_json`."""
     try:
         return storable_json(value, to_json_step)

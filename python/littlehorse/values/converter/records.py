@@ -43,9 +43,9 @@ class ObjectCodec(TypeCodec):
         return {self.aliases[name]: data[name] for name in self.aliases.keys() & data.keys()} | data
 
     @abstractmethod
-    def from_json(self, data: Any) -> Any: ...
+    def from_json(self, data: object) -> Any: ...
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return (
             isinstance(data, dict)
             and self.required <= self._renamed(data).keys()
@@ -85,7 +85,7 @@ class RecordCodec(ObjectCodec):
         self._make = make
         self._keeps_unknown = keeps_unknown
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if not isinstance(data, dict):
             return data
         data = self._renamed(data)
@@ -128,10 +128,10 @@ class PydanticCodec(ObjectCodec):
         text = value.json_obj
         return self._from_text(text) if text.startswith("{") else super().read(value)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         return self._from_text(None, data)
 
-    def _from_text(self, text: str | None, data: Any = None) -> Any:
+    def _from_text(self, text: str | None, data: object = None) -> Any:
         try:
             # Parsed as JSON, because strict models accept text as dates in JSON only.
             return self._read(text or json.dumps(data), by_alias=True, by_name=True)
@@ -147,7 +147,7 @@ def invalid_fields(error: Exception) -> str:
     return "; ".join(": ".join(filter(None, [".".join(map(str, each["loc"])), each["msg"]])) for each in errors())
 
 
-def definition_of_model(kind: Any) -> TypeDefinition:
+def definition_of_model(kind: object) -> TypeDefinition:
     """Returns the type of a model in the contract. Raises UnsupportedAnnotation unless its JSON has all of it."""
     written_as = _checked_schema(kind).get("type", "object")
     if written_as not in ("array", "object"):  # a RootModel
@@ -180,7 +180,7 @@ def _checked_schema(kind: Any) -> dict[str, Any]:
     return schema
 
 
-def _check_field(name: str, schema: Any) -> None:
+def _check_field(name: str, schema: object) -> None:
     """Raises UnsupportedAnnotation for types that pydantic writes in a format that it cannot read."""
     if not isinstance(schema, dict):
         return

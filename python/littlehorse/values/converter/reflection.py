@@ -35,7 +35,7 @@ class Container(NamedTuple):
     """Whether it is a tuple with one annotation for each position."""
 
 
-def container_of(annotation: Any) -> Container | None:
+def container_of(annotation: object) -> Container | None:
     """Returns None unless the annotation is a list, a set, a tuple or a dict."""
     kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
     if (cls := _CONTAINERS.get(kind) if isinstance(kind, type) else None) is None:
@@ -47,17 +47,17 @@ def container_of(annotation: Any) -> Container | None:
     return Container(cls, arguments if is_row else arguments[:1] or (Any,), is_row)
 
 
-def is_union(annotation: Any) -> bool:
+def is_union(annotation: object) -> bool:
     """Returns whether this is `A | B`, `Union` or `Optional`."""
     return get_origin(annotation) in (typing.Union, types.UnionType)
 
 
-def is_alias(annotation: Any) -> bool:
+def is_alias(annotation: object) -> bool:
     """Returns whether this is `type X = ...`, of Python 3.12 or of `typing_extensions`."""
     return type(annotation).__name__ == "TypeAliasType"
 
 
-def unqualified(annotation: Any) -> Any:
+def unqualified(annotation: object) -> Any:
     """Returns the type inside NewType and the qualifiers of a field."""
     if isinstance(annotation, typing.NewType):
         return unqualified(annotation.__supertype__)
@@ -65,7 +65,7 @@ def unqualified(annotation: Any) -> Any:
     return unqualified(get_args(annotation)[0]) if is_qualified else annotation
 
 
-def unwrapped(annotation: Any) -> Any:
+def unwrapped(annotation: object) -> Any:
     """Like `unqualified`, and also looks inside Annotated, Optional, type aliases and type variables."""
     while type(annotation) is not type:
         plain = unqualified(unwrap_annotation(annotation))
@@ -79,7 +79,7 @@ def unwrapped(annotation: Any) -> Any:
     return annotation
 
 
-def members_of(annotation: Any) -> list[Any]:
+def members_of(annotation: object) -> list[Any]:
     """Returns the members of a union without their metadata; for any other annotation, that one."""
     plain = unwrapped(annotation)
     return [member for each in get_args(plain) for member in members_of(each)] if is_union(plain) else [plain]

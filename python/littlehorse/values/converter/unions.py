@@ -47,7 +47,7 @@ class UnionCodec(TypeCodec):
             data = data[WRAPPER]  # data without the wrapper, as a workflow may pass it, is accepted, too
         return None if data is None else self.from_json(data)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         candidates = [member for member in self.members if member.matches(data)]
         if not candidates:  # data of other programs may have another format, e.g. 2026-12-20T10:00:00Z
             return self._first_convertible(data)
@@ -55,7 +55,7 @@ class UnionCodec(TypeCodec):
             candidates.sort(key=lambda member: member.distance(data) if isinstance(member, ObjectCodec) else (0, 0))
         return candidates[0].from_json(data)
 
-    def _first_convertible(self, data: Any) -> Any:
+    def _first_convertible(self, data: object) -> Any:
         for member in self.members:
             try:
                 value = member.from_json(data)
@@ -67,7 +67,7 @@ class UnionCodec(TypeCodec):
             raise ValueMismatch(f"{data!r} matches none of the types of its union")
         return data  # plain values are not checked outside unions either
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return any(member.matches(data) for member in self.members)
 
     def classes(self) -> tuple[type, ...]:
@@ -113,7 +113,7 @@ def _may_overlap(first: TypeCodec, second: TypeCodec) -> bool:
     return kinds in ({"array"}, {"any text"}, {"any text", "special text"})
 
 
-def _is_other(codec: TypeCodec, data: Any, value: Any) -> bool:
+def _is_other(codec: TypeCodec, data: object, value: object) -> bool:
     """Returns whether the codec converts this data to another value."""
     try:
         return bool(codec.from_json(data) != value)

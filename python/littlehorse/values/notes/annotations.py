@@ -82,7 +82,7 @@ class FormCodec(TypeCodec):
         data = data_of_message(value)
         return None if data is None else self.from_json(data)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if isinstance(data, self.form.cls) and type(data) not in (str, int, float, list, dict):
             return data
         simpler = self.simpler.from_json(data)
@@ -91,7 +91,7 @@ class FormCodec(TypeCodec):
         except Exception as error:  # the function of a registered type may raise anything
             raise ValueMismatch(f"not a valid {self.form.cls.__qualname__}: {invalid_fields(error)}") from error
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         try:
             return self.simpler.matches(data) and self.from_json(data) is not None
         except ValueMismatch:
@@ -117,12 +117,12 @@ class EnumCodec(TypeCodec):
             with contextlib.suppress(ValueError):  # such a member cannot be passed
                 self._by_text.setdefault(json.dumps(json_data(member)), member)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: object) -> Any:
         if not self.matches(data):
             raise ValueMismatch(f"{data!r} is not of type {self.kind.__qualname__}")
         return self._by_text[json.dumps(data)]
 
-    def matches(self, data: Any) -> bool:
+    def matches(self, data: object) -> bool:
         return json.dumps(data, default=repr) in self._by_text
 
     def classes(self) -> tuple[type, ...]:
@@ -158,12 +158,12 @@ class _Builder(CodecBuilder):
         super().__init__()
         self._aliases: list[Any] = []
 
-    def build(self, annotation: Any) -> TypeCodec:
+    def build(self, annotation: object) -> TypeCodec:
         codec = self.codec(annotation)
         is_wrapped = not codec.stands_alone and codec is not ANYTHING and not isinstance(codec, UnionCodec)
         return UnionCodec([codec]) if is_wrapped else codec
 
-    def codec(self, annotation: Any) -> TypeCodec:
+    def codec(self, annotation: object) -> TypeCodec:
         alias = _alias_in(annotation)
         if alias is None:
             return self._codec_of_type(annotation)
@@ -176,7 +176,7 @@ class _Builder(CodecBuilder):
         finally:
             self._aliases.pop()
 
-    def _codec_of_type(self, annotation: Any) -> TypeCodec:
+    def _codec_of_type(self, annotation: object) -> TypeCodec:
         plain = unwrapped(annotation)
         if plain is AnyArgument:
             return UnionCodec([ANYTHING])
@@ -219,7 +219,7 @@ class _Builder(CodecBuilder):
         except UnsupportedAnnotation:  # its keys are the texts of their JSON
             return DictCodec(self.codec(str), item)
 
-    def _class(self, plain: Any, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
+    def _class(self, plain: object, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
         if plain in self._classes:
             return self._classes[plain]
         form = form_of(kind)
@@ -306,7 +306,7 @@ class _Builder(CodecBuilder):
             return {name: hints.get(name, field.annotation) for name, field in declared_fields(kind).items()}
         return {name: hints.get(name, Any) for name in self._field_names(kind, hints)}
 
-    def _record_field(self, codec: ObjectCodec, name: str, annotation: Any) -> TypeCodec:
+    def _record_field(self, codec: ObjectCodec, name: str, annotation: object) -> TypeCodec:
         """A field that cannot be passed is refused only if every instance has a value for it."""
         try:
             return super()._record_field(codec, name, annotation)
@@ -332,7 +332,7 @@ def _union_with_released_type(members: list[TypeCodec]) -> UnionCodec:
     return whole if (whole.definition, whole.stands_alone) == (released.definition, released.stands_alone) else released
 
 
-def _alias_in(annotation: Any) -> Any:
+def _alias_in(annotation: object) -> Any:
     """Returns the `type X = ...` that an annotation is, with its arguments; None for anything else."""
     plain = unqualified(annotation)
     if get_origin(plain) is typing.Annotated:
@@ -374,11 +374,11 @@ def _plain_object(cls: type, attributes: dict[str, Any]) -> Any:
 
 
 @functools.lru_cache(maxsize=4096)
-def _cached_codec(annotation: Any, spelling: str) -> TypeCodec:
+def _cached_codec(annotation: object, spelling: str) -> TypeCodec:
     return _Builder().build(annotation)
 
 
-def full_codec_for(annotation: Any) -> TypeCodec:
+def full_codec_for(annotation: object) -> TypeCodec:
     """Returns the codec of an annotation. Raises UnsupportedAnnotation, which names the field that cannot be passed."""
     try:
         hash(annotation)
@@ -387,7 +387,7 @@ def full_codec_for(annotation: Any) -> TypeCodec:
     return _cached_codec(annotation, "" if isinstance(annotation, type) else repr(annotation))
 
 
-def declared_type(annotation: Any) -> TypeDefinition:
+def declared_type(annotation: object) -> TypeDefinition:
     """Returns the type of the contract for an annotation; an empty one for Any. Raises UnsupportedAnnotation."""
     definition = TypeDefinition()
     if not accepts_anything(annotation):
@@ -395,7 +395,7 @@ def declared_type(annotation: Any) -> TypeDefinition:
     return definition
 
 
-def is_passable(annotation: Any) -> bool:
+def is_passable(annotation: object) -> bool:
     """Returns whether an annotation, or the lack of one, allows values that can be passed."""
     if annotation in (None, NoneType) or isinstance(annotation, str):
         return False
@@ -405,7 +405,7 @@ def is_passable(annotation: Any) -> bool:
         return False
 
 
-def accepts_anything(annotation: Any) -> bool:
+def accepts_anything(annotation: object) -> bool:
     """Returns whether an annotation is missing, or says nothing about its values. Raises nothing."""
     return annotation is inspect.Signature.empty or (is_passable(annotation) and full_codec_for(annotation) is ANYTHING)
 
@@ -422,7 +422,7 @@ def codecs_in(codec: TypeCodec) -> list[TypeCodec]:
     return list(found.values())
 
 
-def has_secrets(annotation: Any) -> bool:
+def has_secrets(annotation: object) -> bool:
     """Returns whether an annotation has a secret type, such as `SecretStr`, at any depth. Raises nothing."""
     is_known = is_passable(annotation) and annotation is not inspect.Signature.empty
     codecs = codecs_in(full_codec_for(annotation)) if is_known else []

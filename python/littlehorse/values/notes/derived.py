@@ -104,7 +104,7 @@ def known_derived_form(cls: type) -> TypeForm | None:
     return _derived.get(cls)
 
 
-def remember_metadata(cls: type, annotation: Any) -> TypeForm | None:
+def remember_metadata(cls: type, annotation: object) -> TypeForm | None:
     """Returns the form that a serializer and a validator in `Annotated` give a class.
 
     It then serves the bare class too, because the stored code of a workflow keeps no metadata.

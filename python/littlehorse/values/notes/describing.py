@@ -59,7 +59,7 @@ class _NotInJson(Unpassable):
         super().__init__("its JSON does not have all of it")
 
 
-def is_kept(value: Any, arrived: Any, codec: TypeCodec = ANYTHING) -> bool:
+def is_kept(value: object, arrived: object, codec: TypeCodec = ANYTHING) -> bool:
     """Returns whether a value has arrived as it was sent, apart from conversions to its annotation."""
     try:
         return Describer().describe(value, Part(MISSING, codec, arrived)) is None
@@ -67,7 +67,7 @@ def is_kept(value: Any, arrived: Any, codec: TypeCodec = ANYTHING) -> bool:
         return False
 
 
-def _is_same_scalar(value: Any, other: Any) -> bool:
+def _is_same_scalar(value: object, other: object) -> bool:
     return type(value) is type(other) and (repr(value) == repr(other) if type(value) is float else value == other)
 
 
@@ -85,7 +85,7 @@ def _is_same_in_form(form: TypeForm, value: Any, other: Any) -> bool:
     return is_kept(form.details(value), form.details(other))
 
 
-def _is_conversion(value: Any, part: Part) -> bool:
+def _is_conversion(value: object, part: Part) -> bool:
     """Returns whether a single value has become an equal one of the annotated class."""
     arrived = part.current
     if arrived is None or arrived is MISSING or isinstance(arrived, Failed) or type(arrived) is type(value):
@@ -129,7 +129,7 @@ class Describer:
     def _depends(self, kind: Kind = Kind.REQUIRED) -> None:
         self.kind = max(self.kind, kind, key=_KINDS.index)
 
-    def describe_whole(self, value: Any, part: Part) -> Note:
+    def describe_whole(self, value: object, part: Part) -> Note:
         """Returns the note of a whole value, which has the table of its rows. Raises Unpassable."""
         rows = self._rows = RowNumbers()
         note: Any = self.describe(value, part)
@@ -149,7 +149,7 @@ class Describer:
         self._depends(inner.kind)
         return {**note, "rows": embedded}
 
-    def describe(self, value: Any, part: Part) -> Note:
+    def describe(self, value: object, part: Part) -> Note:
         """Returns the note of a part; None if it arrives without one. Raises Unpassable."""
         part = part.read()
         cls = type(value)
@@ -181,7 +181,7 @@ class Describer:
             return self.describe(stand_ins.object_stand_in(value), part)
         return json_data(value)  # type: ignore[no-any-return]  # raises the error for its class
 
-    def _embedded(self, value: Any, codec: TypeCodec = ANYTHING) -> list[Any]:
+    def _embedded(self, value: object, codec: TypeCodec = ANYTHING) -> list[Any]:
         data = json_data(value)
         note = self.describe(value, Part(data, codec, data))
         return [data] if note is None else [data, note]
@@ -231,7 +231,7 @@ class Describer:
 
     # ---- Single values
 
-    def _scalar(self, value: Any, part: Part) -> Note:
+    def _scalar(self, value: object, part: Part) -> Note:
         if _is_same_scalar(value, part.current) or _is_conversion(value, part):
             return None
         if isinstance(part.current, Failed) and _is_same_scalar(value, part.data):
@@ -255,7 +255,7 @@ class Describer:
         self._depends()
         return _shortest({"class": name_of_class(cls), "member": member.name if is_named else None})
 
-    def _registered(self, form: TypeForm, value: Any, part: Part) -> Note:
+    def _registered(self, form: TypeForm, value: object, part: Part) -> Note:
         if form.from_data is None:
             return self.describe(simpler_value(form, value), part)
         if form is EXCEPTION_FORM and part.data is MISSING and isinstance(part.current, BaseException):
@@ -279,7 +279,7 @@ class Describer:
             self._depends(Kind.SECRET)
         return note
 
-    def _in_form(self, form: TypeForm, value: Any, part: Part) -> Note:
+    def _in_form(self, form: TypeForm, value: object, part: Part) -> Note:
         simpler = simpler_value(form, value)
         details = form.details(value)
         note: dict[str, Any] = {"type": form.name}
@@ -294,7 +294,7 @@ class Describer:
         return _shortest(note)
 
     @staticmethod
-    def _is_built(form: TypeForm, value: Any, data: Any, details: Any) -> bool:
+    def _is_built(form: TypeForm, value: object, data: object, details: object) -> bool:
         try:
             return _is_same_in_form(form, value, form.build(data, details))
         except Exception:  # the function of a registered type may raise anything
@@ -302,7 +302,7 @@ class Describer:
 
     # ---- Containers
 
-    def _part(self, value: Any, part: Part, key: object) -> Note:
+    def _part(self, value: object, part: Part, key: object) -> Note:
         try:
             return self.describe(value, part)
         except _NotInJson:
@@ -426,7 +426,7 @@ class Describer:
         note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)
         return _shortest(note)
 
-    def _fields(self, record: Any, whole: Part, read_fields: dict[str, Any] | None) -> dict[str, Any]:
+    def _fields(self, record: object, whole: Part, read_fields: dict[str, Any] | None) -> dict[str, Any]:
         notes: dict[str, Note] = {}
         own: dict[str, list[Any]] = {}
         for name, value in records.fields_of(record).items():
@@ -446,7 +446,7 @@ class Describer:
         return {"parts": {name: note for name, note in notes.items() if note}, "own": own}
 
     def _attributes(
-        self, attributes_of: abc.Callable[[Any], dict[str, Any]], record: Any, arrived: Any, kind: Kind
+        self, attributes_of: abc.Callable[[Any], dict[str, Any]], record: object, arrived: object, kind: Kind
     ) -> dict[str, list[Any]]:
         """Returns the attributes that the constructor does not restore. A lock or a client is left to it."""
         restored = attributes_of(arrived)

@@ -67,7 +67,7 @@ def encode_notes(kind: Kind, note: Note) -> bytes:
     return kind.value + compact(note).encode()
 
 
-def compact(note: Any) -> str:
+def compact(note: object) -> str:
     """Returns the JSON text of a note, on one line."""
     return json.dumps(note, separators=(",", ":"), allow_nan=False)
 

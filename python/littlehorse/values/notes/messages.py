@@ -68,7 +68,7 @@ def passed_form(cls: type) -> TypeForm | None:
     return derived_form(cls) if hasattr(cls, "__get_pydantic_core_schema__") else known_derived_form(cls)
 
 
-def simpler_value(form: TypeForm, value: Any) -> Any:
+def simpler_value(form: TypeForm, value: object) -> Any:
     """Returns what stands for a value of a registered type. Raises Unpassable."""
     try:
         return form.to_data(value)
@@ -76,7 +76,7 @@ def simpler_value(form: TypeForm, value: Any) -> Any:
         raise Unpassable(f"this {type(value).__qualname__} cannot be converted: {error}") from error
 
 
-def base_scalar(value: Any) -> Any:
+def base_scalar(value: object) -> Any:
     """Returns an instance of a subclass of `str`, `int` or `float` as one of that class."""
     base: Any = next(base for base in _SCALARS if isinstance(value, base))
     return value if type(value) is base else base.__getnewargs__(value)[0]
@@ -152,16 +152,16 @@ class JsonWriter:
             "or describe the class with register_type()"
         )
 
-    def _simpler(self, form: TypeForm, value: Any) -> Any:
+    def _simpler(self, form: TypeForm, value: object) -> Any:
         return form.details(value) if form.is_secret and self._shows_secrets else simpler_value(form, value)
 
-    def _item(self, item: Any, key: object, depth: int) -> Any:
+    def _item(self, item: object, key: object, depth: int) -> Any:
         try:
             return self.data(item, depth)
         except Unpassable as error:
             raise error.in_item(key) from None
 
-    def key_text(self, key: Any) -> str:
+    def key_text(self, key: object) -> str:
         """Returns the key of a JSON object. Raises Unpassable."""
         data = self.data(key)
         return data if type(data) is str else dump_json(data)
@@ -196,7 +196,7 @@ class JsonWriter:
                 raise error.in_field(name) from None
         return data["root"] if is_root_model(cls) else data
 
-    def message(self, value: Any, definition: TypeDefinition) -> VariableValue:
+    def message(self, value: object, definition: TypeDefinition) -> VariableValue:
         """Returns a value in a type of the contract, as far as it has that. With no type, its own one decides."""
         kind = definition.WhichOneof("defined_type")
         is_text = kind == "primitive_type" and definition.primitive_type == VariableType.STR
@@ -216,13 +216,13 @@ class JsonWriter:
             return to_variable_value(value)
         return json_message(self.data(value))
 
-    def _part(self, item: Any, key: object, definition: TypeDefinition) -> VariableValue:
+    def _part(self, item: object, key: object, definition: TypeDefinition) -> VariableValue:
         try:
             return self.message(item, definition)
         except Unpassable as error:
             raise error.in_item(key) from None
 
-    def _entry(self, key: Any, item: Any, definition: TypeDefinition) -> Map.Entry:
+    def _entry(self, key: object, item: object, definition: TypeDefinition) -> Map.Entry:
         types = definition.inline_map_def
         is_text = types.key_type.primitive_type == VariableType.STR
         written_key = VariableValue(str=self.key_text(key)) if is_text else self.message(key, types.key_type)
@@ -250,7 +250,7 @@ def _timestamp(value: datetime) -> VariableValue:
     return to_variable_value(instant)
 
 
-def json_message(data: Any) -> VariableValue:
+def json_message(data: object) -> VariableValue:
     """Returns JSON data as a value of the contract."""
     if type(data) is dict:
         return VariableValue(json_obj=dump_json(data))

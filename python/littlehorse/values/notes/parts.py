@@ -124,7 +124,7 @@ class Part(NamedTuple):
         return Part(data, codec, data if read_fields is None else read_fields.get(name, MISSING))
 
 
-def codec_of_key(data: Any, codec: TypeCodec) -> TypeCodec:
+def codec_of_key(data: object, codec: TypeCodec) -> TypeCodec:
     """Returns the codec of an embedded key. That of a dict knows only the text of a key with several parts."""
     return ANYTHING if type(data) in (list, dict) else codec
 
@@ -135,7 +135,7 @@ def _members(codec: TypeCodec) -> list[TypeCodec]:
     return [codec]
 
 
-def _positions(items: Any, count: int) -> list[Any]:
+def _positions(items: object, count: int) -> list[Any]:
     return list(items) if isinstance(items, (list, tuple)) and len(items) == count else [MISSING] * count
 
 

@@ -78,7 +78,7 @@ def computes_fields(model: Any) -> list[Any]:
     return found
 
 
-def fields_of(record: Any) -> dict[str, Any]:
+def fields_of(record: object) -> dict[str, Any]:
     """Returns the fields that have a value, including the extra ones of a model."""
     cls = type(record)
     if is_declarative_class(cls):
@@ -93,14 +93,14 @@ def fields_of(record: Any) -> dict[str, Any]:
     return {name: own[name] for name in declared_fields(cls) if name in own} | extra_fields(record)
 
 
-def extra_fields(record: Any) -> dict[str, Any]:
+def extra_fields(record: object) -> dict[str, Any]:
     """Returns the fields of a model that its class does not declare."""
     if not is_pydantic_model(type(record)):
         return {}
     return getattr(record, "__pydantic_extra__", None) or {}
 
 
-def other_attributes(record: Any) -> dict[str, Any]:
+def other_attributes(record: object) -> dict[str, Any]:
     """Returns what was assigned to a record besides its fields. Cached properties are left out."""
     cls = type(record)
     attributes = getattr(record, "__dict__", {}) if has_declared_fields(cls) else {}
@@ -113,7 +113,7 @@ def may_be_attribute(cls: type, name: str) -> bool:
     return not (is_member or name in declared_fields(cls) or name.startswith("__"))
 
 
-def private_attributes(record: Any) -> dict[str, Any]:
+def private_attributes(record: object) -> dict[str, Any]:
     """Returns the private attributes that the class of a model declares."""
     if not is_pydantic_model(type(record)):
         return {}
@@ -171,7 +171,7 @@ def _private_defaults(cls: Any) -> Iterator[tuple[str, Any]]:
             yield name, default
 
 
-def add_missing_defaults(record: Any) -> None:
+def add_missing_defaults(record: object) -> None:
     """Gives a record the defaults of the fields that its class has gained since the record was written."""
     cls = type(record)
     is_model = is_pydantic_model(cls)

@@ -242,7 +242,7 @@ class _Restorer:
             return cls(self._items(list, note, part._replace(current=list(part.current))), part.current.maxlen)
         return _as_read(part)
 
-    def _part(self, note: Any, part: Part, key: object) -> Any:
+    def _part(self, note: object, part: Part, key: object) -> Any:
         try:
             return self.restore(note, part)
         except ValueMismatch as mismatch:
@@ -265,7 +265,7 @@ class _Restorer:
         defaults = [cls._field_defaults[name] for name in cls._fields[count:]]
         return tuple.__new__(cls, [*items, *defaults][: len(cls._fields)])
 
-    def _mapping(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+    def _mapping(self, cls: object, note: dict[str, Any], part: Part) -> Any:
         key_codec = part.key_codec()
         restored = {}
         for text, (key, inner) in part.entries().items():
@@ -315,7 +315,7 @@ class _Restorer:
             return self._shared_row(record, *note["row"])
         return record
 
-    def _shared_row(self, row: Any, number: int) -> Any:
+    def _shared_row(self, row: object, number: int) -> Any:
         """Returns the first row that has been read with a number."""
         first = self._rows.setdefault(number, row)
         if type(first) is not type(row):
@@ -358,7 +358,7 @@ def _current_name(cls: type, codec: TypeCodec, written_name: str) -> str:
     return former_names.get(written_name, written_name)
 
 
-def _keys_of(data: Any) -> list[str]:
+def _keys_of(data: object) -> list[str]:
     return list(data) if type(data) is dict else []
 
 

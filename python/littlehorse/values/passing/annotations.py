@@ -82,7 +82,7 @@ def type_of(annotation: Any, enclosing: tuple[type, ...] = ()) -> Type:
     raise UnsupportedAnnotation(f"a workflow cannot store values of the type {annotation}")
 
 
-def has_plain_type(annotation: Any) -> bool:
+def has_plain_type(annotation: object) -> bool:
     """Returns whether `type_of` knows an annotation. Only a worker can read the values of any other one."""
     try:
         type_of(annotation)
@@ -91,7 +91,7 @@ def has_plain_type(annotation: Any) -> bool:
     return True
 
 
-def is_optional(annotation: Any) -> bool:
+def is_optional(annotation: object) -> bool:
     """Returns whether an annotation tells None apart from an omitted value."""
     if has_plain_type(annotation):
         return type_of(annotation).is_optional
@@ -153,7 +153,7 @@ def fields_of(cls: Any) -> dict[str, Type]:
     }
 
 
-def _model_field(annotation: Any) -> Type:
+def _model_field(annotation: object) -> Type:
     if any(mark in repr(annotation) for mark in ("Serializer", "bytes", "timedelta")):
         return ANY
     try:
@@ -177,7 +177,7 @@ def classes_in(*types: Type) -> set[Any]:
     return found
 
 
-def known_fields(cls: Any) -> dict[str, Type]:
+def known_fields(cls: object) -> dict[str, Type]:
     """Returns the fields of a record; none if a run can only pass it on as a whole."""
     try:
         return fields_of(cls)
@@ -197,7 +197,7 @@ def type_of_value(value: Any) -> Type:
     return type_of(cls) if cls is not object else _of_class(cls, ())
 
 
-def _type_of_item(value: Any) -> Type:
+def _type_of_item(value: object) -> Type:
     return ANY if isinstance(value, type) else type_of_value(value)
 
 

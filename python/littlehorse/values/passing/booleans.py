@@ -15,7 +15,9 @@ from littlehorse.values.converter.records import RecordCodec
 from littlehorse.values.converter.unions import UnionCodec
 
 
-def written_with_numbers(write: Callable[[Any], VariableValue], value: Any, annotation: Any = Any) -> VariableValue:
+def written_with_numbers(
+    write: Callable[[Any], VariableValue], value: object, annotation: object = Any
+) -> VariableValue:
     """Writes a value for the server's check (03/E-1359). Only one whose JSON has a boolean is examined."""
     written = write(value)
     if written.WhichOneof("value") not in ("json_obj", "json_arr", "array", "map"):
@@ -27,14 +29,14 @@ def written_with_numbers(write: Callable[[Any], VariableValue], value: Any, anno
     return written if converted is value else write(converted)
 
 
-def _codec(annotation: Any) -> TypeCodec:
+def _codec(annotation: object) -> TypeCodec:
     try:
         return codec_for(annotation)
     except UnsupportedAnnotation:  # its values are written by their own types
         return codec_for(Any)
 
 
-def _with_numbers(value: Any, codec: TypeCodec | None) -> Any:
+def _with_numbers(value: object, codec: TypeCodec | None) -> Any:
     """Returns the same object if nothing changes. A record brings its own annotations."""
     members = codec.members if isinstance(codec, UnionCodec) else [codec] if codec else []
     if isinstance(value, bool):

@@ -58,7 +58,7 @@ def storable_bounds(metadata: Iterable[Any]) -> tuple[Any, ...]:
     return (_STORED, *found) if is_checked else ()
 
 
-def is_field_info(value: Any) -> bool:
+def is_field_info(value: object) -> bool:
     """Returns whether this is the result of Pydantic's `Field`."""
     return any(cls.__name__ == "FieldInfo" for cls in type(value).__mro__)
 
@@ -66,7 +66,7 @@ def is_field_info(value: Any) -> bool:
 class _Conditions:
     """The conditions at any depth of an annotation."""
 
-    def __init__(self, annotation: Any) -> None:
+    def __init__(self, annotation: object) -> None:
         self.names: set[str] = set()
         self._known: dict[Any, Check] = {}
         self.check = self._of(annotation)
@@ -99,7 +99,7 @@ class _Conditions:
             hints = {}
         return functools.partial(_check_fields, {name: self._of(each) for name, each in hints.items()})
 
-    def _annotated(self, plain: Any, metadata: list[Any]) -> Check:
+    def _annotated(self, plain: object, metadata: list[Any]) -> Check:
         inner = self._of(plain)
         own = list(filter(_is_condition, metadata))
         if not own or any(type(it).__name__ in _CONVERTING for it in metadata):
@@ -111,7 +111,7 @@ class _Conditions:
         self.names |= {type(it).__name__ for it in own}
         adapter = functools.cache(lambda: _adapter_of_row(plain, own))
 
-        def check(value: Any) -> None:
+        def check(value: object) -> None:
             inner(value)
             try:
                 if value is not None:
@@ -124,14 +124,14 @@ class _Conditions:
         return check
 
 
-def _is_condition(metadata: Any) -> bool:
+def _is_condition(metadata: object) -> bool:
     cls = type(metadata)
     if cls.__name__ == "_PydanticGeneralMetadata" and vars(metadata).keys() == {"union_mode"}:
         return False
     return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC
 
 
-def _adapter_of_row(plain: Any, conditions: list[Any]) -> Any:
+def _adapter_of_row(plain: object, conditions: list[Any]) -> Any:
     """Returns the adapter for a tuple with one such value, because a record itself would refuse the `config`."""
     from pydantic import TypeAdapter
 
@@ -141,17 +141,17 @@ def _adapter_of_row(plain: Any, conditions: list[Any]) -> Any:
     return adapter if adapter.pydantic_complete else _adapter_of_row(Any, conditions)
 
 
-def _accept(value: Any) -> None:
+def _accept(value: object) -> None:
     pass
 
 
-def _class_of(annotation: Any) -> Any:
+def _class_of(annotation: object) -> Any:
     plain = unwrapped(annotation)
     cls = dict if is_typeddict(plain) else get_origin(plain) or plain
     return (int, float) if cls is float else cls if isinstance(cls, type) and cls is not Any else ()
 
 
-def _check_union(members: list[tuple[Any, Check]], value: Any) -> None:
+def _check_union(members: list[tuple[Any, Check]], value: object) -> None:
     mismatches = []
     for cls, check in members:
         try:
@@ -164,14 +164,14 @@ def _check_union(members: list[tuple[Any, Check]], value: Any) -> None:
     return None
 
 
-def _check_part(check: Check, value: Any, name: object) -> None:
+def _check_part(check: Check, value: object, name: object) -> None:
     try:
         check(value)
     except ValueMismatch as mismatch:
         raise mismatch.inside(name) from mismatch.__cause__
 
 
-def _check_items(checks: list[Check], value: Any) -> None:
+def _check_items(checks: list[Check], value: object) -> None:
     if isinstance(value, Collection) and not isinstance(value, (str, bytes)):
         for position, item in enumerate(value):
             _check_part(checks[0], item, position)
@@ -179,7 +179,7 @@ def _check_items(checks: list[Check], value: Any) -> None:
                 _check_part(checks[-1], value[item], item)
 
 
-def _check_fields(checks: dict[Any, Check], value: Any) -> None:
+def _check_fields(checks: dict[Any, Check], value: object) -> None:
     for name, check in checks.items():
         if isinstance(name, int):
             part = value[name] if isinstance(value, (list, tuple)) and name < len(value) else None
@@ -189,12 +189,12 @@ def _check_fields(checks: dict[Any, Check], value: Any) -> None:
             _check_part(check, part, name)
 
 
-def _default_of(record: Any, name: Any) -> Any:
+def _default_of(record: object, name: object) -> Any:
     field = getattr(record, "__dataclass_fields__", {}).get(name)
     return getattr(record, "_field_defaults", {}).get(name) if field is None else field.default
 
 
-def _is_default(value: Any, default: Any) -> bool:
+def _is_default(value: object, default: object) -> bool:
     """Returns whether a value is a default, which Pydantic does not check either."""
     return type(value) is type(default) and bool(value == default)
 
@@ -202,7 +202,7 @@ def _is_default(value: Any, default: Any) -> bool:
 _cached = functools.lru_cache(maxsize=1024)(_Conditions)
 
 
-def _conditions_of(annotation: Any) -> _Conditions:
+def _conditions_of(annotation: object) -> _Conditions:
     try:
         return _cached(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
@@ -219,7 +219,7 @@ def has_own_code(parameter: Parameter) -> bool:
     return not _conditions_of(parameter.annotation).names.isdisjoint(_CODE)
 
 
-def require_conditions(value: Any, parameter: Parameter) -> None:
+def require_conditions(value: object, parameter: Parameter) -> None:
     """Raises ValueMismatch if a converted argument breaks a condition. Its path begins with the parameter."""
     conditions = _conditions_of(parameter.annotation)
     if conditions.names and not _is_default(value, parameter.default):

@@ -57,7 +57,7 @@ def message_of(content: Any) -> VariableValue:
     return json_value(content)
 
 
-def as_sent(content: Any) -> Any:
+def as_sent(content: object) -> Any:
     """Returns what a run gets for the content that a client sends. Raises SerdeException."""
     try:
         return content if type(content) is NotedContent else content_of(send_content(content))
@@ -65,7 +65,7 @@ def as_sent(content: Any) -> Any:
         raise SerdeException(f"Error when serializing value: {error}") from error
 
 
-def read_data(content: Any, annotation: Any, what: str, rules: Rules = ARGUMENT_RULES) -> Any:
+def read_data(content: object, annotation: object, what: str, rules: Rules = ARGUMENT_RULES) -> Any:
     """Returns a content as a value of the annotated type. Raises SerdeException, whose text begins with `what`."""
     data, notes = content if type(content) is NotedContent else (content, b"")
     expected = _type_of(annotation)
@@ -85,14 +85,14 @@ def read_data(content: Any, annotation: Any, what: str, rules: Rules = ARGUMENT_
     return value
 
 
-def _type_of(annotation: Any) -> Type:
+def _type_of(annotation: object) -> Type:
     try:
         return type_of(annotation)
     except UnsupportedAnnotation:  # its codec is the only check
         return ANY
 
 
-def _allows_none(annotation: Any, expected: Type) -> bool:
+def _allows_none(annotation: object, expected: Type) -> bool:
     return expected.may_be_none and (expected is not ANY or not isinstance(annotation, type))
 
 

@@ -40,7 +40,7 @@ class Difference(NamedTuple):
     after: Any
 
 
-def differences(before: Any, after: Any) -> Sequence[Difference]:
+def differences(before: object, after: object) -> Sequence[Difference]:
     """Returns all differences, each before those in its parts. The name of a fixed time zone is not compared."""
     cls = type(before)
     if cls is type(after):
@@ -50,7 +50,7 @@ def differences(before: Any, after: Any) -> Sequence[Difference]:
     return (Difference((), before, after), *(each for each in _in_content(before, after) if each.path))
 
 
-def _in_content(before: Any, after: Any) -> Sequence[Difference]:
+def _in_content(before: object, after: object) -> Sequence[Difference]:
     parts: Iterable[tuple[Any, Any, Any]]
     if (names := field_names(type(before))) is not None and has_same_origin(before, after):  # type: ignore[arg-type]
         parts = _attributes(before, after, names)
@@ -71,12 +71,12 @@ def _in_content(before: Any, after: Any) -> Sequence[Difference]:
     return found
 
 
-def has_same_origin(before: Any, after: Any) -> bool:
+def has_same_origin(before: object, after: object) -> bool:
     """Returns whether two values have the same class, apart from the type arguments of a generic model."""
     return type(before) is type(after) or origin_of(type(before)) is origin_of(type(after))
 
 
-def is_equal(before: Any, after: Any) -> bool:
+def is_equal(before: object, after: object) -> bool:
     """Returns whether two values without parts are the same, apart from their classes."""
     if isinstance(before, float) and isinstance(after, float):
         return before.hex() == after.hex()
@@ -102,7 +102,7 @@ def field_names(cls: Any) -> tuple[str, ...] | None:
     return tuple(field.name for field in dataclasses.fields(cls)) if is_dataclass else None
 
 
-def _attributes(before: Any, after: Any, names: Iterable[str]) -> Iterator[tuple[str, Any, Any]]:
+def _attributes(before: object, after: object, names: Iterable[str]) -> Iterator[tuple[str, Any, Any]]:
     """Yields the fields of two records, and the extra fields and private attributes of models."""
     for name in names:
         yield name, getattr(before, name, MISSING), getattr(after, name, MISSING)

@@ -13,7 +13,7 @@ from littlehorse.values.converter.json_values import is_record, json_text
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 
-def with_varying_defaults(stored: VariableValue, value: Any, codec: TypeCodec) -> VariableValue | None:
+def with_varying_defaults(stored: VariableValue, value: object, codec: TypeCodec) -> VariableValue | None:
     """Returns what a `value` was read from, with its varying defaults; None if it has none.
 
     Other defaults stay omitted, because they may be secret settings. Raises what `json_text` raises.
@@ -24,7 +24,7 @@ def with_varying_defaults(stored: VariableValue, value: Any, codec: TypeCodec) -
     return completed if _complete(completed, {WRAPPER: value} if is_wrapped else value) else None
 
 
-def _complete(stored: VariableValue, value: Any) -> bool:
+def _complete(stored: VariableValue, value: object) -> bool:
     if (case := stored.WhichOneof("value")) in ("json_obj", "json_arr"):
         if is_changed := _complete_json(data := json.loads(getattr(stored, case)), value):
             setattr(stored, case, json_text(data))
@@ -33,7 +33,7 @@ def _complete(stored: VariableValue, value: Any) -> bool:
     return sum(map(_complete, parts, _items(value))) > 0
 
 
-def _items(value: Any) -> Iterable[Any]:
+def _items(value: object) -> Iterable[Any]:
     return value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
 
 

@@ -23,7 +23,7 @@ class RejectedResult(Unstorable):
 
     consequence = "The task has had its effect, and need not run again: `lh runs rescue RUN --result VALUE`"
 
-    def __init__(self, reason: object, result: Any = None) -> None:
+    def __init__(self, reason: object, result: object = None) -> None:
         super().__init__(reason)
         self._shown = _shown(result)
 
@@ -31,7 +31,7 @@ class RejectedResult(Unstorable):
         return f"{super().__str__()}. {self.consequence}. It has returned {self._shown}"
 
 
-def _shown(result: Any) -> str:
+def _shown(result: object) -> str:
     """Returns the `repr` of a value, with a description in place of each part whose own one fails."""
     writer = reprlib.Repr()
     writer.maxlevel = 8
@@ -44,7 +44,7 @@ def _shown(result: Any) -> str:
     return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}..."
 
 
-def is_checked(annotation: Any) -> bool:
+def is_checked(annotation: object) -> bool:
     """Returns whether an annotation determines how its values are read from their JSON alone."""
     try:
         return annotation not in (Signature.empty, None, NoneType) and bool(codec_for(annotation))
@@ -52,7 +52,7 @@ def is_checked(annotation: Any) -> bool:
         return False
 
 
-def classes_with_validators(annotation: Any) -> set[Any]:
+def classes_with_validators(annotation: object) -> set[Any]:
     """Returns the classes of the records in an annotation whose own code runs when they are read."""
     try:
         return _classes_with_validators(type_of(annotation))

@@ -80,7 +80,7 @@ def may_have_rows(annotations: Iterable[Any]) -> bool:
     return any(cls is object or hasattr(cls, ORM.base_attribute) or records.is_plain_class(cls) for cls in classes)
 
 
-def _call_with(variable: ContextVar[Any], value: object, function: Callable[..., T], *arguments: Any) -> T:
+def _call_with(variable: ContextVar[Any], value: object, function: Callable[..., T], *arguments: object) -> T:
     token = variable.set(value)
     try:
         return function(*arguments)
@@ -97,7 +97,7 @@ class SentRows:
     def __init__(self) -> None:
         self._tickets = rows.RowNumbers()
 
-    def write(self, writer: Callable[..., T], *arguments: Any) -> T:
+    def write(self, writer: Callable[..., T], *arguments: object) -> T:
         """Calls a writer, whose rows get tickets."""
         return _call_with(rows.sent_tickets, self._tickets, writer, *arguments)
 
@@ -193,7 +193,7 @@ class ReceivedRows:
         if changes:
             orm().apply_report(changes, self.saved, self.updates, not has_failed)
 
-    def read(self, reader: Callable[..., T], *arguments: Any) -> T:
+    def read(self, reader: Callable[..., T], *arguments: object) -> T:
         """Calls a reader, and watches the rows with tickets that it creates."""
         value = _call_with(rows.received_tickets, self._rows, reader, *arguments)
         if self._rows:
@@ -275,6 +275,6 @@ class ReceivedRows:
         return _with_other_notes(result, encode_notes(kind, note)).SerializeToString()
 
 
-def _embed(value: Any, describer: Describer) -> list[Any]:
+def _embed(value: object, describer: Describer) -> list[Any]:
     data = json_data(value)
     return [data, describer.describe(value, Part(data, ANYTHING, data))]

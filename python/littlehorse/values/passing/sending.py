@@ -76,7 +76,7 @@ def read_noted(
 class Sender:
     """Writes the values of an annotation for one border. `what` names them in errors."""
 
-    def __init__(self, annotation: Any, what: str, border: Border) -> None:
+    def __init__(self, annotation: object, what: str, border: Border) -> None:
         self._has_annotation = annotation is not Signature.empty
         self._annotation = annotation if self._has_annotation else Any
         self._what = what
@@ -86,7 +86,7 @@ class Sender:
         self._writer = JsonWriter(border.value.computed_fields)
         self._rules = border.value.rules
 
-    def send(self, value: Any, declared: TypeDefinition | None = None) -> VariableValue:
+    def send(self, value: object, declared: TypeDefinition | None = None) -> VariableValue:
         """Returns a value with its notes. A TaskDef may have `declared` another type. Raises Unstorable."""
         if value is None:
             return VariableValue()
@@ -103,7 +103,7 @@ class Sender:
         except _CONVERSION_ERRORS as error:
             raise Unstorable(f"{self._what} cannot be stored: {error}") from error
 
-    def _message(self, value: Any, declared: TypeDefinition | None) -> VariableValue:
+    def _message(self, value: object, declared: TypeDefinition | None) -> VariableValue:
         if is_wrapped(self._codec):
             return json_message({WRAPPER: self._writer.data(value)})
         if self._border is Border.RUN_RESULT:
@@ -120,7 +120,7 @@ class Sender:
 
 
 def _with_notes(
-    value: Any, message: VariableValue, codec: TypeCodec, describer: Describer, rules: Rules
+    value: object, message: VariableValue, codec: TypeCodec, describer: Describer, rules: Rules
 ) -> VariableValue:
     """Adds the notes of a value to its message, after trying them. Raises Unpassable."""
     note = describer.describe_whole(value, whole_part(message, codec, codec.read))
@@ -170,7 +170,7 @@ def _misfits(value: Any, written: VariableValue, definition: TypeDefinition, pat
         yield f"has a value of the class {type(value).__qualname__}{place}: convert it, or change the annotation"
 
 
-def send_unannotated(value: Any, declared: TypeDefinition, what: str) -> VariableValue:
+def send_unannotated(value: object, declared: TypeDefinition, what: str) -> VariableValue:
     """Returns the result of a task without an annotation. Raises Unstorable."""
     try:
         return _send_as_before(value, declared, Border.UNANNOTATED_RESULT)
@@ -178,7 +178,7 @@ def send_unannotated(value: Any, declared: TypeDefinition, what: str) -> Variabl
         raise Unstorable(f"{what}{', ' if getattr(error, 'path', '') else ': '}{error}") from error
 
 
-def send_content(value: Any, declared: TypeDefinition = _NO_TYPE) -> VariableValue:
+def send_content(value: object, declared: TypeDefinition = _NO_TYPE) -> VariableValue:
     """Returns a value for a receiver whose annotation is unknown: an event, a reply, or an input that is given by name.
 
     Raises SerdeException, TypeError or ValueError.
@@ -188,7 +188,7 @@ def send_content(value: Any, declared: TypeDefinition = _NO_TYPE) -> VariableVal
     return _send_as_before(value, declared, Border.CONTENT)
 
 
-def send_from_workflow(value: Any) -> VariableValue:
+def send_from_workflow(value: object) -> VariableValue:
     """Like `send_content`, but structs and the messages of the contract are JSON too."""
     is_native = isinstance(value, (VariableValue, WfRunId)) or is_lh_struct(type(value))
     return json_value(value) if is_native else send_content(value)
@@ -225,14 +225,14 @@ def _is_sendable_without_notes(value: object, declared: TypeDefinition) -> bool:
     return True
 
 
-def default_value(value: Any, annotation: Any, declared: TypeDefinition) -> VariableValue:
+def default_value(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
     """Returns the default of a parameter for its definition. Raises SerdeException, TypeError or ValueError."""
     if is_checked(annotation) or not is_passable(annotation):  # in the spelling of all releases
         return value_writer(annotation, declared)(value)
     return Sender(annotation, "it", Border.PARAMETER).send(value)
 
 
-def send_to_other_program(value: Any, annotation: Any, declared: TypeDefinition) -> VariableValue:
+def send_to_other_program(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
     """Returns an argument of an external task: the contract's value alone, with its secrets. Raises ValueError."""
     writer = JsonWriter(
         Border.OTHER_LANGUAGE.value.computed_fields, shows_secrets=has_secrets(annotation), uses_aliases=True

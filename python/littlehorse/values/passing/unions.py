@@ -25,12 +25,12 @@ def has_generated_init(cls: Any) -> bool:
     return getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
 
 
-def has_own_constructor(cls: Any) -> bool:
+def has_own_constructor(cls: object) -> bool:
     """Returns whether the constructor of a dataclass does more than to assign its fields."""
     return not has_generated_init(cls) or hasattr(cls, "__post_init__")
 
 
-def unions_in(annotation: Any) -> Iterator[list[Any]]:
+def unions_in(annotation: object) -> Iterator[list[Any]]:
     """Yields the members of an annotation, and those of the items of its containers."""
     pending, seen = [annotation], []
     while pending:
@@ -60,7 +60,7 @@ def _require_distinct_in(record: Any) -> None:
                 pending += ((each, has_rules) for each in sorted(records, key=repr))
 
 
-def require_distinct_members(annotation: Any) -> None:
+def require_distinct_members(annotation: object) -> None:
     """Raises UnsupportedAnnotation if a record in an annotation has a union that loses one of its members."""
     for member in itertools.chain.from_iterable(unions_in(annotation)):
         if isinstance(member, type):
@@ -83,7 +83,7 @@ def _may_choose_members(cls: Any) -> bool:
     return "'tagged-union'" in repr(cls.__pydantic_core_schema__) or bool(cls.model_config.get("use_enum_values"))
 
 
-def _look_the_same(first: Any, second: Any) -> bool:
+def _look_the_same(first: object, second: object) -> bool:
     if not (isinstance(first, type) and isinstance(second, type)) or first is second:
         return False
     if issubclass(first, Enum) and issubclass(second, Enum):

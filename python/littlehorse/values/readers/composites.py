@@ -41,7 +41,7 @@ _JSON_TYPES: dict[VariableType, tuple[type, ...]] = {
 
 
 def typed_value(
-    content: Any, declared: TypeDefinition, primitive: Primitive, struct_defs: StructDefs | None
+    content: object, declared: TypeDefinition, primitive: Primitive, struct_defs: StructDefs | None
 ) -> VariableValue:
     """Converts JSON content to a value of the declared type. Raises ValueError that names the path of a mismatch."""
     return _Reader(primitive, struct_defs).value(content, declared, _ROOT)
@@ -68,7 +68,7 @@ class _Reader:
         self._primitive = primitive
         self._struct_defs = struct_defs
 
-    def value(self, content: Any, declared: TypeDefinition, path: str) -> VariableValue:
+    def value(self, content: object, declared: TypeDefinition, path: str) -> VariableValue:
         if content is None:
             return VariableValue()
         kind = declared.WhichOneof("defined_type")
@@ -83,7 +83,7 @@ class _Reader:
             return VariableValue(struct=Struct(struct=struct))
         return self._scalar(content, declared.primitive_type, path)
 
-    def _array(self, content: Any, declared: TypeDefinition, path: str) -> Array:
+    def _array(self, content: object, declared: TypeDefinition, path: str) -> Array:
         element = declared.inline_array_def.array_type
         items = _expect(content, list, path, "an array, e.g. [1, 2]")
         return Array(
@@ -91,7 +91,7 @@ class _Reader:
             element_type=element,
         )
 
-    def _map(self, content: Any, declared: TypeDefinition, path: str) -> Map:
+    def _map(self, content: object, declared: TypeDefinition, path: str) -> Map:
         types = declared.inline_map_def
         pairs = _expect(content, dict, path, 'an object, e.g. {"a": 1}')
         entries, owner = [], "" if path == _ROOT else f" of {path}"
@@ -105,13 +105,13 @@ class _Reader:
             entries.append(Map.Entry(key=name, value=self.value(item, types.value_type, item_path)))
         return Map(entries=entries, map_type=types)
 
-    def _struct(self, content: Any, id: StructDefId, path: str) -> Struct:
+    def _struct(self, content: object, id: StructDefId, path: str) -> Struct:
         if self._struct_defs is None:
             raise ValueError(f"only the server knows the fields of {id.name}: use an SDK")
         fields = self._struct_defs(id).struct_def.fields
         return Struct(struct_def_id=id, struct=self._fields(content, fields, path))
 
-    def _fields(self, content: Any, declared: Mapping[str, StructFieldDef], path: str) -> InlineStruct:
+    def _fields(self, content: object, declared: Mapping[str, StructFieldDef], path: str) -> InlineStruct:
         given = _expect(content, dict, path, 'an object, e.g. {"a": 1}')
         fields = {}
         for name, item in given.items():
@@ -122,7 +122,7 @@ class _Reader:
             fields[name] = StructField(value=self.value(item, declared[name].field_type, f"{path}.{name}"))
         return InlineStruct(fields=fields)
 
-    def _scalar(self, content: Any, kind: VariableType, path: str) -> VariableValue:
+    def _scalar(self, content: object, kind: VariableType, path: str) -> VariableValue:
         """Parses strings like text from the command line. Other JSON types must match the declared type."""
         if isinstance(content, str):
             return self._read(content, kind, path)
@@ -150,7 +150,7 @@ def _subject(path: str) -> str:
     return "it" if path == _ROOT else path
 
 
-def _expect(content: Any, kind: type, path: str, expected: str) -> Any:
+def _expect(content: object, kind: type, path: str, expected: str) -> Any:
     if not isinstance(content, kind):
         raise ValueError(f"{_subject(path)} is not {expected}")
     return content

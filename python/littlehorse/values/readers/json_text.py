@@ -36,7 +36,7 @@ def read_json(text: str, *, is_file: bool = False) -> Any:
         raise ValueError("its brackets are nested too deeply") from error
 
 
-def write_json(content: Any) -> str:
+def write_json(content: object) -> str:
     """Returns the JSON text of what `read_json` has returned. Numbers keep all their digits."""
     if isinstance(content, dict):
         return "{" + ", ".join(f"{write_json(str(name))}: {write_json(it)}" for name, it in content.items()) + "}"

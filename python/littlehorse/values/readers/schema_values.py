@@ -49,7 +49,7 @@ def allows_null(schema: Schema, root: Schema) -> bool:
     return bool(json_types(schema, root) & {"null", "any"})
 
 
-def is_wrapper(content: Any) -> bool:
+def is_wrapper(content: object) -> bool:
     """Returns whether JSON may be the stored form of a union without a common type."""
     return isinstance(content, dict) and content.keys() == {WRAPPER}
 
@@ -80,7 +80,7 @@ def sent_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
     return VariableValue(**{"double" if isinstance(content, float) else type(content).__name__: content})
 
 
-def _supported_json(content: Any) -> str:
+def _supported_json(content: object) -> str:
     try:
         require_supported(text := write_json(content))
     except ValueError:
@@ -166,7 +166,7 @@ def screened(
     return kept if kind == "object" else list(kept.values())
 
 
-def _is_misspelled(name: str, record: Schema, content: Any) -> bool:
+def _is_misspelled(name: str, record: Schema, content: object) -> bool:
     """Returns whether a name differs from that of an omitted field only in case, `_` or `-`."""
     given, *omitted = (
         it.replace("_", "").replace("-", "").lower() for it in (name, *record["properties"].keys() - content)
@@ -193,7 +193,7 @@ def field_type(schema: Schema, root: Schema) -> VariableType:
     return next((kind for kind, included in _FIELD_TYPES.items() if types and types <= included), VariableType.STR)
 
 
-def answer_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
+def answer_value(content: object, schema: Schema, root: Schema) -> VariableValue:
     """Returns JSON as the result of a field of a form. Raises ValueMismatch."""
     if content is None and allows_null(schema, root):
         return VariableValue()
@@ -211,7 +211,7 @@ def answer_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
     return value
 
 
-def answer_content(content: Any, schema: Schema, root: Schema) -> Any:
+def answer_content(content: object, schema: Schema, root: Schema) -> Any:
     """Returns the JSON of what such a field has saved. Text that is no JSON stays as it is."""
     try:
         return read_json(content) if isinstance(content, str) and not is_text(schema, root) else content

@@ -6,7 +6,6 @@ import base64
 import binascii
 import contextlib
 from collections.abc import Callable
-from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
@@ -39,7 +38,7 @@ def _untyped(text: str) -> VariableValue:
     return _primitive(text, VariableType.STR)
 
 
-def json_value(content: Any, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
+def json_value(content: object, declared: TypeDefinition, struct_defs: StructDefs | None = None) -> VariableValue:
     """Converts parsed JSON to a value of this type. Raises ValueError that contains only the reason."""
     return typed_value(content, declared, _primitive, struct_defs)
 

@@ -38,11 +38,11 @@ class TypeForm:
     serves_exceptions: bool = True
     """False if the attributes of a raised exception must not use it."""
 
-    def details(self, value: Any) -> Any:
+    def details(self, value: object) -> Any:
         """Returns the details of a value, or None."""
         return None if self.details_of is None else self.details_of(value)
 
-    def build(self, data: Any, details: Any = None) -> Any:
+    def build(self, data: object, details: object = None) -> Any:
         """Reverses `to_data` and `details`. Raises whatever `from_data` raises."""
         if self.from_data is None:
             return data
@@ -65,7 +65,7 @@ def add_later_form(
     cls: type,
     to_data: Callable[[Any], Any],
     from_data: Callable[..., Any] | None,
-    data_annotation: Any,
+    data_annotation: object,
     details_of: Callable[[Any], Any] | None = None,
 ) -> None:
     """Registers a form that `is_later_addition`, as each further one of ours must be."""

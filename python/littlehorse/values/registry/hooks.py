@@ -70,7 +70,7 @@ class Orm(Protocol):
     def entry_of(self, row: object, number_of: Callable[[object], int], is_in_json: bool, /) -> Mapping[str, object]:
         """Returns all that the JSON of a value does not say about a row."""
 
-    def link(self, table: Any, rows: dict[int, object], /) -> None:
+    def link(self, table: object, rows: dict[int, object], /) -> None:
         """Applies such entries to the rows that have been read."""
 
     # The rows in a run's state

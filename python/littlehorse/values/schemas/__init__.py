@@ -21,7 +21,7 @@ from littlehorse.values.schemas.builder import SchemaBuilder
 NameOf = Callable[[Parameter], str]
 
 
-def schema_of(annotation: Any, has_defaults: bool = True) -> Schema:
+def schema_of(annotation: object, has_defaults: bool = True) -> Schema:
     """Returns the schema of an annotation; an empty one if it accepts any value."""
     builder = SchemaBuilder(has_defaults)
     return builder.complete(builder.schema(annotation))
@@ -50,7 +50,7 @@ def _with_zone(schema: Schema) -> Schema:
     return schema | ({FORMAT_BOUNDS: {"hasZone": True} | schema.get(FORMAT_BOUNDS, {})} if is_time else {})
 
 
-def record_schema_of(cls: Any) -> Schema:
+def record_schema_of(cls: object) -> Schema:
     """Returns the schema of a dataclass or a model with its properties at the top."""
     schema = schema_of(cls)
     return {**resolved(schema, schema), "$defs": schema["$defs"]} if "$ref" in schema else schema
@@ -78,7 +78,7 @@ def function_schemas(
     }
 
 
-def attributes_of_structs(annotation: Any) -> dict[str, dict[str, str]]:
+def attributes_of_structs(annotation: object) -> dict[str, dict[str, str]]:
     """Returns the attributes of the Structs inside the containers of a result, by StructDef and field (03/E-1761)."""
     found, pending = dict[str, dict[str, str]](), [annotation]
     is_container = any(get_args(each) for each in members_of(annotation))
@@ -90,7 +90,7 @@ def attributes_of_structs(annotation: Any) -> dict[str, dict[str, str]]:
     return found
 
 
-def _wrapping(annotation: Any) -> Schema:
+def _wrapping(annotation: object) -> Schema:
     is_known = is_passable(annotation) and annotation is not Signature.empty
     return {WRAPPED: True} if is_known and is_wrapped(full_codec_for(annotation)) else {}
 

@@ -56,7 +56,7 @@ def constrained(schema: Schema, metadata: list[Any], config: Mapping[str, Any]) 
     return schema
 
 
-def notes(title: Any, description: Any, is_multiline: Any) -> Schema:
+def notes(title: object, description: object, is_multiline: object) -> Schema:
     """Returns the keywords that tell people about a field."""
     texts = {"title": title, "description": description}
     found: Schema = {keyword: text for keyword, text in texts.items() if text and isinstance(text, str)}

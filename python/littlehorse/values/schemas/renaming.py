@@ -39,7 +39,7 @@ class Renaming(Comparison):
             for entry in value.map.entries:
                 self.apply(entry.value, ours, theirs)
 
-    def renamed(self, data: Any, writer: Schema, reader: Schema) -> Any:
+    def renamed(self, data: object, writer: Schema, reader: Schema) -> Any:
         """Returns JSON data with the names of the reader."""
         if not (writer and reader and isinstance(data, (list, dict))):
             return data
@@ -56,7 +56,7 @@ class Renaming(Comparison):
             renamed[name if is_kept else new] = self.renamed(data[name], _field(ours, name), field)
         return renamed
 
-    def _members(self, data: Any, writer: Schema, reader: Schema) -> tuple[Schema, Schema]:
+    def _members(self, data: object, writer: Schema, reader: Schema) -> tuple[Schema, Schema]:
         """Returns the alternative by which a list or an object was written, and the one by which it is read."""
         kind = "array" if isinstance(data, list) else "object"
         members = [each for each in members_of(writer, self.writer) if each.get("type") == kind]
@@ -69,7 +69,7 @@ def _field(schema: Schema, name: str) -> Schema:
     return found
 
 
-def _distance(data: Any, member: Schema) -> tuple[int, int]:
+def _distance(data: object, member: Schema) -> tuple[int, int]:
     """Returns the numbers of the tags and of the field names in which data differs from an alternative."""
     if not isinstance(data, dict) or "properties" not in member:
         return 0, 1
