@@ -15,7 +15,7 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
 | `variables.py`, `rendering.py` | show the locals of the workflow function as Variables, and apply corrections |
 | `shortcuts.py` | allows the server to continue by itself, and catches up with it |
-| `masks.py`, `field_masks.py` | decide which values clients must not see |
+| `masks/` | decides which values clients must not see |
 | `call_trace.py`, `log.py` | report what people see of a run: how its calls are nested, and what it has logged |
 | `repairs.py` | the worker's part of rescues and reruns |
 | `unstorable.py` | explains what a run cannot keep across an `await` |

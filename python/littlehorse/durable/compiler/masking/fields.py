@@ -4,7 +4,7 @@
     await charge(order)                         # is `=order`, and keeps its masked fields
     await log(str(order))                       # derives from all of `order`
 
-Only a run knows which of these fields have secrets, and whether they are fields at all (`activation/field_masks.py`).
+Only a run knows which of these fields have secrets, and whether they are fields at all (`activation/masks/fields.py`).
 """
 
 from __future__ import annotations

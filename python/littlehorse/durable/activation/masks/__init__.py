@@ -22,7 +22,7 @@ from functools import partial
 from typing import Any, cast
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
-from littlehorse.durable.activation.field_masks import fields_read, partial_mask, without_columns
+from littlehorse.durable.activation.masks.fields import fields_read, partial_mask, without_columns
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, ITSELF, Flows, Source
