@@ -141,6 +141,7 @@ add_state_form("opentelemetry.UsedSpan", _UsedSpan, lambda used: [used.span, use
 add_scope("opentelemetry", "use_span", _UsedSpan)
 add_scope("opentelemetry", "start_as_current_span", _started_span)
 
+context.get_current()  # earlier releases create their variable at its first use
 if (_variable := getattr(context._RUNTIME_CONTEXT, "_current_context", None)) is not None:
     register_context_variable(_variable, "opentelemetry.context")
 

@@ -290,11 +290,12 @@ class _Writer:
         for tag, (base, write, _) in TEXT_FORMS.items():
             if isinstance(value, base):
                 return self._spend([tag, write(value)])
-        for tag, base in () if is_record(cls) else CONTAINERS.items():
+        form = None if is_record(cls) else form_of(cls)
+        is_object = is_record(cls) or (form is not None and not form.serves_exceptions)  # even if it is a dict
+        for tag, base in () if is_object else CONTAINERS.items():
             if isinstance(value, base):
                 items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
                 return [self._spend(tag), *map(self._part, items)]
-        form = None if is_record(cls) else form_of(cls)
         if (
             form is not None
             and form.is_passed
