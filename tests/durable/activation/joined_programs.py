@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import Coroutine
 from typing import Any
 
-from littlehorse.durable import each, on, task, until, workflow
+from littlehorse.durable import each, on, receive, task, until, workflow
 
 LANES = 12
 
@@ -130,3 +130,26 @@ async def with_wrong_call(count: int, is_repeated: bool) -> str:
     except (TypeError, RuntimeError) as error:
         return type(error).__name__
     return ""
+
+
+@workflow(masked="first")
+async def secretive(first: int, count: int) -> int:
+    return len(await each((square(first + number) for number in range(count)), at_once=LANES))
+
+
+def edited(name: str) -> tuple[Any, Any]:
+    """Returns two versions of a workflow."""
+
+    async def before(count: int) -> int:
+        waking = asyncio.create_task(receive("wake"))
+        found = await each((square(number) for number in range(count)), at_once=LANES)
+        waking.cancel()
+        return sum(found)
+
+    async def after(count: int) -> int:
+        waking = asyncio.create_task(receive("wake"))
+        found = await each((square(number) for number in range(count)), at_once=LANES)
+        waking.cancel()
+        return -sum(found)
+
+    return workflow(name=name)(before), workflow(name=name)(after)

@@ -4,16 +4,20 @@ import asyncio
 import random
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from littlehorse.client import Run
 from littlehorse.durable import WorkflowDefinition
+from littlehorse.durable.activation.plan import VersionPlan
+from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import TASK_FAILED, TASK_RUNNING, ListTaskRunsRequest, TaskRun
 from littlehorse.testing import until
+from tests.calls.conftest import tree_of
 from tests.durable.activation import joined_programs as programs
 from tests.durable.activation.joined_programs import BEGUN, DONE, DOWN, HELD, LANES
-from tests.durable.waiting_server import Site, site_with
+from tests.durable.waiting_server import Site, site_at, site_with
 
 SECONDS = 90
 COUNT = 100
@@ -161,6 +165,59 @@ def test_a_rerun_repeats_the_calls_from_its_step_on(site: Site, name: str) -> No
         run = run.rerun(f"{step.thread_run_number}:{step.position}")
         assert run.result(timeout=SECONDS) == squares(60)
         assert sorted(BEGUN) == list(range(first, 60))
+
+
+def test_the_calls_of_a_masked_run_stay_masked(site: Site) -> None:
+    """03/E-2703"""
+    run = site.client.start(programs.secretive, 7000, 40)
+    assert run.result(timeout=SECONDS) == 40
+    inputs = [task.input_variables[0] for task in task_runs(site, run) if task.task_def_id.name == "square"]
+    assert [given.masked for given in inputs] == [True] * 40
+
+
+def test_the_tree_has_all_calls_in_one_group(site: Site) -> None:
+    run = site.client.start(programs.pooled, 40)
+    run.result(timeout=SECONDS)
+    [group] = tree_of(site.client, run).children
+    assert [call.name for call in group.children] == ["square"] * 40
+
+
+def test_a_run_moves_to_another_version_while_it_is_fed(site: Site) -> None:
+    """03/E-2702"""
+    before, after = programs.edited("moved")
+    with site_at(site.server, [before]):
+        run = held_at_gate(site, before, COUNT)
+        Deployment([after]).register(site.config)
+        run.migrate()
+        until(lambda: site.config.stub().GetWfRun(run.wf_run_id).old_wf_spec_versions)
+        HELD.clear()
+        assert run.result(timeout=SECONDS) == -sum(squares(COUNT))
+    assert sorted(BEGUN) == list(range(COUNT))
+
+
+@pytest.mark.parametrize("migrates", [False, True])
+def test_a_run_that_could_not_catch_up_repeats_no_call(site: Site, migrates: bool) -> None:
+    """03/E-2702: its worker cannot read the results after which the server has begun calls."""
+    before, after = programs.edited("fixed" if migrates else "rescued")
+    with site_at(site.server, [before]):
+        run = held_at_gate(site, before, COUNT)
+        with mock.patch.object(VersionPlan, "result_reader", side_effect=ValueError("unreadable")):
+            run.send_event("wake")
+            assert run.wait(SECONDS) == "ERROR"
+        HELD.clear()
+        Deployment([after]).register(site.config)
+        run.rescue(migrate=migrates)
+        assert run.result(timeout=SECONDS) == (-1 if migrates else 1) * sum(squares(COUNT))
+    assert sorted(DONE) == list(range(COUNT))
+
+
+@pytest.mark.slow
+def test_ten_times_the_calls_take_few_more_activations(site: Site) -> None:
+    """03/E-2700, 03/E-2701: the runs are flushed meanwhile, and have archived parts."""
+    for workflow, count, activations_max in ((programs.gathered, 1_000, 2), (programs.pooled, 3_000, 12)):
+        run = site.client.start(workflow, count)
+        assert run.result(timeout=SECONDS) == squares(count)
+        assert activations(site, run) <= activations_max
 
 
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 40))])

@@ -93,15 +93,15 @@ pub(super) fn may_begin_calls(run: &Run) -> bool {
         && activations.postponed.is_empty()
         && activations.written.is_empty()
         && run.history.cancellation.is_none()
-        && whole::pending(run).is_none()
 }
 
 /// Gives the new outcomes in the inbox to their joins, or ends all joins. Returns whether a thread has moved.
 pub(in crate::run) fn take_results(run: &mut Run, context: &mut Context<'_>) -> bool {
+    let is_migrating = whole::pending(run).is_some();
     let activations = activations_mut(run);
     let Some(joins) = &activations.joins else { return false };
     let mut new = activations.inbox.iter().skip(joins.quiet_outcomes as usize).flat_map(|pending| &pending.outcome);
-    if activations.is_due || new.any(|outcome| outcome.kind() != Kind::Finished) {
+    if activations.is_due || is_migrating || new.any(|outcome| outcome.kind() != Kind::Finished) {
         activations.joins = None;
     }
     let mut has_moved = false;
