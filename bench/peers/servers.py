@@ -24,6 +24,8 @@ RESTATE_PACKAGES = {
 }
 FOLDER = Path(__file__).parent
 READY_SECONDS = 60.0
+RESTATE_SETTLING_SECONDS = 30.0
+"""A new cluster still reconfigures its logs some 15 s after its start, which would disturb a trial."""
 
 
 @dataclass(frozen=True)
@@ -58,6 +60,8 @@ def running_restate(out: Path, partitions: int, nodes: int = 1) -> Iterator[Rest
             stack.callback(started[-1][0].kill)  # without its majority, the last node would take a minute to stop
         ingresses = [_restate_address(process, log, "http-ingress-server") for process, log in started]
         admin = _restate_address(*started[0], "admin-api-server")
+        if nodes > 1:
+            time.sleep(RESTATE_SETTLING_SECONDS)
         yield RestateServer(ingresses[0], admin, tuple(process.pid for process, _ in started))
 
 
