@@ -163,7 +163,7 @@ CASES: dict[str, Case] = {
     "batch": Case(partial(python.workflow, "batch"), AGAINST_PEERS),
     "fan_out": Case(partial(python.workflow, "fan_out"), AGAINST_PEERS),
     "order_replicated": Case(
-        python.replicated,
+        production.replicated,
         (*AGAINST_RESTATE, Figure("syncs_per_run", ""), Figure("server_cpu_ratio_to_one", ""), *DELAY),
     ),
     "order_secured": Case(production.secured, AGAINST_PLAIN),

@@ -1,11 +1,11 @@
-"""Runs the cases `order_secured` and `order_cluster`: the real order with TLS and tokens, ÷ the same without them."""
+"""Runs the cases `order_secured`, `order_cluster` and `order_replicated`: the real order as it is deployed."""
 
 import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 
 from bench.cases.cluster import SERVERS, SHARDS, three_servers
-from bench.peers.python import application_on, compare, own_application
+from bench.peers.python import application_on, compare, own_application, tuned_restate
 from bench.server import running_server
 from bench.setting import Setting
 from bench.summary import Summary
@@ -32,6 +32,18 @@ def cluster(setting: Setting) -> Summary:
     ):
         sides = {"own": application_on(servers, setting, environment), "plain": plain}
         return compare("order", sides, setting) | {"replication_factor": SERVERS}
+
+
+def replicated(setting: Setting) -> Summary:
+    """Compares the order on three servers with three nodes of Restate, and with one server."""
+    setting = replace(setting, shards=SHARDS)
+    with (
+        tuned_restate("order", setting, nodes=SERVERS) as restate,
+        three_servers(setting) as servers,
+        own_application(setting) as one,
+    ):
+        sides = {"restate": restate, "own": application_on(servers, setting), "one": one}
+        return compare("order", sides, setting, with_single_runs=True) | {"replication_factor": SERVERS}
 
 
 @contextlib.contextmanager

@@ -16,7 +16,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from bench.cases.cluster import SERVERS, SHARDS, three_servers
 from bench.cases.throughput import alternate
 from bench.peers.programs import variant
 from bench.peers.servers import await_line, peers_python, run, running, running_postgres, running_redis, running_restate
@@ -66,7 +65,7 @@ def workflow(load: str, setting: Setting) -> Summary:
     """Compares a realistic workflow with Restate and with DBOS."""
     with (
         _tuned_dbos(load, setting) as dbos,
-        _tuned_restate(load, setting) as restate,
+        tuned_restate(load, setting) as restate,
         own_application(setting) as own,
     ):
         return compare(load, {"restate": restate, "own": own, "dbos": dbos}, setting, with_single_runs=True)
@@ -75,20 +74,8 @@ def workflow(load: str, setting: Setting) -> Summary:
 def order_variant(name: str, setting: Setting) -> Summary:
     """Compares a variant of the order (`programs/variant.py`) with Restate."""
     environment = {variant.VARIABLE: name}
-    with _tuned_restate("order", setting, environment) as restate, own_application(setting) as own:
+    with tuned_restate("order", setting, environment) as restate, own_application(setting) as own:
         return compare("order", {"own": replace(own, environment=environment), "restate": restate}, setting)
-
-
-def replicated(setting: Setting) -> Summary:
-    """Compares the order on three servers with three nodes of Restate, and with one server."""
-    setting = replace(setting, shards=SHARDS)
-    with (
-        _tuned_restate("order", setting, nodes=SERVERS) as restate,
-        three_servers(setting) as servers,
-        own_application(setting) as one,
-    ):
-        sides = {"restate": restate, "own": application_on(servers, setting), "one": one}
-        return compare("order", sides, setting, with_single_runs=True) | {"replication_factor": SERVERS}
 
 
 def three_workers(setting: Setting) -> Summary:
@@ -105,7 +92,7 @@ def alone(load: str, setting: Setting) -> Summary:
 
 def steps(setting: Setting) -> Summary:
     """Compares chains of ten steps with Restate."""
-    with _tuned_restate("steps", setting) as restate, own_application(setting) as own:
+    with tuned_restate("steps", setting) as restate, own_application(setting) as own:
         return compare("steps", {"own": own, "restate": restate}, setting)
 
 
@@ -139,9 +126,10 @@ def application_on(servers: list[Server], setting: Setting, environment: Mapping
     return Application("own", python, address, address, process_ids, environment, metrics_urls=urls)
 
 
-def _tuned_restate(
+def tuned_restate(
     load: str, setting: Setting, environment: Mapping[str, str] = {}, nodes: int = 1
 ) -> contextlib.AbstractContextManager[Application]:
+    """Starts Restate with the number of partitions that serves a load fastest."""
     python = peers_python(setting.out)
 
     @contextlib.contextmanager
