@@ -103,6 +103,11 @@ pub enum HistoryEvent {
         /// Number of the attempt.
         attempt: usize,
     },
+    /// The worker of a task has lost contact, so that its late word may continue a run that has failed.
+    Silent {
+        /// The run of the task.
+        run: String,
+    },
     /// A confirmed heartbeat still permits a worker to continue an attempt.
     Holding {
         /// The TaskRun, as in `Delivered`.
@@ -449,6 +454,18 @@ pub struct AttemptView {
     pub end_ms: Option<i64>,
     /// Its output or error message.
     pub token: Option<String>,
+}
+
+impl AttemptView {
+    /// Returns whether no worker has executed it, because it has the late result of an earlier attempt (04/E-2811).
+    pub fn is_adopted(&self) -> bool {
+        self.worker == "late report"
+    }
+
+    /// Returns whether it has timed out with a worker whose late word counts.
+    pub fn takes_late_word(&self) -> bool {
+        self.status == "TASK_TIMEOUT" && self.worker.starts_with("settling")
+    }
 }
 
 /// Returns whether a WfRun, ThreadRun or NodeRun with this status never changes its status again.

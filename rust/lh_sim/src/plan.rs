@@ -29,6 +29,8 @@ pub struct Plan {
     pub moves_slots: bool,
     /// Whether most WfSpecs are scripted workflows, which workers execute in activations.
     pub has_scripts: bool,
+    /// Number of further workers that lose contact with each task.
+    pub late_workers: u64,
     /// Mean time between two pauses of a server, in ms.
     pub pause_ms: Option<u64>,
     /// Largest initial offset of a server's clock, in ms.
@@ -108,6 +110,7 @@ impl Plan {
             moves_replicas: false,
             moves_slots: false,
             has_scripts: false,
+            late_workers: 0,
             pause_ms: None,
             skew_ms: 0,
             drift_ppm: 0,

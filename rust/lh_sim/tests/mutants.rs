@@ -20,6 +20,9 @@ fn planted_bugs_are_found() {
         CommitWithoutQuorum,
         ParkedMessageLost,
         LaterClaimSettled,
+        LateResultTakenForNeverBegun,
+        LateResultLostByRescue,
+        LateResultEndsRunningRetry,
     ] {
         let found = (1..=SEEDS).find(|seed| !run::run_mutant(*seed, mutant).violations.is_empty());
         assert!(found.is_some(), "{mutant:?} is not found in {SEEDS} seeds");

@@ -81,6 +81,19 @@ fn no_seed_with_activations_finds_a_violation() {
     }
 }
 
+/// The same while words come late, with and without activations, and while runs move (I28; 04/E-2810 to E-2812).
+#[test]
+fn no_seed_with_late_words_finds_a_violation() {
+    let mut late_results = 0;
+    for (has_scripts, moves_slots) in [(true, false), (true, true), (false, true)] {
+        let scenario = Scenario { has_late_words: true, has_scripts, moves_slots, ..Scenario::of(1) };
+        let report = run::run(3, scenario);
+        assert!(report.violations.is_empty(), "{scenario:?}: {:?}", report.violations);
+        late_results += report.coverage.late_results;
+    }
+    assert!(late_results > 0, "the seeds did something");
+}
+
 /// Fault 8: after a failed sync a server must not trust what it reads of the last write. If the log is not rewritten at
 /// the start, some seeds lose acknowledged work.
 #[test]

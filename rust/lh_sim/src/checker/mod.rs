@@ -2,7 +2,7 @@
 //!
 //! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9, I26 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
-//! `heartbeats` I25 · `scripts` I27 · `liveness` whether everything finishes
+//! `heartbeats` I25 · `scripts` I27 · `late_words` I28 · `liveness` whether everything finishes
 //!
 //! Calls about one run take effect in the order in which they were sent, or never.
 
@@ -10,6 +10,7 @@ mod deletions;
 mod edges;
 mod events;
 mod heartbeats;
+mod late_words;
 mod limits;
 mod liveness;
 mod scripts;
@@ -57,6 +58,8 @@ pub struct Coverage {
     pub results: usize,
     /// Number of activations that the server has taken with the report of a task.
     pub early_activations: usize,
+    /// Number of the late results that later attempts have adopted.
+    pub late_results: usize,
     /// Number of servers that ended.
     pub server_exits: usize,
     /// Number of other faults and of membership changes.
@@ -96,6 +99,8 @@ struct HistoryIndex<'h> {
     outcomes: BTreeMap<u64, (usize, CallOutcome)>,
     /// Workers whose attempts have a heartbeat timeout.
     sessions: BTreeSet<&'h str>,
+    /// The line at which a worker of each run first lost contact.
+    silences: BTreeMap<&'h str, usize>,
     /// Wall time at which the simulation had finished.
     finished_ms: Option<i64>,
 }
@@ -110,6 +115,7 @@ impl<'h> HistoryIndex<'h> {
             retention_ms: BTreeMap::new(),
             outcomes: BTreeMap::new(),
             sessions: BTreeSet::new(),
+            silences: BTreeMap::new(),
             finished_ms: None,
         };
         for (at, line) in lines.iter().enumerate() {
@@ -139,6 +145,9 @@ impl<'h> HistoryIndex<'h> {
                 HistoryEvent::Session { worker } => {
                     index.sessions.insert(worker);
                 }
+                HistoryEvent::Silent { run } => {
+                    index.silences.entry(run).or_insert(at);
+                }
                 HistoryEvent::Over => index.finished_ms = Some(line.wall_ms),
                 _ => {}
             }
@@ -159,8 +168,18 @@ impl<'h> HistoryIndex<'h> {
 
     /// Returns whether a rescue of this run or of one below it was sent before `line`. Rescuing a child rescues its
     /// parents.
-    fn is_rescued(&self, run: &str, line: usize) -> bool {
+    fn is_rescued_by_operator(&self, run: &str, line: usize) -> bool {
         self.operations_of_tree(run).any(|operation| operation.action == Action::Rescue && operation.line < line)
+    }
+
+    /// Returns whether an operator or a late word may have rescued a run before `line`.
+    fn is_rescued(&self, run: &str, line: usize) -> bool {
+        self.is_rescued_by_operator(run, line) || self.has_silence(run, line)
+    }
+
+    /// Returns whether a worker of this run or of one below it has lost contact before `line`.
+    fn has_silence(&self, run: &str, line: usize) -> bool {
+        self.silences.iter().any(|(name, at)| *at < line && is_of_tree(name, run))
     }
 
     /// Returns the actions of operators on a run and those below it.
@@ -227,6 +246,7 @@ pub fn check(lines: &[HistoryRecord]) -> Vec<Violation> {
     tasks::check(&index, &mut violations);
     heartbeats::check(&index, &mut violations);
     scripts::check(&index, &mut violations);
+    late_words::check(&index, &mut violations);
     limits::check(&index, &mut violations);
     states::check(&index, &mut violations);
     threads::check(&index, &mut violations);
@@ -248,6 +268,7 @@ pub fn coverage(lines: &[HistoryRecord]) -> Coverage {
     let completed = index.last_views().filter(|(_, view)| view.status == "COMPLETED");
     let results = completed.filter_map(|(_, view)| view.trail.as_ref()).map(Vec::len).sum();
     let mut coverage = Coverage { results, early_activations: scripts::count_early(&index), ..Coverage::default() };
+    coverage.late_results = index.last_views().flat_map(|(_, view)| late_words::adoptions(view)).count();
     for line in lines {
         match &line.event {
             HistoryEvent::Answered { outcome, .. } => match outcome {

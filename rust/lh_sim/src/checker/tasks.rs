@@ -121,6 +121,7 @@ fn check_visible(
     let is_withdrawn = attempt.start_ms.is_none() && attempt.token.as_deref() == Some("The step was cancelled.");
     if !is_hidden
         && !is_withdrawn
+        && !attempt.is_adopted()
         && matches!(attempt.status.as_str(), "TASK_SUCCESS" | "TASK_FAILED" | "TASK_EXCEPTION")
     {
         let token = attempt.token.as_deref().unwrap_or_default();

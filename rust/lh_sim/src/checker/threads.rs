@@ -19,7 +19,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
 
 /// Checks that each interrupt and each failure has one handler in each thread.
 fn handlers(index: &HistoryIndex<'_>, run: &str, view: &RunView, violations: &mut Vec<Violation>) {
-    let is_rescued = index.operations(run).iter().any(|operation| operation.action == Action::Rescue);
+    let is_rescued = index.operations(run).iter().any(|operation| operation.action == Action::Rescue)
+        || index.has_silence(run, usize::MAX);
     let mut seen = BTreeSet::new();
     for thread in view.threads.iter().filter(|thread| matches!(thread.kind.as_str(), "INTERRUPT" | "FAILURE_HANDLER")) {
         // A rescued WAIT_FOR_THREADS node waits for its thread again and handles its failure again.

@@ -229,14 +229,20 @@ fn attempt_view(attempt: &pb::TaskAttempt) -> AttemptView {
         Some(Result::Exception(exception)) => Some(exception.message.clone()),
         None => None,
     };
-    AttemptView {
+    let view = AttemptView {
         status: attempt.status().as_str_name().to_owned(),
         worker: attempt.task_worker_id.clone(),
         schedule_ms: attempt.schedule_time.as_ref().map(milliseconds),
         start_ms: attempt.start_time.as_ref().map(milliseconds),
         end_ms: attempt.end_time.as_ref().map(milliseconds),
         token,
+    };
+    if view.is_adopted() {
+        // It has waited for no backoff and needed no permit.
+        return AttemptView { schedule_ms: None, start_ms: None, ..view };
     }
+    // A late word replaces the result.
+    if view.takes_late_word() { AttemptView { token: None, ..view } } else { view }
 }
 
 /// Returns the strings of a JSON list.
