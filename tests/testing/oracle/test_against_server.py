@@ -12,11 +12,11 @@ from littlehorse.testing.exploring.story import Fate
 from tests.testing.oracle.on_server import Stage
 from tests.testing.oracle.programs import Program
 
-FURTHER = [pytest.param(range(first, first + 21), marks=pytest.mark.slow) for first in range(6, 300, 21)]
+FURTHER = [pytest.param(range(first, first + 20), marks=pytest.mark.slow) for first in range(0, 300, 20)]
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seeds", [[0, 1, 2, 3, 4, 5, 14], *FURTHER], ids=str)
+@pytest.mark.parametrize("seeds", [[0, 1, 2, 14, 81, 85, 239], *FURTHER], ids=str)
 def test_random_stories_of_generated_workflows(lh_server: Server, tmp_path: Path, seeds: Sequence[int]) -> None:
     """09/E-2910"""
     fates = Counter[Fate]()

@@ -76,6 +76,10 @@ class StoryDirector(Director):
         ready = self.ready()
         if not ready:
             return self._take_turn_at_rest()
+        for attempt in ready:
+            if isinstance(attempt, Attempt) and attempt.retry_ms > self.engine.now_ms:  # cancelled during its backoff
+                self._make(Move(Fate.STOPS_BEFORE, attempt, False))
+                return True
         item = ready[0]
         if isinstance(item, Timer):
             self._make(Move(Fate.EXPIRES, item, False))
@@ -108,8 +112,6 @@ class StoryDirector(Director):
             return [Move(Fate.SUCCEEDS, item, False)]
         if item in self._outlasting:
             return [Move(Fate.FINISHES, item, False)]
-        if item.retry_ms > self.engine.now_ms:
-            return [Move(Fate.STOPS_BEFORE, item, False)]
         fates = [Fate.STOPS_BEFORE, Fate.FINISHES]
         is_threaded = not is_coroutine_function(item.task.function)
         if is_threaded and item.is_left:
@@ -128,7 +130,7 @@ class StoryDirector(Director):
             yield Move(Fate.LOST, item)
         elif not is_cancelled:
             yield from self._failures(item)
-        elif not (item.is_left or is_coroutine_function(item.task.function) or item.retry_ms > self.engine.now_ms):
+        elif not (item.is_left or is_coroutine_function(item.task.function)):
             yield Move(Fate.STOPS_AFTER, item)  # it fails or times out
         if item.rank is Rank.FIRST:
             return

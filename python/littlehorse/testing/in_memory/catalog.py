@@ -8,7 +8,6 @@ from typing import Any
 
 from littlehorse.definitions.calls import is_omitted
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.debugging import without_shortcuts_if
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.memory.calls import OpenCall
@@ -23,8 +22,7 @@ class Version:
     """A compiled workflow. Raises CompileError."""
 
     def __init__(self, workflow: AnyWorkflow) -> None:
-        with without_shortcuts_if(True):
-            compiled = workflow.compile()
+        compiled = workflow.compile()
         if compiled.code is None or compiled.source is None:
             raise TypeError(f"{workflow.name} is not a function with @workflow: test it with the fixture lh_server")
         if compiled.forgotten_awaits:

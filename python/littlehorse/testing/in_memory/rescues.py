@@ -57,7 +57,8 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
     run.savepoint = run.failure = run.last_step = run.ending = None
     run.status = "RUNNING"
     run.is_cancelled = False
-    run.is_rescued = run.needs_cleanup = True
+    run.is_rescued = True
+    run.needs_cleanup |= not run.allows_shortcuts  # otherwise a server has failed the run by itself (03/E-1106)
     awaited = {outcome.operation for outcome in (*undone, *run.postponed)}
     for number, child in run.children.items():
         is_uncancelled = child.is_cancelled and child in savepoint.cancelled_children
@@ -67,6 +68,8 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
         if _is_retried(run, outcome, failure, retries_caught):
             run.retry(outcome.operation)
             if failure.has_rivals and outcome.kind == outcome.FAILED and run.calls[outcome.operation].kind == TASK:
+                if not run.retried_first:
+                    run.retried_place = len(run.inbox)
                 run.retried_first.add(outcome.operation)
         elif outcome.kind != outcome.RUN_CANCELLED:
             if outcome.kind == outcome.FINISHED and outcome.operation in failure.operations:

@@ -57,6 +57,7 @@ class ServedRun(MemoryRun):
         """The failure with which it has ended."""
         self.is_cancelled = False
         self.needs_cleanup = False
+        self.allows_shortcuts = False
         self.generation = 0
         """How often it has continued as new."""
         self.history = 0
@@ -79,6 +80,8 @@ class ServedRun(MemoryRun):
         """The calls whose cancellation a rescue has undone. They begin again when they have stopped."""
         self.retried_first: set[int] = set()
         """The retried tasks that must end before the workflow sees anything else (03/E-1574)."""
+        self.retried_place = 0
+        """The place in the inbox for the next of their outcomes."""
         self.paused: list[Attempt] = []
         """The retries that wait for a rescue."""
 
@@ -108,7 +111,8 @@ class ServedRun(MemoryRun):
         self.end(call, kind, value, earlier_event=next(reversed(self.unclaimed), 0), **fields)
         if number in self.retried_first:
             self.retried_first.remove(number)
-            self.inbox.insert(0, self.inbox.pop())
+            self.inbox.insert(self.retried_place, self.inbox.pop())
+            self.retried_place += 1
         self._engine.wake(self)
 
     def fail(self, call: OpenCall, failure: Failure) -> None:
@@ -155,6 +159,7 @@ class ServedRun(MemoryRun):
     def on_delivered(self, outcomes: list[OperationOutcome], result: ActivationResult) -> None:
         """Keeps what a rescue needs."""
         self.needs_cleanup = result.needs_cleanup
+        self.allows_shortcuts = result.allows_shortcuts
         self.is_rescued = False
         if result.has_timed_out or _FAILED in [outcome.kind for outcome in outcomes]:
             self.save()
