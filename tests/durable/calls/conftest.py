@@ -1,3 +1,5 @@
+"""Provides a server with a checkout and an installed package."""
+
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -115,8 +115,9 @@ class Registration(Workflow):
         code = self.compiled.code
         if code is None:
             return create_workflow_spec(self, config, CALL_SECONDS)
-        variables = (*self.compiled.stored_settings, *self.compiled.stored_choices)
-        if names := sorted({*(variable.name for variable in variables), *self.compiled.stored_defaults}):
+        stored = {setting.name for setting in self.compiled.stored_settings}
+        stored |= {choice.name for choice in self.compiled.stored_choices}
+        if names := sorted(stored.union(self.compiled.stored_defaults)):
             why = "it has no Python worker" if self.compiled.is_standalone else "its deployment needs them"
             self.warn(f"Workflow {self.name} stores this machine's values of {', '.join(names)}, because {why}")
         for text in (*shown_values(code.bundle, self.compiled.tasks, self.compiled.children), *self.compiled.warnings):
