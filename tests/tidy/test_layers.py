@@ -73,7 +73,6 @@ LAYERS: dict[str, Sequence[str]] = {
         "execution reporting batching",
         "task hand_back session+slots+attempt_watch",
         "task_arguments task_registration",
-        "written_calls",
         "calling+context+task_definition",
         "reports",
         "attempt",
@@ -81,7 +80,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "failover transport step_workers",
         "settings",
     ),
-    "runs.": ("display failed_handlers versions titles", "calls", "story", "fallback"),
+    "runs.": ("display failed_handlers versions titles", "calls", "story", "arguments fallback"),
     "values.": (
         "compat",
         "compiled",

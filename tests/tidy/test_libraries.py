@@ -24,6 +24,7 @@ FROZEN = (
     "durable/compiler/forms.py",
     "durable/compiler/freezing/decorator_uses.py",
     "durable/compiler/freezing/decorators.py",
+    "durable/compiler/freezing/replaced.py",
     "durable/compiler/freezing/settings.py",
 )
 

@@ -30,8 +30,8 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
+from littlehorse.worker.calling.written_calls import read_spelling
 from littlehorse.worker.task_definition import input_name
-from littlehorse.worker.written_calls import read_spelling
 
 
 @functools.lru_cache(256)

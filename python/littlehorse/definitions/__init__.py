@@ -2,6 +2,7 @@
 
 | File | Adds |
 |---|---|
+| `calls` | how a Python call was written, and which arguments it has omitted |
 | `limit_numbers` | the numbers of limits on tasks and runs |
 | `searchable_fields` | the names of the fields of records by which runs can be searched |
 | `spec_extensions` | the names by which a WfSpec requests the behaviour of a Python workflow |

@@ -14,6 +14,7 @@ from littlehorse.definitions.calls import CallRules
 from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, is_passable
 from littlehorse.values.notes.secrets import Path
 from littlehorse.values.passing.masked_fields import masked_paths
+from littlehorse.worker.calling.written_calls import VARIADIC, is_wrapped, outermost_signature
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import (
     LHType,
@@ -24,7 +25,6 @@ from littlehorse.worker.task_definition import (
     resolved_signature,
     written_signature,
 )
-from littlehorse.worker.written_calls import VARIADIC, is_wrapped, outermost_signature
 
 FindDefaults = Callable[[Callable[..., object], list[Parameter]], tuple[str, ...]]
 """Returns the parameters whose defaults are left to workers."""

@@ -29,6 +29,7 @@ from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.task_function import TaskFunction
 from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.calling.traits import traits_of
+from littlehorse.worker.calling.written_calls import written_call
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_arguments import SpelledValues, TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (
@@ -41,7 +42,6 @@ from littlehorse.worker.task_definition import (
     warn_of_hidden_options,
 )
 from littlehorse.worker.task_registration import type_text
-from littlehorse.worker.written_calls import written_call
 
 _JSON_OF = {"inline_array_def": VariableType.JSON_ARR, "inline_map_def": VariableType.JSON_OBJ}
 """The JSON types that parameters with a native container type accept, too."""

@@ -26,8 +26,8 @@ from littlehorse.values.passing.factories import with_varying_defaults
 from littlehorse.values.schemas.builder import is_completed_by_reader
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
+from littlehorse.worker.calling.written_calls import read_spelling
 from littlehorse.worker.task_definition import input_name
-from littlehorse.worker.written_calls import read_spelling
 
 if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub

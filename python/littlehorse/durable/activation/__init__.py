@@ -10,6 +10,7 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `live.py` | the variables of the worker's own program, and the objects that runs take from them |
 | `run_state.py` | the heap of one run, and the bytes in which the server stores its changes |
 | `host.py`, `requests.py` | serve the machine: turn each kind of call into the arguments of its node |
+| `arguments/` | spellings, and the arguments that a call omits |
 | `steps.py` | tells the threads of the branches where to go |
 | `joins/` | names the results of a `gather` or an `each` that need no activation of their own |
 | `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |

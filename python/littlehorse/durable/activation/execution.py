@@ -26,11 +26,11 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
+from littlehorse.durable.activation.arguments.inputs import take_call_input
 from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
-from littlehorse.durable.activation.inputs import take_call_input
 from littlehorse.durable.activation.joins import JOINED_OPERATIONS_MIN, add_joins
 from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.log import WorkflowLogger

@@ -10,9 +10,9 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
 from littlehorse.durable.activation import failures
+from littlehorse.durable.activation.arguments.inputs import workflow_arguments
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
 from littlehorse.durable.activation.failed_handlers import Holds, handler_failures
-from littlehorse.durable.activation.inputs import workflow_arguments
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs

@@ -13,10 +13,10 @@ from littlehorse.connection.admin.worker_views_pb2 import EncodedNode
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
+from littlehorse.durable.activation.arguments.spelled_calls import inputs_by_rules
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
-from littlehorse.durable.activation.spelled_calls import inputs_by_rules
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request

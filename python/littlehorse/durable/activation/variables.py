@@ -13,8 +13,8 @@ from types import CellType
 from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, ActivationVariable
+from littlehorse.durable.activation.arguments.inputs import has_worker_default
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, raise_reading_fault, read_value
-from littlehorse.durable.activation.inputs import has_worker_default
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.plan import VariablePlan

@@ -22,9 +22,9 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
 )
+from littlehorse.runs.arguments import written_arguments
 from littlehorse.runs.fallback.messages import own_error, titled
 from littlehorse.runs.fallback.tracebacks import reason_of
-from littlehorse.runs.story.arguments import written_arguments
 from littlehorse.runs.story.build import threads_of
 from littlehorse.runs.story.function_steps import is_computing, task_run_as_call
 from littlehorse.runs.story.python_values import raised_in, raising_function

@@ -91,3 +91,14 @@ def own_part(text: str) -> str:
         if not is_before_own or line.strip(" |+").startswith(_BEGIN):
             lines.append(line)
     return "\n".join(lines)
+
+
+def has_traceback(message: str) -> bool:
+    """Returns whether an error text includes Python's frames."""
+    return "Traceback" in message
+
+
+def class_and_text(line: str) -> tuple[str, str]:
+    """Splits the line with which a traceback ends."""
+    name, _, text = line.partition(": ")
+    return name, text

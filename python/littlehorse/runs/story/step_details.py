@@ -26,9 +26,9 @@ from littlehorse.model import (
     WaitForThreadsRun,
     WorkflowEvent,
 )
+from littlehorse.runs.arguments import written_arguments
 from littlehorse.runs.fallback.messages import titled
 from littlehorse.runs.fallback.tracebacks import own_part
-from littlehorse.runs.story.arguments import written_arguments
 from littlehorse.runs.story.model import (
     Attempt,
     AwaitedEvent,

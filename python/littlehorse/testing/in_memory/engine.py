@@ -11,6 +11,7 @@ from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format import nodes as kinds
 from littlehorse.durable.memory.calls import OpenCall, inputs_of, is_masked, value_of
 from littlehorse.model import Node, VariableValue
+from littlehorse.runs.fallback.tracebacks import class_and_text
 from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.events import Event, Mailboxes
@@ -76,7 +77,7 @@ class Engine:
         for variable in result.variables[:]:
             run.variables[variable.name] = variable.value
         for failed in result.handler_failures[:]:
-            name, _, text = failed.message.partition(": ")
+            name, text = class_and_text(failed.message)
             self.errors.append((run, Failure("TASK_FAILURE", failed.message, [name], text)))
         if run.failure is not None:
             self._end(run, Failure.from_arguments(run.failure.arguments))

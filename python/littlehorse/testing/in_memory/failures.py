@@ -12,6 +12,7 @@ from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.exceptions import LHTaskException
 from littlehorse.model import Node, ReportTaskRun, TaskStatus, VariableValue
+from littlehorse.runs.fallback.tracebacks import has_traceback
 from littlehorse.values.notes.messages import data_of_message
 
 CANCELLED = "cancelled"
@@ -81,7 +82,7 @@ class Failure:
         """The lines through which it has left the workflow, and the traceback of its task."""
         frames = self.fields.get(WORKFLOW_FRAMES, ())
         lines = [f'  File "{file}", line {line}, in {function}' for file, line, function in frames]
-        return "\n".join([*lines, self.message] if "Traceback" in self.message else lines)
+        return "\n".join([*lines, self.message] if has_traceback(self.message) else lines)
 
     def for_parent(self) -> Failure:
         """Returns what the parent of a run with this failure gets."""

@@ -23,7 +23,7 @@ from littlehorse.durable.machine.tracking import mark_changed
 from littlehorse.values.notes.annotations import AnyArgument
 from littlehorse.values.passing.annotations import is_optional
 from littlehorse.values.passing.differences import differences
-from littlehorse.worker.written_calls import written_call
+from littlehorse.worker.calling.written_calls import written_call
 
 
 def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:
