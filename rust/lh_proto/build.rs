@@ -12,7 +12,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 28] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 29] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -20,6 +20,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 28] = [
     ("ScheduledTask", "run_of_key", 1240, Type::String), // 04/E-2410
     ("RescueThreadRunRequest", "is_forced", 1240, Type::Bool), // `lhadmin.RescueOptions`
     ("RescueThreadRunRequest", "uses_latest", 1241, Type::Bool),
+    ("RescueThreadRunRequest", "is_dry", 1300, Type::Bool),
     ("ScheduledTask", "scheduled", 1163, Type::Bytes),
     ("ScheduledTask", "apart_claim", 1230, Type::Bytes), // 04/E-2311
     ("ScheduledTask", "outlasts_silence", 1280, Type::Bool), // 04/E-2820
@@ -74,6 +75,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.cancellation").boxed(".lhinternal.RunHistory.activations");
     config.boxed(".lhinternal.NodeRecord.activation").boxed(".lhinternal.NodeRecord.step");
     config.boxed(".lhinternal.ThreadState.branch");
+    config.boxed(".lhinternal.RunHistory.replayed_repair").boxed(".lhinternal.Activations.replay");
+    config.boxed(".lhadmin.MigrationResult.replay").boxed(".lhadmin.MigrationRequest.replay");
     config.boxed(".lhinternal.ThreadState.outcome").boxed(".lhinternal.ChildRun.original");
     config.boxed(".lhinternal.NodeRecord.delivery").boxed(".lhinternal.RunHistory.renewal");
     config.boxed(".lhinternal.NodeRecord.operation");

@@ -13,6 +13,7 @@ from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.model import CompleteUserTaskRunRequest, ListNodeRunsRequest, ListTaskRunsRequest, NodeRun
 from littlehorse.testing import until as eventually
 from tests.durable import related_programs as programs
+from tests.durable.activation.test_failed_handlers import failed
 from tests.durable.related_programs import Item, SoldOutError, Stock
 from tests.durable.waiting_server import Site, site_with
 
@@ -182,6 +183,8 @@ def test_handlers_await_and_end_with_their_run(site: Site, caplog: pytest.LogCap
     run = site.client.start(programs.ledger)
     for number in (0, 5):
         run.send_event("book", number)
+    failed(site, run, 1)
+    run.rescue(skip=True)  # on a server, the failed handler waits until it is dismissed
     assert run.result(timeout=SECONDS) == [2]
 
 

@@ -262,12 +262,9 @@ def test_a_retry_never_has_the_arguments_of_replaced_code(version: Version, clie
     run = client.start(version(body, definitions=PRICED.format("?")))
     assert run.wait(DEADLINE_SECONDS) == "ERROR"
     version(body, definitions=PRICED.format("!"))
-    if not body.startswith("await book"):
-        with pytest.raises(Conflict, match="computes the arguments of book in another way"):
-            run.migrate(rescue=True)
-    else:
-        assert run.migrate(rescue=True)
-        assert (run.wait(DEADLINE_SECONDS), BOOKED) == ("COMPLETED", ["a!"])
+    assert run.migrate(rescue=True)
+    assert run.wait(DEADLINE_SECONDS) == "COMPLETED"
+    assert sorted(BOOKED) == (["a!", "b"] if "gather" in body else ["a!"])
 
 
 FAR = """

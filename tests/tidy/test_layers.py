@@ -41,6 +41,7 @@ LAYERS: dict[str, Sequence[str]] = {
     "durable.": (
         "deploying",
         "serving",
+        "replay",
         "migration",
         "memory",
         "compiler activation",
@@ -80,7 +81,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "failover transport step_workers",
         "settings",
     ),
-    "runs.": ("display failed_handlers versions titles", "calls", "story", "arguments fallback"),
+    "runs.": ("display failed_handlers replays versions titles", "calls", "story", "arguments fallback"),
     "values.": (
         "compat",
         "compiled",

@@ -1,8 +1,8 @@
 """Rescues and cancels a failed run with all choices, for the client, `lh`, the dashboard and the HTTP API.
 
-A rescue with `migrate` gives each failed run of a Python workflow a plan for the latest version, and then rescues it.
-A worker moves the run before anything is retried. A run of the builder cannot accept a plan while it has failed, so
-it gets the plan afterwards, and only the options of its failed task at once.
+With `migrate`, a worker replays each run of a Python workflow before it continues (03/E-3000), and these functions wait
+for its answer. A run of the builder cannot accept a plan while it has failed, so it gets the plan afterwards, and only
+the options of its failed task at once.
 """
 
 from __future__ import annotations
@@ -18,13 +18,19 @@ from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.migration import fetch_migration
 from littlehorse.client.values import to_request_value
 from littlehorse.client.waiting import poll_delay
-from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, CountWfRunsRequest, OutdatedRun, RescuePlan
+from littlehorse.connection.admin.admin_pb2 import (
+    CancelWfRunRequest,
+    CountWfRunsRequest,
+    OutdatedRun,
+    RerunWfRunRequest,
+    RescuePlan,
+)
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
-from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS
+from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, is_resumable
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
-    RUNNING,
     GetLatestWfSpecRequest,
     RescueThreadRunRequest,
     SearchWfRunRequest,
@@ -35,13 +41,15 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.fallback.names import with_titles
+from littlehorse.runs.replays import AWAITS_WORKER, lines_of, refusal_of
 from littlehorse.runs.story.rescue_target import (
     dismissing_request,
+    further_requests,
     plan_request,
     planned_request,
     refusal_of_request,
     refusal_of_result,
-    rescue_further,
+    replayed_runs,
     rescue_plan,
     supplying_request,
     with_options,
@@ -59,6 +67,14 @@ _REFUSALS = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUME
 
 UNRETRIED_HANDLERS = "Its failed handlers of events were not retried. A second rescue retries those that are waiting."
 
+ReplayListener = Callable[[ReplayStatus], None]
+"""Gets the status of a replay that has been applied, or still waits for a worker."""
+
+
+def _warn_if_pending(status: ReplayStatus) -> None:
+    if status.state == ReplayStatus.PENDING:
+        _log.warning(AWAITS_WORKER)
+
 
 def rescue_run(
     call: Call, id: WfRunId, *, skip: bool = False, result: object = ..., force: bool = False, migrate: bool = False
@@ -69,7 +85,7 @@ def rescue_run(
     """
     if skip and result is not ...:
         raise InvalidRequest("A rescue either skips the failed step or supplies its result")
-    plan = rescue_plan(call, id, force=force)
+    plan = rescue_plan(call, id, force=force, migrate=migrate)
     if result is ...:
         request = planned_request(plan, skip)
         if not force and (refusal := refusal_of_request(plan, request)):
@@ -84,12 +100,13 @@ def rescue_run(
 
 
 def has_unretried_handlers(call: Call, id: WfRunId, plan: RescuePlan) -> bool:
-    """Returns whether a plan has rescued a failed run that also has failed handlers.
+    """Returns whether a server of an earlier release has rescued a failed run without its failed handlers.
 
     We send no second rescue for them: if the run had failed again by then, it would repeat the run's own step.
     """
     with ignoring(*ABSENT_CODES):
-        return bool(plan.node_name and fetch_history(call, id).failed_handlers)
+        history = fetch_history(call, id)
+        return bool(plan.node_name and history.failed_handlers and not history.has_replays)
     return False
 
 
@@ -116,31 +133,114 @@ def supply_result(
 
 
 def execute_rescue(
-    call: Call, plan: RescuePlan, request: RescueThreadRunRequest, *, force: bool = False, migrate: bool = False
+    call: Call,
+    plan: RescuePlan,
+    request: RescueThreadRunRequest,
+    *,
+    force: bool = False,
+    migrate: bool = False,
+    on_replay: ReplayListener = _warn_if_pending,
 ) -> WfRun:
     """Sends the request of a plan with all that belongs to it, and returns its response.
 
-    Raises Conflict if a run cannot move. If that shows only after the rescue, the run continues on its version.
+    Raises Conflict if a run cannot move. That of a Python workflow then stays as it is.
     """
     outdated = plan.outdated if migrate else ()
-    for old, new in _version_pairs(outdated):
-        try:
-            put_plan(call, old, new)
-        except ValueError as error:
-            raise Conflict(f"{error}. Name the pair with `lh runs migrate --step`, and add --rescue") from error
-    python_runs = [run for run in outdated if run.is_resumable]
-    for run in python_runs:
-        if refusal := _apply_plan(call, run):
-            raise Conflict(refusal)
-    response: WfRun = call("RescueThreadRun", with_options(request, force=force, migrate=migrate))
-    if not request.skip_current_node:
-        rescue_further(call, plan, migrate=migrate)
+    _put_plans(call, outdated)
+    if any(run.is_resumable for run in outdated):
+        _require_replays(call, request.wf_run_id)
+    may_replay = force or migrate or any(run.is_resumable for run in plan.outdated)  # it may have accepted a plan
+    response = _send(call, with_options(request, force=force, migrate=migrate), on_replay if may_replay else None)
+    children = () if request.skip_current_node else plan.further
+    for further in further_requests(children, partial(rescue_plan, call, migrate=migrate)):
+        _send(call, with_options(further, force=False, migrate=migrate), on_replay if may_replay else None)
     refusals = [_apply_plan_if_open(call, run) for run in outdated if not run.is_resumable]
-    began = time.monotonic()
-    refusals += [_await_move(call, run, began) for run in python_runs]
     if refusal := next(filter(None, refusals), ""):
         raise Conflict(f"{refusal} It was rescued on its own version.")
     return response
+
+
+def preview_rescue(call: Call, id: WfRunId, *, force: bool = False) -> ReplayStatus:
+    """Returns what a rescue with `migrate` would do, and leaves the run as it is. Raises Conflict."""
+    plan = rescue_plan(call, id, force=force, migrate=True)
+    if plan.refusal:
+        raise Conflict(plan.refusal)
+    request = with_options(planned_request(plan, skips=False), force=force, migrate=True, is_dry=True)
+    _require_replays(call, request.wf_run_id)
+    _put_plans(call, replayed_runs(plan, migrate=True))
+    call("RescueThreadRun", request)
+    status = _await_replay(call, request.wf_run_id)
+    if status.state == ReplayStatus.PENDING:
+        raise Conflict(f"A dry run needs a worker of the workflow, and none has answered in {MIGRATION_SECONDS} s.")
+    return status
+
+
+def start_rerun(call: Call, request: RerunWfRunRequest, on_replay: ReplayListener = _warn_if_pending) -> WfRun:
+    """Starts a rerun, and returns it. Raises Conflict if it cannot use the latest version although it must."""
+    if request.uses_latest:
+        _require_replays(call, request.wf_run_id)
+        own: WfSpecId = call("GetWfRun", request.wf_run_id).wf_spec_id
+        latest: WfSpecId = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=own.name)).id
+        if latest != own:
+            _put_plans(call, [OutdatedRun(wf_spec_id=own, latest=latest, is_resumable=True)])
+    run: WfRun = call("RerunWfRun", request)
+    if request.uses_latest and (status := _await_replay(call, run.id)).number:
+        advice = f"The rerun has executed nothing. To force it: lh runs rescue {run_name(run.id)} --migrate --force"
+        _require_applied(status, [advice] if any(report.needs_force for report in status.reports) else [])
+        on_replay(status)
+        run = call("GetWfRun", run.id)
+    return run
+
+
+def _put_plans(call: Call, runs: Sequence[OutdatedRun]) -> None:
+    """Stores their plans. A replay can do without one, and uses the pairs that an operator has stored instead."""
+    for old, new in _version_pairs(runs):
+        try:
+            put_plan(call, old, new)
+        except ValueError as error:
+            if any(run.wf_spec_id == old and not run.is_resumable for run in runs):
+                raise Conflict(f"{error}. Name the pair with `lh runs migrate --step`, and add --rescue") from error
+            _log.debug("The replay of %s has no new plan: %s", old.name, error)
+
+
+def _require_replays(call: Call, id: WfRunId) -> None:
+    if not fetch_history(call, id).has_replays:
+        raise Conflict("A server of an earlier release could continue the run with its old code: upgrade all servers.")
+
+
+def _send(call: Call, request: RescueThreadRunRequest, on_replay: ReplayListener | None) -> WfRun:
+    """Sends a rescue. With a listener, it waits for any replay, and raises Conflict for a refusal."""
+    earlier = None if on_replay is None else _replay_status(call, request.wf_run_id)
+    run: WfRun = call("RescueThreadRun", request)
+    if on_replay is not None and earlier is not None:
+        status = _await_replay(call, request.wf_run_id)
+        if status.number > earlier.number:
+            _require_applied(status, [])
+            on_replay(status)
+            run = find(call, "GetWfRun", request.wf_run_id) or run
+    return run
+
+
+def _require_applied(status: ReplayStatus, advice: list[str]) -> None:
+    if refusal := refusal_of(status):
+        raise Conflict("\n".join([refusal, *lines_of(status), *advice]))
+
+
+def _replay_status(call: Call, id: WfRunId) -> ReplayStatus:
+    """Returns an empty status if the run has had no replay, or cannot be read."""
+    with ignoring(*ABSENT_CODES):
+        return fetch_history(call, id).replay
+    return ReplayStatus()
+
+
+def _await_replay(call: Call, id: WfRunId) -> ReplayStatus:
+    """Waits a moment for the end of the latest replay of a run."""
+    began = time.monotonic()
+    while (status := _replay_status(call, id)).number and status.state == ReplayStatus.PENDING:
+        if time.monotonic() > began + MIGRATION_SECONDS:
+            break
+        time.sleep(poll_delay(began))
+    return status
 
 
 def staying_runs(plan: RescuePlan) -> str:
@@ -158,10 +258,11 @@ def put_plan(call: Call, old: WfSpecId, new: WfSpecId) -> None:
     call("PutWorkflowMigrationPlan", migration.request)
 
 
-def put_plans_of_failed_runs(call: Call, workflow: str) -> list[str]:
+def put_plans_of_failed_runs(call: Call, workflow: str, status: str = "RUNNING") -> list[str]:
     """Stores the plans that a repair needs to move the failed runs of a workflow and of its children (07/E-2430).
 
-    Returns why there is none for some versions.
+    It also covers the runs with a further `status`: open ones may have failed handlers, and a rerun may select any.
+    Returns why there is no plan for some versions that need one.
     """
     if find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow)) is None:
         return []
@@ -171,13 +272,17 @@ def put_plans_of_failed_runs(call: Call, workflow: str) -> list[str]:
     for name in names:
         latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
         counts = call("CountWfRuns", CountWfRunsRequest(wf_spec=name, all_days=True)).counts
-        failed = (count for count in counts if count.runs.get("ERROR") or count.runs.get("EXCEPTION"))
+        failed = (count for count in counts if any(map(count.runs.get, ("ERROR", "EXCEPTION", status))))
         for major, revision in sorted({(count.major_version, count.revision) for count in failed}):
             spec = find(call, "GetWfSpec", WfSpecId(name=name, major_version=major, revision=revision))
             if spec is None or latest is None:
                 continue
             names += sorted({child.name for child in Version(spec).children()}.difference(names))
-            if spec.id != latest.id and (problem := _problem_of_plan(call, spec.id, latest.id)):
+            if (
+                spec.id != latest.id
+                and (problem := _problem_of_plan(call, spec.id, latest.id))
+                and not is_resumable(spec)
+            ):
                 problems.append(f"Runs of {name} {_number(spec.id)} cannot move: {problem}")
     return problems
 
@@ -208,17 +313,6 @@ def _apply_plan(call: Call, run: OutdatedRun) -> str:
 def _apply_plan_if_open(call: Call, run: OutdatedRun) -> str:
     refusal = _apply_plan(call, run)
     return refusal if refusal and not call("GetWfRun", run.wf_run_id).HasField("end_time") else ""
-
-
-def _await_move(call: Call, run: OutdatedRun, began: float) -> str:
-    """Waits a moment for a worker to move a run. Returns the reason if it refuses."""
-    while (now := find(call, "GetWfRun", run.wf_run_id)) and now.HasField("workflow_migration_plan_id"):
-        if now.status != RUNNING or time.monotonic() > began + MIGRATION_SECONDS:
-            return ""
-        time.sleep(poll_delay(began))
-    has_stayed = now is not None and now.wf_spec_id == run.wf_spec_id
-    refusal = fetch_history(call, run.wf_run_id).migration_refusal if has_stayed else ""
-    return refusal and f"Run {run_name(run.wf_run_id)} cannot move to version {_number(run.latest)}. {refusal}"
 
 
 def _version_pairs(runs: Iterable[OutdatedRun]) -> list[tuple[WfSpecId, WfSpecId]]:

@@ -13,11 +13,11 @@ from littlehorse.text.run_ids import run_name
 class HandlerState(Enum):
     """What has become of a failed handler, in the words for an operator.
 
-    The server reports no handler of a failed run as held, although it waits again after a rescue of the run.
+    The server reports no handler of a failed run as held, although a rescue of the run continues it.
     """
 
-    HELD = "It waits at the failed call."
-    RUN_FAILED = "It may still be waiting at the failed call, so do not send its event again. Repair the run first."
+    HELD = "It waits for a rescue."
+    RUN_FAILED = "It may still be waiting, so do not send its event again. A rescue of the run continues it."
     ENDED = "It has ended, so its event may need to be sent again."
     RUN_ENDED = "The run has ended too and takes no more events, so the handler's work must be done in another way."
     UNKNOWN = "It has ended, or its run has failed and it is still waiting. Check the run before you repeat the event."
@@ -79,7 +79,7 @@ def incidents_of(handlers: Iterable[FailedHandler]) -> list[HandlerIncident]:
 def advice_for(run: str, state: HandlerState) -> str:
     """Returns what an operator can do about a failed handler of a run: its state, and a command."""
     commands = {
-        HandlerState.HELD: f"Retry that with: lh runs rescue {run} (--migrate uses the latest version)",
+        HandlerState.HELD: f"Retry it with: lh runs rescue {run} (--migrate uses the latest version)",
         HandlerState.RUN_FAILED: f"Then: lh runs describe {run}",
         HandlerState.ENDED: f"Dismiss this with: lh runs rescue {run} --dismiss",
         HandlerState.RUN_ENDED: f"Then dismiss this with: lh runs rescue {run} --dismiss",

@@ -17,10 +17,7 @@ from littlehorse.runs.story.run_data import Call
 
 _OPEN = ("STARTING", "RUNNING", "HALTING", "HALTED")
 
-NO_FIX_IN_RERUN = (
-    "It gets fixes in the bodies of tasks, but none in the workflow's own code. If a run has failed, rescue it with "
-    "the latest version, which repeats no completed step. Any other run needs a new start."
-)
+NO_FIX_IN_RERUN = "To use a fix in the code of a Python workflow, rerun it with the latest version (--migrate)."
 
 
 def counted(number: int, noun: str) -> str:

@@ -50,6 +50,7 @@ impl<'a> Activation<'a> {
     /// Returns the read for the next page of rows; `None` if the activation has all of them.
     pub fn missing_rows(&self) -> Option<ReadRowsRequest> {
         Some(ReadRowsRequest {
+            reads_steps: false,
             task_run_id: self.task.task_run_id.clone(),
             attempt_number: self.task.attempt_number,
             cursor: Some(self.request.older?),

@@ -66,7 +66,11 @@ def test_runs_are_rescued_with_the_latest_version(open_page: OpenPage, program: 
     with program.released(ORDER):
         first, second = (program.ended_run(cents=100) for _ in range(2))
     with program.released(ORDER, FIX):
-        open_page(f"run?id={first.id}").get_by_role("button", name="Rescue the run with the latest version").click()
+        page = open_page(f"run?id={first.id}")
+        page.get_by_role("button", name="Rescue the run with the latest version").click()
+        page.get_by_text("The run completes without a further step.").wait_for()
+        assert first.status() == "ERROR"
+        page.get_by_role("button", name="Continue", exact=True).click()
         assert until_completed(first) == 10
         page = open_page(f"repair?workflow={program.workflow}&status=ERROR")
         page.get_by_label("with the latest version").check()

@@ -95,16 +95,17 @@ def test_the_run_goes_on_meanwhile(site: Site, run: Run[Any]) -> None:
 
 
 @pytest.mark.parametrize(("how", "error"), [("undone", "the bank is down"), ("by a bug", "ZeroDivisionError")])
-def test_a_handler_that_has_ended_is_only_recorded(site: Site, run: Run[Any], how: str, error: str) -> None:
-    """03/E-2320, E-2321, E-2322: also in the next generation."""
+def test_a_paused_handler_ends_with_its_generation(site: Site, run: Run[Any], how: str, error: str) -> None:
+    """03/E-2320, E-2321, E-2322, E-3020: the next one only has its record."""
     run.send_event("paid", how)
     [handler] = failed(site, run, 1)
-    assert (error in handler.message, handler.is_held) == (True, False)
-    with pytest.raises(Conflict, match="Send their events again"):
-        run.rescue()
+    assert (error in handler.message, handler.is_held) == (True, True)
     run.send_event("close", "renew", wait=SECONDS)
     assert closed(run) == []
+    handler.is_held = False
     assert failed(site, run, 1) == [handler]
+    with pytest.raises(Conflict, match="Send their events again"):
+        run.rescue()
     run.rescue(skip=True)
     assert failed(site, run, 0) == []
 
@@ -115,7 +116,7 @@ def test_a_dismissed_handler_ends(site: Site, run: Run[Any], capsys: pytest.Capt
     failed(site, run, 1)
     run.send_event("close", "finish", wait=SECONDS)
     assert main(["runs", "describe", run.id]) == 0
-    assert f"Retry that with: lh runs rescue {run.id}" in " ".join(" ".join(capsys.readouterr()).split())
+    assert f"Retry it with: lh runs rescue {run.id}" in " ".join(" ".join(capsys.readouterr()).split())
     assert main(["runs", "rescue", run.id, "--skip"]) == 0
     assert "dismissed" in "".join(capsys.readouterr())
     assert run.result(timeout=SECONDS) == []

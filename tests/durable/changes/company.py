@@ -2,19 +2,22 @@
 
 import asyncio
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import pytest
 
 from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, AsyncRun, RunFailed
+from littlehorse.durable import deploy
+from littlehorse.model import PutExternalEventRequest
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
 from tests.support.driver import DEADLINE_SECONDS
 
+T = TypeVar("T")
 Edits = Mapping[str, str]
 
 PRELUDE = """
@@ -100,6 +103,23 @@ class Company:
 
     async def deploy(self, edits: Edits | None = None, *flags: str, exit_code: int = 0) -> str:
         return await self.lh("deploy", self.file(edits), *flags, exit_code=exit_code)
+
+    async def release(self, edits: Edits | None = None) -> Workers:
+        """Deploys the program without the checks of `lh`, and returns its workers."""
+        definitions = self.definitions(edits)
+        await asyncio.to_thread(deploy, *definitions)
+        return Workers(definitions)
+
+    async def read(self, function: Callable[..., T], *arguments: object) -> T:
+        """Calls a function that takes the caller of RPCs first."""
+        return await self.client._connection.fetch_with(lambda call: function(call, *arguments))
+
+    async def post(self, run: AsyncRun[Any], event: str, number: int) -> None:
+        """Sends an event to a run in any status."""
+        request = PutExternalEventRequest(
+            wf_run_id=run.wf_run_id, external_event_def_id={"name": event}, content={"int": number}
+        )
+        await self.read(lambda call: call("PutExternalEvent", request))
 
     async def start(self, **inputs: Any) -> AsyncRun[Any]:
         return await self.client.start(self.workflow, inputs=inputs)

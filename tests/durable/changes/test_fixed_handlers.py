@@ -50,7 +50,7 @@ FIX = {"book_N(-cents)": "book_N(cents)", "append(receipt)": "append(receipt + 1
 async def until_it_waits(company: Company, run: AsyncRun[Any]) -> None:
     """Returns when a handler of a run waits at its failed call."""
     async with asyncio.timeout(DEADLINE_SECONDS):
-        while "waits at the failed call" not in await company.lh("runs", "describe", run.id):  # noqa: ASYNC110
+        while "waits for a rescue" not in await company.lh("runs", "describe", run.id):  # noqa: ASYNC110
             await asyncio.sleep(0.05)
 
 
@@ -194,7 +194,6 @@ async def test_one_outage_fails_a_handler_and_then_its_run(company: Company) -> 
         assert "has failed itself" in await company.lh("runs", "rescue", run.id, "--dismiss", exit_code=1)
         await asyncio.to_thread(check_pages_of_failed_run, company.workflow, run.id)
         assert await run.status() == "ERROR"
-        assert "A second rescue retries" in await company.lh("runs", "rescue", run.id)
         assert "A second rescue retries" not in await company.lh("runs", "rescue", run.id)
         await closed(run)
     assert sorted(WORLD.subjects("bank")) == ["charge", "refund"]
@@ -233,9 +232,3 @@ async def test_the_end_of_a_run_waits_for_a_failed_handler(company: Company, way
             await company.lh("runs", "rescue", run.id, *([] if way == "rescue" else [f"--{way}"]))
             await result_of(run)
     assert WORLD.subjects("bank") == {"rescue": ["refund"], "migrate": ["repayment"]}.get(way, [])
-
-
-async def test_a_repair_names_the_runs_with_failed_handlers(company: Company) -> None:
-    company.program = ACCOUNT
-    run = await paid_account(company)
-    assert f"have failed in 1 run: {run.id}" in await company.lh("repairs", "rescue", company.workflow)

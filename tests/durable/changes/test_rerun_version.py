@@ -55,22 +55,3 @@ async def test_every_rerun_names_an_earlier_version(company: Company, caplog: py
         assert WARNING in await asyncio.to_thread(text_of_page, run.id)
         assert await result_of(await run.rerun(step)) == 30
     assert WARNING in caplog.text
-
-
-@pytest.mark.parametrize("noun", ["runs", "repairs"])
-async def test_migrate_is_refused_with_a_command_that_runs_the_fix(company: Company, noun: str) -> None:
-    shop = SHOP.replace('return PRICES[await lookup_N("pro")]', 'plan = await lookup_N("pro")\n    return PRICES[plan]')
-    company.program = shop.replace('"pro": 30', '"basic": 30')
-    fix = {'"basic"': '"pro"'}
-    await company.deploy()
-    async with company.workers():
-        run = await company.failed_run()
-    await company.deploy(fix)
-    selection = [run.id] if noun == "runs" else [company.workflow, "--status", "error"]
-    rerun = (noun, "rerun", *selection, "--from", company.name("lookup"))
-    assert "rescue it with the latest version" in await company.lh(*rerun, "--dry-run")
-    refusal = await company.lh(*rerun, "--migrate", exit_code=2)
-    assert f"lh {noun} rescue {selection[0]} --migrate" in refusal
-    async with company.workers(fix):
-        await company.lh(noun, "rescue", selection[0], "--migrate")
-        assert await result_of(run) == 30

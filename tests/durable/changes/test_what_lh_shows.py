@@ -43,6 +43,6 @@ async def test_a_rescue_with_a_fix_keeps_the_failed_item_and_shows_the_migration
         await run.rescue(migrate=True)
         assert await result_of(run) == 6
     printed = await company.lh("runs", "describe", run.id)
-    assert sorted(re.findall(r"─ (each|migration|rescue|raise)", printed)) == ["each", "migration", "rescue"]
-    assert "each 4 × import_row, 1 failed" in printed
+    assert sorted(re.findall(r"─ (each|migration|rescue|raise)", printed)) == ["each", "each", "migration", "rescue"]
+    assert re.findall(r"each 2 × import_row(, 1 failed)?", printed) == [", 1 failed", ""]  # one row for each version
     assert "migration from version 0.0 to 0.1" in printed

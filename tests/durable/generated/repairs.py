@@ -194,7 +194,8 @@ class Operator:
             if migrates:
                 failure.deploy_edit()
             status = await run.status()
-            if await self._rescue(run, draw, migrate=migrates) == bool(plan.refusal):
+            # The plan is that of a rescue without a replay, which may refuse what a replay accepts.
+            if await self._rescue(run, draw, migrate=migrates and not plan.refusal) == bool(plan.refusal):
                 return Verdict.DIFFERENT, f"the rescue contradicts the plan: {plan}"
             self.counts[result := "refused" if plan.refusal else "rescued"] += 1
             self.counts[f"{result} with a cancelled child"] += any(map(_is_cancelled_child, nodes))

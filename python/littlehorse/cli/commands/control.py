@@ -23,11 +23,13 @@ from littlehorse.client.repairs import (
     execute_rescue,
     has_unretried_handlers,
     pending_cleanup,
+    preview_rescue,
     skipped_cleanup,
     staying_runs,
     supply_result,
 )
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest, RescuePlan
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import (
     COMPLETED,
@@ -50,6 +52,7 @@ from littlehorse.model import (
 )
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.display.terminal import one_line
+from littlehorse.runs.replays import lines_of, refusal_of
 from littlehorse.runs.story import describe_run, fetch_current_steps
 from littlehorse.runs.story.outcome import cancellation_of
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
@@ -102,6 +105,7 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--migrate", action="store_true", help="continue with the latest version: its code, timeouts and retries"
     )
+    parser.add_argument("--dry-run", action="store_true", help="with --migrate: only show what the new code would do")
 
 
 def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -222,6 +226,8 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     `--skip` skips the step of the given thread.
     """
     wf_run_id, note = parse_wf_run_id(arguments.wf_run), f"Next: lh runs describe {arguments.wf_run}"
+    if arguments.dry_run:
+        return _preview(connection, wf_run_id, arguments)
     if arguments.dismiss or arguments.result is not None:
         if arguments.dismiss:
             _dismiss(connection, wf_run_id)
@@ -237,7 +243,8 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     request = RescueThreadRunRequest(
         wf_run_id=wf_run_id, thread_run_number=arguments.thread, skip_current_node=arguments.skip
     )
-    plan = if_permitted(lambda: rescue_plan(connection.call, wf_run_id, force=arguments.force), otherwise=None)
+    choices = {"force": arguments.force, "migrate": arguments.migrate}
+    plan = if_permitted(lambda: rescue_plan(connection.call, wf_run_id, **choices), otherwise=None)
     if arguments.migrate and (plan is None or arguments.thread):
         raise CliError("--migrate needs the right to read the run, and excludes --thread.")
     refusal = "" if plan is None or arguments.force else refusal_of_request(plan, request)
@@ -256,10 +263,12 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             where = f"thread {origin.thread_run_number}" if is_own else f"child run {run_name(origin.wf_run_id)}"
             note = f"The step of thread 0 was skipped. The failure began in {where}, which remains failed\n{note}"
     plan = plan or RescuePlan()
+    replays: list[ReplayStatus] = []
     try:
-        reply = execute_rescue(connection.call, plan, request, force=arguments.force, migrate=arguments.migrate)
+        reply = execute_rescue(connection.call, plan, request, on_replay=replays.append, **choices)
     except Conflict as error:
         raise CliError(error.message) from error
+    note = "\n".join([*(line for replay in replays for line in lines_of(replay)), note])
     if request.wf_run_id != wf_run_id or plan.further or arguments.migrate:
         reply = connection.call("GetWfRun", wf_run_id)
     if has_unretried_handlers(connection.call, wf_run_id, plan):
@@ -271,6 +280,20 @@ def rescue(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     )
 
 
+def _preview(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> CommandResult:
+    """Shows what a rescue would do. It exits with 1 if that would be refused."""
+    if not arguments.migrate or arguments.dismiss or arguments.thread or arguments.skip or arguments.result is not None:
+        raise CliError("--dry-run needs --migrate, and takes no other option than --force.", exit_code=2)
+    try:
+        status = preview_rescue(connection.call, wf_run_id, force=arguments.force)
+    except Conflict as error:
+        raise CliError(error.message) from error
+    command = f"lh runs rescue {arguments.wf_run} --migrate{' --force' if arguments.force else ''}"
+    refusal = refusal_of(status)
+    lines = [*lines_of(status), refusal or f"Nothing has been changed. To do this: {command}"]
+    return CommandResult(status, [], "\n".join(lines), exit_code=int(bool(refusal)))
+
+
 def _dismiss(connection: Connection, wf_run_id: WfRunId) -> None:
     try:
         dismiss_handlers(connection.call, wf_run_id)
@@ -280,7 +303,7 @@ def _dismiss(connection: Connection, wf_run_id: WfRunId) -> None:
 
 def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> RescuePlan:
     """Returns the plan that it has followed."""
-    plan = rescue_plan(connection.call, wf_run_id, force=arguments.force)
+    plan = rescue_plan(connection.call, wf_run_id, force=arguments.force, migrate=arguments.migrate)
     write = partial(parse_result, arguments.result, task=plan.task_def, struct_defs=connection.struct_def)
     try:
         supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)

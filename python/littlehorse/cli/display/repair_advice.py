@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from littlehorse.client.repairs import staying_runs
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.runs.story.rescue_target import plan_in
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse.runs.replays import AWAITS_WORKER
+from littlehorse.runs.story.rescue_target import plan_in, replayed_runs
 
 
 def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_python: bool) -> str:
     """Returns the advice for a run, after the reason if that is no plain rescue. `has_failed` means ERROR."""
+    if history.replay.number and history.replay.state == ReplayStatus.PENDING and not history.replay.is_dry:
+        return AWAITS_WORKER
     plan = plan_in(history)
     if plan is None:
         return f"After you have fixed the cause: lh runs rescue {run}" if has_failed else ""
@@ -16,7 +20,7 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
         return f"The run {plan.rerun.id} has taken over, so this run needs no repair"
     if plan.reason == plan.HANDLED:
         return f"It cannot be rescued. {plan.refusal}"
-    lines = []
+    lines = [f"It could not move to a later version. {history.migration_refusal}"] if history.migration_refusal else []
     if history.pending_cleanup:
         blocks = ", ".join(history.pending_cleanup)
         lines.append(f"To give up, and execute the `finally` blocks of {blocks}: lh runs cancel {run} --cleanup")
@@ -25,6 +29,10 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     is_forced = history.HasField("forced_rescue")
     rerun = f"lh runs rerun {run.partition('_')[0]} --from STEP"
     if plan.refusal and not is_forced:
+        if history.has_replays and replayed_runs(plan, migrate=True):
+            lines.append(
+                f"To see how it would continue with the latest version: lh runs rescue {run} --migrate --dry-run"
+            )
         lines.append(f"After you have fixed the cause: {rerun}")
         return "\n".join(lines)
     if history.forced_rescue.later_steps or history.rescue.later_steps:
@@ -38,12 +46,3 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     else:
         lines.append(f"After you have fixed the cause: {command}")
     return "\n".join(lines)
-
-
-def refusal_of_migrated_rerun(rescue: str) -> str:
-    """Says why a rerun has no `--migrate` (decision 071). `rescue` is the command that rescues instead."""
-    return (
-        "A rerun cannot move to the latest version, so none was started: its first step would have the arguments that "
-        f"the old code has computed. To continue after a failure with the new code: {rescue} --migrate\n"
-        "To repeat completed work with it, start a new run, which executes every step again."
-    )

@@ -29,7 +29,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run
+from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -435,7 +435,7 @@ class AsyncRun(Generic[R]):
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
             result: The result with which a Python workflow continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
-            migrate: Whether to continue with the latest version. Raises Conflict if the run cannot move.
+            migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
         """
         await self._connection.fetch_with(
             partial(rescue_run, id=self.wf_run_id, skip=skip, result=result, force=force, migrate=migrate)
@@ -459,19 +459,19 @@ class AsyncRun(Generic[R]):
         return await self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
     async def rerun(
-        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False
+        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False, migrate: bool = False
     ) -> AsyncRun[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
-        Nothing before that step is executed again, and this run stays as it is. The new run has the same version of
-        the workflow, even if there is a later one. Raises InvalidRequest if there is no such step or variable, and
-        Conflict with the reason if the history cannot be carried over.
+        Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
+        such step or variable, and Conflict with the reason if the history cannot be carried over.
 
         Args:
             step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
                 workflow.
             variables: New values to use from that step on.
             force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
+            migrate: Whether the new run executes the latest version of the workflow, instead of that of this run.
         """
         try:
             node = await self._connection.fetch_with(partial(find_step, wf_run_id=self.wf_run_id, step=str(step)))
@@ -482,15 +482,17 @@ class AsyncRun(Generic[R]):
             thread_run_number=node.thread_run_number,
             position=node.position,
             avoids_repeats=not force,
+            uses_latest=migrate,
         )
         if variables:
             declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
             for name, value in variables.items():
                 type_def = declared[name].type_def if name in declared else TypeDefinition()
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
-        run = await self._connection.fetch_with(lambda call: call("RerunWfRun", request))
+        run = await self._connection.fetch_with(partial(start_rerun, request=request))
         await self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
-        await self._connection.fetch_with(partial(report_version_of_rerun, run=run))
+        if not migrate:
+            await self._connection.fetch_with(partial(report_version_of_rerun, run=run))
         return AsyncRun(self._connection, run.id, result_type=self._result_type)._existing(run)
 
     async def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:

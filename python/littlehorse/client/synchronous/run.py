@@ -27,7 +27,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run
+from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
 from littlehorse.client.synchronous.sending import post_to_run, send_to_run, warn_if_lost
@@ -431,7 +431,7 @@ class Run(Generic[R]):
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
             result: The result with which a Python workflow continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
-            migrate: Whether to continue with the latest version. Raises Conflict if the run cannot move.
+            migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
         """
         self._connection.fetch_with(
             partial(rescue_run, id=self.wf_run_id, skip=skip, result=result, force=force, migrate=migrate)
@@ -454,18 +454,20 @@ class Run(Generic[R]):
         self._connection.fetch_with(lambda call: call("SetVariable", request))
         return self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
-    def rerun(self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False) -> Run[R]:
+    def rerun(
+        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False, migrate: bool = False
+    ) -> Run[R]:
         """Starts a new run that begins with the history of this one up to a step, and returns it.
 
-        Nothing before that step is executed again, and this run stays as it is. The new run has the same version of
-        the workflow, even if there is a later one. Raises InvalidRequest if there is no such step or variable, and
-        Conflict with the reason if the history cannot be carried over.
+        Nothing before that step is executed again, and this run stays as it is. Raises InvalidRequest if there is no
+        such step or variable, and Conflict with the reason if the history cannot be carried over.
 
         Args:
             step: Name of the step, which means its latest execution, `THREAD:POSITION`, or a line of a Python
                 workflow.
             variables: New values to use from that step on.
             force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
+            migrate: Whether the new run executes the latest version of the workflow, instead of that of this run.
         """
         try:
             node = self._connection.fetch_with(partial(find_step, wf_run_id=self.wf_run_id, step=str(step)))
@@ -476,15 +478,17 @@ class Run(Generic[R]):
             thread_run_number=node.thread_run_number,
             position=node.position,
             avoids_repeats=not force,
+            uses_latest=migrate,
         )
         if variables:
             declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
             for name, value in variables.items():
                 type_def = declared[name].type_def if name in declared else TypeDefinition()
                 request.variables[name].CopyFrom(to_request_value(value, name, type_def))
-        run = self._connection.fetch_with(lambda call: call("RerunWfRun", request))
+        run = self._connection.fetch_with(partial(start_rerun, request=request))
         self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
-        self._connection.fetch_with(partial(report_version_of_rerun, run=run))
+        if not migrate:
+            self._connection.fetch_with(partial(report_version_of_rerun, run=run))
         return Run(self._connection, run.id, result_type=self._result_type)._existing(run)
 
     def migrate(self, *, renamed: Mapping[str, str] | None = None, rescue: bool = False) -> bool:

@@ -48,7 +48,7 @@ from littlehorse.durable.format.units import (
     unit_entry,
     unit_index,
 )
-from littlehorse.durable.machine import corrections, runtime
+from littlehorse.durable.machine import corrections, runtime, tape
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.state.heap import Heap
@@ -144,6 +144,7 @@ class Entries(Table):
         return module
 
     def _load(self) -> None:
+        tape.record_uuids()
         shared_classes = dict(self._entries)
         self._bind_names(shared_classes)
         self._build_units()
@@ -299,7 +300,8 @@ class Entries(Table):
                 origin, arguments = self._value(unit["rows"], entry)
                 return origin[arguments]
             case "import":
-                return functools.reduce(getattr, filter(None, unit["path"].split(".")), module_named(unit["module"]))
+                path = filter(None, unit["path"].split("."))
+                return tape.recorded_form(functools.reduce(getattr, path, module_named(unit["module"])))
             case "live":
                 return self._live[entry]
             case "member":

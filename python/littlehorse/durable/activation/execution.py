@@ -221,7 +221,7 @@ class _Activation:
             self._entered = steps.entered
             if self._is_over:
                 self._add_last_step(result, main)
-            elif not (loop.operations or loop.conditions):
+            elif not (loop.operations or loop.conditions or scope.paused):
                 self._report_deadlock(main)
         if delivery.repairs is not None and not self._is_over:
             result.postponed.extend(delivery.repairs.still_postponed())
@@ -239,6 +239,8 @@ class _Activation:
         else:
             self._variables.add_changed(result, is_last=True)
         result.call_trace = call_trace(self._program, self._masks) if scope.starts or scope.begun else b""
+        if scope.tape:
+            result.tape = "".join(scope.tape).encode()
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
                 "The compressed variables of this run and the arguments of the calls that start here take more than "

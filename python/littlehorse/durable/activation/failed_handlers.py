@@ -3,11 +3,14 @@
 Whether the error of a task ends its handler depends on every `except` on its way, so the activation simply tries. If
 the handler ends, the attempt is discarded, and the activation is repeated without that failure: it is *held*. The
 handler then waits as if its task were still being retried, and continues exactly when a rescue has retried it.
+
+For any other error, the repetition *pauses* the handler's branch, which then does not run at all in that activation.
+It continues when the server no longer lists it, which may be on another version (03/E-3020).
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, HandlerFailure, OperationOutcome
@@ -16,12 +19,13 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import Task
-from littlehorse.durable.machine.operations import TASK
+from littlehorse.durable.machine.operations import CHILD, TASK
+from littlehorse.durable.machine.scope import scope
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_data import text_of
 
 Holds = Mapping[int, HandlerFailure]
-"""The failures that an activation must hold, by the numbers of their operations."""
+"""The failures that an activation must hold, by the numbers of their operations or paused branches."""
 
 NO_HOLDS: Holds = MappingProxyType({})
 
@@ -35,9 +39,9 @@ class MustHold(Exception):
 
 
 def handler_failures(
-    errors: Mapping[str, BaseException], state: RunState, request: ActivationRequest, masks: Masks, holds: Holds
+    failed: Sequence[Task], state: RunState, request: ActivationRequest, masks: Masks, holds: Holds
 ) -> list[HandlerFailure]:
-    """Returns what the server must record of the handlers that have ended with `errors`, by their events.
+    """Returns what the server must record of the handlers whose tasks have ended with errors.
 
     Raises MustHold if one of them can wait for a rescue instead.
     """
@@ -45,19 +49,52 @@ def handler_failures(
     dismissed = {outcome.operation for outcome in request.outcomes if outcome.is_dismissed}
     ended = []
     further_holds: dict[int, HandlerFailure] = {}
-    for event, error in errors.items():
+    pausable = request.pausable - len(holds) if may_hold(state.loop.main) else 0
+    for task in failed:
+        event, error = task.event, task.error
+        assert error is not None
         failure, causes = failures.failure_data(error, masks)
-        if not is_rescuable(failure) or dismissed.intersection(causes):
+        if not is_rescuable(failure) or dismissed.intersection(causes) or event in request.dismissed_events:
             continue
         message = type(error).__name__ if masks.hides_error(error) else f"{type(error).__name__}: {text_of(error)}"
         cause = next((operation for operation in causes if operation in holdable), 0)
         if cause and len(holds) + len(further_holds) < request.holdable:
             further_holds[cause] = HandlerFailure(event=event, message=sendable(message), operation=cause)
+        elif len(further_holds) < pausable and task.branch not in holds:
+            further_holds[task.branch] = HandlerFailure(
+                event=event, message=sendable(message), paused_branch=task.branch
+            )
         else:
             ended.append(HandlerFailure(event=event, message=sendable(message)))
     if further_holds:
         raise MustHold({**holds, **further_holds})
     return ended
+
+
+def paused_branches(state: RunState, request: ActivationRequest, holds: Holds) -> set[int]:
+    """Returns the branches that must not run in an activation."""
+    kept = set(request.paused_branches).intersection(state.notes.get("paused", ()))
+    return kept | {failure.paused_branch for failure in holds.values() if failure.paused_branch}
+
+
+def keep_paused(state: RunState, branches: Collection[int]) -> None:
+    """Keeps these branches from running, and schedules the others that were paused."""
+    for task in map(state.loop.tasks.get, state.notes.pop("paused", ())):
+        if task is not None and task.branch not in branches and task.waiter is None:
+            scope.ready.append((task, ()))
+    scope.paused = branches
+    if branches:
+        state.notes["paused"] = sorted(branches)
+
+
+def cancel_paused(state: RunState) -> None:
+    """Ends the paused handlers of a run that no longer waits for a rescue."""
+    for task in filter(None, map(state.loop.tasks.get, sorted(scope.paused))):
+        if task.coroutine.pc == 0:  # its `finally`, which would count it, is never entered
+            state.loop.count_handlers(-1)
+        task.cancel()
+    keep_paused(state, ())
+    state.loop.run()
 
 
 def may_hold(main: Task | None) -> bool:
@@ -72,8 +109,10 @@ def may_hold(main: Task | None) -> bool:
 
 
 def _holdable_operations(state: RunState, request: ActivationRequest) -> set[int]:
-    """Returns the tasks whose failures arrive in this activation. Those of a run that may hold none are left out."""
+    """Returns the tasks and child runs whose failures arrive in this activation, if the run may hold any."""
     if not may_hold(state.loop.main):
         return set()
     failed = [outcome for outcome in request.outcomes if outcome.kind == OperationOutcome.FAILED]
-    return {outcome.operation for outcome in failed if state.program.plan.node_kinds.get(outcome.node_name) == TASK}
+    kinds = (TASK, CHILD) if request.pausable else (TASK,)
+    nodes = {node["awaited"] for node in state.program.facts["nodes"].values() if node["kind"] in kinds}
+    return {outcome.operation for outcome in failed if outcome.node_name in nodes}

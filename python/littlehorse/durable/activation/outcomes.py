@@ -12,7 +12,14 @@ from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREF
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.arguments.inputs import workflow_arguments
 from littlehorse.durable.activation.borders import raise_reading_fault, read_value
-from littlehorse.durable.activation.failed_handlers import Holds, handler_failures
+from littlehorse.durable.activation.failed_handlers import (
+    Holds,
+    cancel_paused,
+    handler_failures,
+    keep_paused,
+    may_hold,
+    paused_branches,
+)
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
@@ -24,6 +31,7 @@ from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Ta
 from littlehorse.durable.machine.operations import Operation, Renewing
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import unprotected
+from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
@@ -36,9 +44,6 @@ _FINISHED = OperationOutcome.FINISHED
 _FAILED = OperationOutcome.FAILED
 _CANCELLED = OperationOutcome.CANCELLED
 _RUN_CANCELLED = OperationOutcome.RUN_CANCELLED
-
-_HANDLER = "Handler of "
-"""Precedes the id of its event in the name of a handler's task."""
 
 
 class Delivery:
@@ -74,7 +79,8 @@ class Delivery:
     def needed_repairs(self) -> Repairs:
         """Returns `repairs`, after creating them if necessary."""
         if self.repairs is None:
-            self.repairs = Repairs(self._state, self._request, [*self._request.held_operations, *self._holds])
+            held = [failure.operation for failure in self._holds.values() if failure.operation]
+            self.repairs = Repairs(self._state, self._request, [*self._request.held_operations, *held])
         return self.repairs
 
     @property
@@ -89,9 +95,12 @@ class Delivery:
         """Delivers outcomes in their order. Raises Fault."""
         if len(outcomes) > 1 and _RUN_CANCELLED in [outcome.kind for outcome in outcomes[1:]]:
             scope.new_handlers = {}
+        if self._holds or "paused" in self._state.notes:
+            keep_paused(self._state, paused_branches(self._state, self._request, self._holds))
         for outcome in outcomes:
             if self.halting_error is not None:  # a rescue delivers the others again
                 break
+            scope.outcome = outcome
             self._deliver(outcome)
             self._resume()
             scope.is_run_cancelled = False
@@ -104,8 +113,10 @@ class Delivery:
         for number, event in scope.handlers.items():
             task = self._loop.tasks.get(number) or scope.moved[number]
             if isinstance(task, Task) and event and not event.startswith("request-"):  # which gets a reply in any case
-                task.set_name(_HANDLER + event)
+                task.set_event(event)
                 self._begun_events.append(event)
+        if playing.player is not None:
+            playing.player.on_reacted()
 
     def _settle_postponed(self) -> None:
         """Delivers the failures that later outcomes of this activation have released. The server keeps the others."""
@@ -122,14 +133,14 @@ class Delivery:
     def report_events(self, result: ActivationResult) -> None:
         """Adds to a result which events the workflow has not finished with (03/E-1671). Raises MustHold."""
         finished = set()
-        errors = {}
+        failed = []
         for task in scope.moved.values():
-            if isinstance(task, Task) and task.name and task.name.startswith(_HANDLER) and task.state == FINISHED:
-                finished.add(event := task.name.removeprefix(_HANDLER))
+            if isinstance(task, Task) and task.name and task.state == FINISHED and task.event:
+                finished.add(task.event)
                 if task.error is not None:
-                    errors[event] = task.error
-        if errors or self._holds:
-            ended = handler_failures(errors, self._state, self._request, self._masks, self._holds)
+                    failed.append(task)
+        if failed or self._holds:
+            ended = handler_failures(failed, self._state, self._request, self._masks, self._holds)
             result.handler_failures.extend([*self._holds.values(), *ended])
         if finished or self._begun_events or self._loop.unread:
             result.begun_events.extend(event for event in self._begun_events if event not in finished)
@@ -146,6 +157,8 @@ class Delivery:
         if error is not None and not self._request.cleans_up and is_rescuable(failures.failure_data(error)[0]):
             self.halting_error = error
         else:
+            if scope.paused and not may_hold(loop.main):
+                cancel_paused(self._state)
             loop.wind_down(spares_work=error is None)
 
     def start(self) -> None:
@@ -197,6 +210,8 @@ class Delivery:
                 return  # its failure has cancelled the other branches
             scope.is_run_cancelled = True
             self.is_cancelled_too_late = not loop.tasks
+            if scope.paused:
+                cancel_paused(self._state)
             for task in [loop.main] if loop.main and not loop.main.done() else unprotected(list(loop.tasks.values())):
                 task.cancel()
             return

@@ -153,14 +153,15 @@ def may_fail_later() -> bool:
     `each` and a TaskGroup raise it in a later activation. A rescue must return to before this one, to execute a fix.
     """
     for task, error in list(scope.raised.items()):
-        if task is not None and (task.done() or _is_in_handler(task)):
+        if task is not None and (task.done() or is_in_handler(task)):
             follows_operation = any(SOURCE in vars(cause) for cause in related(error, set()))
             if not follows_operation and is_rescuable(own_failure(error)):
                 return True
     return False
 
 
-def _is_in_handler(task: Task) -> bool:
+def is_in_handler(task: Task) -> bool:
+    """Returns whether a task waits in an `except` or `finally` block that an exception has led to."""
     blocks = (block for frame in frames_of(task) for block in frame.blocks)
     return any(kind == "interrupted" and action[0] == "raise" for kind, action in blocks)
 

@@ -67,6 +67,8 @@ class Notes(TypedDict, total=False):
     """The failed operations that `each` keeps from the workflow until its other calls have ended."""
     postponed_in: str
     """The run in which they have failed. A rerun has another id."""
+    paused: list[int]
+    """The branches of failed handlers that wait for a rescue (03/E-3020)."""
     renewed: list[int]
     """The sleeps that a rescue has started again."""
     expired: int

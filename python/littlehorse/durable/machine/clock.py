@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from datetime import UTC, date, datetime, tzinfo
 
 from littlehorse.durable.machine.scope import scope
+from littlehorse.durable.machine.tape import TIME, drawn
 from littlehorse.durable.machine.tracking import touch
 
 
@@ -32,9 +33,14 @@ def stopped() -> Iterator[None]:
         _pace.rate = before
 
 
-def time() -> float:
+def unrecorded_time() -> float:
     """Returns the seconds since the epoch. Outside an activation, such as in a class statement, the system's."""
     return scope.now + _pace.rate * (system.monotonic() - scope.began) if scope.now else system.time()
+
+
+def time() -> float:
+    """Returns the same time to the workflow's own code, which gets it again in a replay."""
+    return drawn(TIME, unrecorded_time())
 
 
 def time_ns() -> int:
@@ -61,6 +67,6 @@ def generator() -> random.Random:
     """Returns the generator behind the functions of `random`, for code that seeds it."""
     loop = scope.loop
     if loop.random is None:
-        touch(loop).random = random.Random()
+        touch(loop).random = random.Random(drawn("seed", random.getrandbits(64)))
     assert loop.random is not None
     return touch(loop.random)

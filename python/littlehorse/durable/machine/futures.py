@@ -19,6 +19,16 @@ PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
 _OWN_COROUTINES = (Coroutine, Resumable)
 """The coroutines that have `resume`, which ends without the cost of a StopIteration."""
 
+_HANDLER = "Handler of "
+"""Precedes the event in the stored name of a handler's task."""
+
+_GIVEN_NAME = "\0"
+"""Separates that from a name which the workflow has given the task."""
+
+
+def _stored_name(event: str, name: str) -> str:
+    return f"{_HANDLER}{event}{_GIVEN_NAME}{name}" if event or name.startswith(_HANDLER) else name
+
 
 class Future(Tracked):
     """A result that is not there yet. `value` is the message of a cancelled one."""
@@ -144,7 +154,7 @@ class Task(Future):
         super().__init__()
         self.branch = scope.loop.add_task(self)
         self.coroutine: Any = coro
-        self.name = None if name is None else str(name)
+        self.name = None if name is None else _stored_name("", str(name))
         self.context = context or (contextvars.copy_context() if scope.host.uses_context else None)
         self.waiter: Future | None = None
         self.deferral: int | None = None
@@ -157,11 +167,24 @@ class Task(Future):
 
     def get_name(self) -> str:
         """Returns its name."""
-        return f"Task-{self.branch}" if self.name is None else self.name
+        if self.name is None:
+            return f"Task-{self.branch}"
+        return self.name.split(_GIVEN_NAME, 1)[-1] if self.name.startswith(_HANDLER) else self.name
 
     def set_name(self, value: Any) -> None:
         """Changes its name."""
-        touch(self).name = str(value)
+        touch(self).name = _stored_name(self.event, str(value))
+
+    @property
+    def event(self) -> str:
+        """NAME/GUID of the event whose handler it executes; empty for any other task."""
+        if self.name is None or not self.name.startswith(_HANDLER):
+            return ""
+        return self.name.removeprefix(_HANDLER).partition(_GIVEN_NAME)[0]
+
+    def set_event(self, event: str) -> None:
+        """Marks it as the handler of an event."""
+        touch(self).name = _HANDLER + event if self.name is None else _stored_name(event, self.get_name())
 
     def get_coro(self) -> Any:
         """Returns its coroutine, until it is done."""
@@ -231,6 +254,9 @@ class Task(Future):
         moved = scope.moved
         moved.pop(self.branch, None)  # the branches stay in the order of their latest steps
         moved[self.branch] = self
+        if self.branch in scope.paused:
+            self.waiter = scope.task = None
+            return
         error = self.cancelled_error() if self.must_cancel else None
         self.must_cancel = False
         self.waiter = None

@@ -183,7 +183,9 @@ class Loop(Tracked):
             is_cleaning = any(it.cancels and not isinstance(it.waiter, Operation) for it in self.tasks.values())
             kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work or is_cleaning else (REPLY,)
             remaining = [task for task in unprotected(list(self.tasks.values())) if not task.cancels]
-            is_spared = [getattr(task.waiter, "kind", None) in kinds for task in remaining]
+            is_spared = [
+                getattr(task.waiter, "kind", None) in kinds or task.branch in scope.paused for task in remaining
+            ]
             waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]
             if any(is_spared):  # the others may wait for those
                 waiting = [task for task in waiting if isinstance(task.waiter, Operation)]
@@ -293,7 +295,7 @@ class Yield(Resumable):
 
 def due_time(delay: float) -> float:
     """Returns the time after some seconds."""
-    return clock.time() + delay
+    return clock.unrecorded_time() + delay
 
 
 def pause(delay: float, place: int | None) -> Resumable:

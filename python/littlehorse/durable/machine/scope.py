@@ -5,13 +5,14 @@ from __future__ import annotations
 import sys
 import threading
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from types import CodeType, TracebackType
 
     from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
+    from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
     from littlehorse.durable.machine.frames import Frame
     from littlehorse.durable.machine.futures import Task
     from littlehorse.durable.machine.loop import Loop
@@ -114,12 +115,19 @@ class Scope(threading.local):
     """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
     held_handlers = 0
     """Number of the handlers that wait for a rescue (03/E-2320)."""
+    paused: Collection[int] = ()
+    """The branches of the failed handlers that must not run until a rescue (03/E-3020)."""
     is_deadline = False
     """Whether a timeout causes the current cancellation."""
     new_handlers: dict[int, int] | None = None
     """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
     is_run_cancelled = False
     """Whether that cancellation is being delivered."""
+
+    outcome: OperationOutcome | None = None
+    """The outcome to which the workflow is reacting."""
+    tape: list[str] | None = None
+    """The lines that `tape.py` has recorded."""
 
     event = ""
     """NAME/GUID of the event that is being delivered (03/E-1671)."""

@@ -59,6 +59,8 @@ class MemoryRun:
         """The failures that the workflow has not taken yet (03/E-1151)."""
         self.held: list[int] = []
         """The operations among those that wait for the rescue of a handler (03/E-2320)."""
+        self.paused_branches: list[int] = []
+        """The handlers that wait for a rescue because of any other error (03/E-3020)."""
         self.last_step: BranchStep | None = None
         """The step with which the workflow has returned, raised an exception or continued as new."""
         self.failure: ActivationFailure | None = None

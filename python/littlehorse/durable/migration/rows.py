@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, MigrationResult
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+    MigrationResult,
+)
+from littlehorse.definitions.calls import SPELLING, as_omitted, is_omitted
 from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
@@ -15,12 +21,14 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import Definition, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.migration.listeners import add_handlers
-from littlehorse.durable.migration.objects import CannotMove
+from littlehorse.durable.migration.objects import CannotMove, require_no_rename
 from littlehorse.durable.migration.origins import origin_of_arguments
 from littlehorse.durable.migration.pairs import Pairs
 from littlehorse.durable.migration.translation import Translation, definitions_of
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.loading import DamagedRows, reading_rows
+from littlehorse.model import VariableValue
+from littlehorse.values.compiled import converter_for
 from littlehorse.values.schemas import schema_of
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 
@@ -39,7 +47,7 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
     try:
         catch_up(state, request)
         if has_parent:
-            _require_same_result(state.program, program)
+            require_same_result(state.program, program)
         _require_readable_outcomes(state, program, request.migration.retried)
         outdated = [number for number in request.migration.retried if _is_outdated(state, request, number, pairs)]
         translation = Translation(state, program, pairs)
@@ -100,7 +108,29 @@ def _changes(written: object, read: object) -> list[Difference]:
     return differences(schema_of(written, has_defaults=False), schema_of(read, has_defaults=False))
 
 
-def _require_same_result(old: Program, new: Program) -> None:
+def inputs_for(old: Program, new: Program, inputs: Sequence[ActivationVariable]) -> list[ActivationVariable]:
+    """Returns the inputs of a run for another version. A new parameter has its default. Raises CannotMove."""
+    before = {name for name, *_ in old.signature.parameters}
+    after = {name for name, *_ in new.signature.parameters}
+    rules = new.plan.own_rules
+    omitted = {variable.name for variable in inputs if is_omitted(variable.value)}
+    kept = {*new.plan.variables, *[SPELLING] * rules.is_spelled} - omitted
+    moved = [variable for variable in inputs if variable.name in kept]
+    for name, _, input_name, annotation, *default in new.signature.parameters:
+        if name not in before or input_name in omitted:
+            if not (default or rules.is_wrapped):
+                raise CannotMove(f"It would lack a value for {name}")
+            require_no_rename(before - after, {name} - before, "The workflow")
+            if rules.marks_omission(name):
+                value = as_omitted(VariableValue())
+            else:
+                value = VariableValue.FromString(converter_for(annotation).write_parameter_variable(default[0]))
+            moved.append(ActivationVariable(name=input_name, value=value, is_masked=name in new.facts["masked"]))
+    return moved
+
+
+def require_same_result(old: Program, new: Program) -> None:
+    """Raises CannotMove if the parent of a run would misread the result of the new version."""
     for change in _changes(new.signature.result, old.signature.result):
         raise CannotMove(
             f"Its parent expects the old result: {change.sentence('result', 'the new code', 'the parent')}"

@@ -46,12 +46,7 @@ def _build(
 ) -> RunState | None:
     """Loads a whole state with its changes, or applies changes to the kept state. Returns None if they do not apply."""
     trust = version.trust
-    signers = {trust.remove_signature(version.program.bundle.code_digest, change) for change in changes}
-    if trust.keys and None in signers and not version.accepts_unsigned_rows(call):
-        raise CannotExecute(
-            f"The run has another version than this worker, and its state is not signed with {CODE_KEY}. Accept it "
-            f"with `lh workflows sign {trust.workflow}`, or add the earlier key: {CODE_KEY}=NEW,OLD"
-        )
+    signers = remove_signatures(call, version, changes)
     try:
         if kept is not None and changes[0].base:
             if not kept.catch_up(changes):
@@ -65,6 +60,18 @@ def _build(
     if trust.keys and signers != {trust.keys[0]}:
         state.must_write_whole = True  # so that the present key has signed all of it
     return state
+
+
+def remove_signatures(call: ActivationCall, version: Version, changes: list[StateChange]) -> set[str | None]:
+    """Checks and removes the signatures of changes, and returns their keys. Raises CannotExecute."""
+    trust = version.trust
+    signers = {trust.remove_signature(version.program.bundle.code_digest, change) for change in changes}
+    if trust.keys and None in signers and not version.accepts_unsigned_rows(call):
+        raise CannotExecute(
+            f"The run has another version than this worker, and its state is not signed with {CODE_KEY}. Accept it "
+            f"with `lh workflows sign {trust.workflow}`, or add the earlier key: {CODE_KEY}=NEW,OLD"
+        )
+    return signers
 
 
 def keep(version: Version, state: RunState, run_id: str, result: ActivationResult) -> None:

@@ -19,6 +19,7 @@ from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.serving.comparison import require_same_shortcuts
 from littlehorse.durable.serving.early import EarlyActivation, Previews
 from littlehorse.durable.serving.interruption import interrupt
+from littlehorse.durable.serving.replays import serve_replay
 from littlehorse.durable.serving.states import keep, state_for
 from littlehorse.durable.serving.transfer import report_of
 from littlehorse.durable.serving.trust_report import report_trust
@@ -60,9 +61,12 @@ class Activations:
         holds = NO_HOLDS
         while True:
             version = self.versions.get(call, call.delivered.source.wf_spec_id, inputs[0].value.str)
+            is_migration = request.HasField("migration")
+            if is_migration and request.migration.HasField("replay"):
+                return report_of(call, serve_replay(call, request, version, self.versions, self._validated))
             state = state_for(call, version, request)
             assert state is not None
-            if request.HasField("migration"):
+            if is_migration:
                 return report_of(call, self._migrate(call, state, request))
             try:
                 result = yield from self.activate(call, version, state, request, pauses, holds)

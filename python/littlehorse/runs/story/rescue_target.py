@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
 
 from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
@@ -31,11 +31,11 @@ _SUPPLIED_RESULT_TAG = b"\xa2\x4c"
 """That of the field 1220, which the server adds to the request (rust/lh_proto/build.rs)."""
 
 
-def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False) -> RescuePlan:
+def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False, migrate: bool = False) -> RescuePlan:
     """Returns how a run is rescued, or why it must not be (03/E-1200). An older server gives no reasons."""
     with ignoring(UNIMPLEMENTED):
         history: WfRunHistory = call("GetWfRunHistory", wf_run_id)
-        if (plan := plan_in(history, force=force)) is not None:
+        if (plan := plan_in(history, force=force, migrate=migrate)) is not None:
             return plan
         if any(handler.is_held for handler in history.failed_handlers):
             return _plan_of_handlers(call, wf_run_id)
@@ -48,13 +48,23 @@ def _plan_of_handlers(call: Call, wf_run_id: WfRunId) -> RescuePlan:
     plan = RescuePlan(wf_run_id=wf_run_id, origin_wf_run_id=wf_run_id)
     run: WfRun = call("GetWfRun", wf_run_id)
     latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=run.wf_spec_id.name), *ABSENT_CODES)
-    if latest is not None and latest.id != run.wf_spec_id and not run.HasField("workflow_migration_plan_id"):
-        plan.outdated.add(wf_run_id=wf_run_id, wf_spec_id=run.wf_spec_id, latest=latest.id, is_resumable=True)
+    if latest is not None and latest.id != run.wf_spec_id:
+        outdated = plan.outdated.add(
+            wf_run_id=wf_run_id, wf_spec_id=run.wf_spec_id, latest=latest.id, is_resumable=True
+        )
+        outdated.is_moving = run.HasField("workflow_migration_plan_id")
     return plan
 
 
-def plan_in(history: WfRunHistory, *, force: bool = False) -> RescuePlan | None:
+def plan_in(history: WfRunHistory, *, force: bool = False, migrate: bool = False) -> RescuePlan | None:
     """Returns the plan in the history of a run, if it has any. A refusal says whether `force` would help."""
+    if history.has_replays and history.rescue.reason == RescuePlan.LATER_STEPS:
+        plan = copy.copy(history.forced_rescue if history.HasField("forced_rescue") else history.rescue)
+        # Its replay finds out whether those steps matter to the new code.
+        if any(run.wf_run_id == plan.wf_run_id for run in replayed_runs(plan, migrate=migrate)):
+            for name in ("reason", "refusal", "forbids_skip"):
+                plan.ClearField(name)
+            return plan
     if not history.HasField("forced_rescue"):
         return history.rescue if history.HasField("rescue") else None
     if force:
@@ -65,6 +75,11 @@ def plan_in(history: WfRunHistory, *, force: bool = False) -> RescuePlan | None:
     plan.forbids_skip |= not history.HasField("rescue")
     plan.refusal = _advice_to_force(history)
     return plan
+
+
+def replayed_runs(plan: RescuePlan, *, migrate: bool) -> list[OutdatedRun]:
+    """Returns the runs of a plan that a worker executes with the latest version before they continue (03/E-3000)."""
+    return [run for run in plan.outdated if run.is_resumable and (migrate or run.is_moving)]
 
 
 def _advice_to_force(history: WfRunHistory) -> str:
@@ -86,9 +101,11 @@ def _advice_to_force(history: WfRunHistory) -> str:
     )
 
 
-def with_options(request: RescueThreadRunRequest, *, force: bool, migrate: bool) -> RescueThreadRunRequest:
+def with_options(
+    request: RescueThreadRunRequest, *, force: bool, migrate: bool, is_dry: bool = False
+) -> RescueThreadRunRequest:
     """Returns a request with the choices that the contract lacks. Older servers ignore them."""
-    options = RescueOptions(is_forced=force, uses_latest=migrate)
+    options = RescueOptions(is_forced=force, uses_latest=migrate, is_dry=is_dry)
     return RescueThreadRunRequest.FromString(request.SerializeToString() + options.SerializeToString())
 
 
@@ -144,12 +161,6 @@ def refusal_of_result(plan: RescuePlan) -> str:
         "A result can be supplied only for a task that has failed a Python workflow, once all servers are upgraded. "
         "In any other run, correct the variable and skip the step."
     )
-
-
-def rescue_further(call: Call, plan: RescuePlan, *, migrate: bool = False) -> None:
-    """Rescues the other failed children and threads of a run whose failed step has just been retried."""
-    for request in further_requests(plan.further, partial(rescue_plan, call)):
-        call("RescueThreadRun", with_options(request, force=False, migrate=migrate))
 
 
 def further_requests(

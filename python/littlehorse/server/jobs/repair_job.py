@@ -129,7 +129,7 @@ class RepairJob:
     rescues: bool = False
     # An operator has ended it before it had examined all runs.
     is_ended_early: bool = False
-    # For `rescue`: whether runs move to the latest version.
+    # For `rescue` and `rerun`: whether runs use the latest version.
     migrates: bool = False
     # For `cancel`: whether failed runs execute their pending `finally` blocks.
     cleanup: bool = False

@@ -7,6 +7,7 @@ itself when a run fails again for the same reason, or does not change.
 
 from __future__ import annotations
 
+import bisect
 import heapq
 import itertools
 import json
@@ -19,6 +20,7 @@ from littlehorse.connection.admin.admin_pb2 import RescuePlan
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
+    RUNNING,
     ApplyWorkflowMigrationPlanRequest,
     DeleteWfRunRequest,
     LHStatus,
@@ -36,6 +38,13 @@ from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinitio
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command
 from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.jobs.bulk_jobs import conditional_command
+from littlehorse.server.jobs.failed_handlers import (
+    FAILED_HANDLER,
+    handler_failure,
+    result_of_handlers,
+    runs_with_failed_handlers,
+    selects_handlers,
+)
 from littlehorse.server.jobs.failures import FailurePoint
 from littlehorse.server.jobs.migrations import MigrationRoute, refusal_of, result_without_move
 from littlehorse.server.jobs.repair_job import (
@@ -65,7 +74,7 @@ from littlehorse.server.jobs.reruns import (
     rerun_command,
     result_of_rerun,
 )
-from littlehorse.server.jobs.rescues import Rescue, plan_of
+from littlehorse.server.jobs.rescues import Rescue, plan_of, result_after_replay
 from littlehorse.server.jobs.retried_steps import RetriedSteps
 from littlehorse.server.jobs.run_reads import RunReads
 from littlehorse.server.jobs.touched_runs import TouchedRuns
@@ -102,6 +111,7 @@ class PlannedAction:
     # None for `rescue`.
     command: Command | None
     # For `migrate`: the new steps that the run does not execute. For `rerun`: the step that a task has selected.
+    # For `rescue`: the child run that its request names, if any.
     note: str = ""
     # The reason why the command is not submitted.
     refusal: str | None = None
@@ -119,11 +129,15 @@ class RepairRunner:
         self._retries = JobRetries()
         # The selections of the active repairs that have a task, by the ids of these.
         self._touched: dict[str, TouchedRuns] = {}
+        # The same for their runs with failed handlers.
+        self._with_handlers: dict[str, list[Position]] = {}
 
     def step(self) -> float | None:
         """Advances every active repair. Returns the seconds to pause, None if there is none."""
         found = list(self._active())
         self._touched = {repair.id: self._touched[repair.id] for _, _, repair in found if repair.id in self._touched}
+        active = {repair.id for _, _, repair in found}
+        self._with_handlers = {id: runs for id, runs in self._with_handlers.items() if id in active}
         if found:
             # A repair takes the runs of all shards in one order, so it would skip those of a stopped one for good.
             refuse_if_stopped(self._services.stopped_shards(), "Repairs wait")
@@ -197,25 +211,38 @@ class RepairRunner:
     def _check_in_progress(self, index: RunIndex, repair: RepairJob) -> None:
         """Checks the results of the runs in progress. Their earlier state is no longer in the store."""
         watched, repair.watched = repair.watched, []
-        retried = RetriedSteps(self._services.keys, index)
         route = MigrationRoute.load(self._services, index.tenant, repair.plan) if repair.does == MIGRATE else None
         for before in watched:
-            row = index.find_run(run_id_of(before.run))
-            if route is not None and row is not None and route.has_not_moved(row[0]):
-                refusal = retried.record(row[0].id).history.migration_refusal
-                result = result_without_move(row, refusal, self._services.clock_ms())
-            elif repair.does == RERUN:
-                new_id = new_run_id(self._services.keys, index.tenant, repair.id, before.run)
-                result = result_of_rerun(before, repair.step or before.text, new_id, index.find_run(run_id_of(new_id)))
-            else:
-                result = result_of(repair, before, row, retried.is_open)
-            if result is not None and repair.migrates and row is not None:
-                result = _with_refused_move(result, retried.record(row[0].id).history.migration_refusal)
+            result = self._result(index, repair, before, route)
             if result is None:
                 repair.watched.append(before)
             else:
                 repair.record_result(before.run, *result)
                 repair.update_state(result[0])
+
+    def _result(
+        self, index: RunIndex, repair: RepairJob, before: FailurePoint, route: MigrationRoute | None
+    ) -> tuple[str, str] | None:
+        """Returns the result of a run in progress; None while it is open."""
+        retried = RetriedSteps(self._services.keys, index)
+        is_rerun = repair.does == RERUN
+        name = new_run_id(self._services.keys, index.tenant, repair.id, before.run) if is_rerun else before.run
+        row = index.find_run(run_id_of(name))
+        if route is not None and row is not None and route.has_not_moved(row[0]):
+            refusal = retried.record(row[0].id).history.migration_refusal
+            result = result_without_move(row, refusal, self._services.clock_ms())
+        elif is_rerun:
+            result = result_of_rerun(before, repair.step or before.text, name, row)
+        elif before.failure == FAILED_HANDLER and row is not None:
+            result = result_of_handlers(row, retried.record(row[0].id))
+        else:
+            result = result_of(repair, before, row, retried.is_open)
+        if row is None or not (repair.does in (RESCUE, RERUN) or repair.rescues):
+            return result
+        requested = run_id_of(before.text) if repair.does == RESCUE and before.text else row[0].id
+        status = retried.record(requested).history.replayed_repair.status
+        is_replayed = status.began_ms >= repair.created_ms and not status.is_dry
+        return result_after_replay(status, row, result) if is_replayed else result
 
     def _plan_next(self, index: RunIndex, repair: RepairJob) -> list[PlannedAction]:
         """Returns the next matching runs with their commands, and stores the position of the last run examined."""
@@ -259,12 +286,28 @@ class RepairRunner:
             return
         last = Position(repair.last_ms, repair.last_id.encode())
         found = self._search(index, repair, last) if repair.task is None else self._touched_runs(index, repair, last)
+        if selects_handlers(repair):
+            found = heapq.merge(found, self._handler_candidates(index, repair, last), key=lambda it: it[0])
         for position, failure, row in found:
             if position != last:
                 is_covered = failure is not None and repair.does == RERUN and self._is_covered(index, repair, position)
                 if failure is not None and row is not None and repair.does == RESCUE:
                     is_covered = self._is_taken_over(index, row[0].id)
                 yield position, None if is_covered else failure, row
+
+    def _handler_candidates(self, index: RunIndex, repair: RepairJob, last: Position) -> Iterator[Candidate]:
+        """Yields the open runs after `last` that have failed handlers, and match the other filters."""
+        if repair.id not in self._with_handlers:
+            self._with_handlers[repair.id] = runs_with_failed_handlers(index, repair)
+        positions = self._with_handlers[repair.id]
+        for position in positions[bisect.bisect_right(positions, last) :]:
+            found, _, row = next(self._search(index, repair, position, (RUNNING,)), (None, None, None))
+            if found == position and row is not None:
+                yield position, self._handler_failure(index, repair, row), row
+
+    def _handler_failure(self, index: RunIndex, repair: RepairJob, row: RunWithNodes) -> FailurePoint | None:
+        record = RetriedSteps(self._services.keys, index).record(row[0].id) if selects_handlers(repair) else None
+        return None if record is None else handler_failure(record)
 
     def _is_taken_over(self, index: RunIndex, id: WfRunId) -> bool:
         return plan_of(RunReads(self._services, index.tenant), id).reason == RescuePlan.TAKEN_OVER
@@ -275,9 +318,12 @@ class RepairRunner:
             found = next(self._search(index, repair, position), None)
             yield found if found is not None and found[0] == position else (position, None, None)
 
-    def _search(self, index: RunIndex, repair: RepairJob, start: Position) -> Iterator[Candidate]:
+    def _search(
+        self, index: RunIndex, repair: RepairJob, start: Position, statuses: tuple[LHStatus, ...] = ()
+    ) -> Iterator[Candidate]:
         """Yields the runs from `start` on, in one order for all statuses: none is missed because its status changes."""
-        call, requests = Call(index.tenant, ""), [repair.search_request() for _ in repair.statuses()]
+        statuses = statuses or repair.statuses()
+        call, requests = Call(index.tenant, ""), [repair.search_request() for _ in statuses]
         has_variables = bool(requests[0].variable_filters)
         wf_spec = resolve(self._services, call, repair.wf_spec, None, None) if has_variables else None
         if has_variables and wf_spec is None:
@@ -285,7 +331,7 @@ class RepairRunner:
             repair.state = STOPPED
             return
         streams = []
-        for request, status in zip(requests, repair.statuses(), strict=True):
+        for request, status in zip(requests, statuses, strict=True):
             request.status = status
             search = WfRunSearch(self._services, call, request, wf_spec, index)
             streams.append(zip(search.candidates(start), itertools.repeat(search)))
@@ -331,16 +377,19 @@ class RepairRunner:
         for number, run in enumerate(repair.runs[repair.last_ms :], start=repair.last_ms + 1):
             if run not in repaired:
                 row = index.find_run(run_id_of(run))
-                yield Position(number, run.encode()), None if row is None else repair.matching_failure(*row), row
+                failure = row and (repair.matching_failure(*row) or self._handler_failure(index, repair, row))
+                yield Position(number, run.encode()), failure, row
 
     def _action(self, index: RunIndex, repair: RepairJob, action: PlannedAction, run: WfRun) -> PlannedAction:
         """Adds the commands for a run, which apply only if the run still has its present status."""
         reads = RunReads(self._services, index.tenant)
         if repair.does == RESCUE or (repair.rescues and run.status == ERROR):
-            rescue = Rescue(index.tenant, repair, run, plan_of(reads, run.id, force=repair.force))
+            plan = plan_of(reads, run.id, force=repair.force, migrate=repair.migrates or repair.rescues)
+            rescue = Rescue(index.tenant, repair, run, plan)
             action = replace(action, rescue=rescue, refusal=rescue.refusal or None)
-        if repair.does == RESCUE:
-            return action
+            if repair.does == RESCUE:
+                requested = rescue.request.wf_run_id
+                return action if requested == run.id else replace(action, note=run_name(requested))
         commands: dict[str, Any] = {
             RESUME: {"resume_wf_run": ResumeWfRunRequest(wf_run_id=run.id)},
             STOP: {"stop_wf_run": StopWfRunRequest(wf_run_id=run.id)},
@@ -370,9 +419,8 @@ class RepairRunner:
         if action.rescue is None:
             return None
         id = action.rescue.run.id
-        for command in action.rescue.required_commands():
-            if (rejection := self._propose(tenant, id, command)) is not None:
-                return with_titles(rejection)
+        if (rejection := self._propose(tenant, id, action.rescue.command())) is not None:
+            return with_titles(rejection)
         for command in action.rescue.further_commands(RunReads(self._services, tenant)):
             self._propose(tenant, id, command)
         return None
@@ -437,11 +485,6 @@ class RepairRunner:
             return change
 
         self._services.definitions.change_unread(evaluate)
-
-
-def _with_refused_move(result: tuple[str, str], refusal: str) -> tuple[str, str]:
-    """Adds to the result of a rescue that a worker has refused to move the run."""
-    return (result[0], f"it has stayed on its version. {refusal}") if refusal else result
 
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:

@@ -62,6 +62,7 @@ def rerun_command(id: WfRunId, new_id: str, repair: RepairJob, step: NodeRun | N
         variables=values,
         principal=repair.principal,
         avoids_repeats=not repair.force,
+        uses_latest=repair.migrates,
     )
 
 

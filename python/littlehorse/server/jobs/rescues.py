@@ -1,4 +1,4 @@
-"""Plans the commands with which a repair rescues one run."""
+"""Plans the commands with which a repair rescues one run, and reads the answer of its replay."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse.connection.admin.admin_pb2 import RescuePlan
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
 from littlehorse.model import ERROR, RescueThreadRunRequest, WfRun, WfRunId
+from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.replays import next_calls, summary_of
 from littlehorse.runs.story.rescue_target import (
     further_requests,
     plan_in,
@@ -19,11 +23,13 @@ from littlehorse.server.internal.command_pb2 import Command
 from littlehorse.server.jobs.bulk_jobs import conditional_command
 from littlehorse.server.jobs.repair_job import RepairJob
 from littlehorse.server.jobs.run_reads import RunReads
+from littlehorse.server.search.run_index import RunWithNodes
 
 
-def plan_of(reads: RunReads, id: WfRunId, *, force: bool = False) -> RescuePlan:
+def plan_of(reads: RunReads, id: WfRunId, *, force: bool = False, migrate: bool = False) -> RescuePlan:
     """Returns the plan of a run. Without one, the command for its thread 0 says what has happened to it."""
-    return plan_in(reads.history(id), force=force) or RescuePlan(wf_run_id=id, origin_wf_run_id=id)
+    plan = plan_in(reads.history(id), force=force, migrate=migrate)
+    return plan or RescuePlan(wf_run_id=id, origin_wf_run_id=id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,25 +46,46 @@ class Rescue:
         """Why the run must not be rescued; nothing if it may."""
         if self.repair.force and self.plan.reason == RescuePlan.LATER_STEPS:
             return ""  # the server itself refuses a Python workflow that cannot be forced
-        return refusal_of_request(self.plan, planned_request(self.plan, self.repair.skips))
+        return refusal_of_request(self.plan, self.request)
 
-    def required_commands(self) -> Iterator[Command]:
-        """Yields the commands up to the rescue itself. None is submitted after one has been rejected."""
-        yield from self._migrations(is_resumable=True)
-        yield self._rescue(planned_request(self.plan, self.repair.skips))
+    @property
+    def request(self) -> RescueThreadRunRequest:
+        """The rescue itself, which may name a child run."""
+        return planned_request(self.plan, self.repair.skips)
+
+    def command(self) -> Command:
+        """Returns the command with that request."""
+        return self._rescue(self.request)
 
     def further_commands(self, reads: RunReads) -> Iterator[Command]:
         """Yields those that follow, and may be rejected: a child that stays failed fails the run again."""
         children = () if self.repair.skips else self.plan.further
         yield from map(self._rescue, further_requests(children, lambda id: plan_of(reads, id)))
-        yield from self._migrations(is_resumable=False)
-
-    def _migrations(self, *, is_resumable: bool) -> Iterator[Command]:
         for run in self.plan.outdated if self.repair.migrates else ():
-            if run.is_resumable == is_resumable:
+            if not run.is_resumable:
                 yield Command(tenant=self.tenant, apply_migration_plan=plan_request(run))
 
     def _rescue(self, request: RescueThreadRunRequest) -> Command:
         status = self.run.status if request.wf_run_id == self.run.id else ERROR
         request = with_options(request, force=self.repair.force, migrate=self.repair.migrates)
         return conditional_command(self.tenant, request.wf_run_id, status, rescue_thread_run=request)
+
+
+def result_after_replay(
+    status: ReplayStatus, row: RunWithNodes, result: tuple[str, str] | None
+) -> tuple[str, str] | None:
+    """Returns the result of a run that has had a replay, given the one that its row shows; None while it is open."""
+    if status.state == ReplayStatus.PENDING:
+        return None
+    if status.state == ReplayStatus.REFUSED:
+        report = status.reports[0]
+        return "refused", f"{'It needs --force. ' if report.needs_force else ''}{report.refusal}"
+    if result is None or result[0] != "good":
+        return result
+    # The first calls of the new code are in thread 0, or at the beginning of new threads.
+    titles = {call.target for call in next_calls(status)}
+    for node in row[1]:
+        is_first = node_title(node.node_name) in titles and (node.id.thread_run_number == 0 or node.id.position == 1)
+        if node.HasField("task") and not node.HasField("end_time") and (is_first or node.node_name == ACTIVATION_NODE):
+            return None
+    return "good", ". ".join(filter(None, (result[1], summary_of(status))))

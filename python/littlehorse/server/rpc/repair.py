@@ -67,12 +67,14 @@ OPEN_MAX = 100
 BYTES_MAX = 16 << 10
 # First machine version with forced rescues and cleanups (`has_repair_choices` in version/).
 CHOICES_SINCE = 18
+# First one that leaves a run as it is if it cannot use the latest version (`replays_fixes`).
+REPLAYS_SINCE = 19
 
 _ACTIONS_OF_FIELDS = {
     "step": (RERUN,),
     "variables": (RERUN,),
     "force": (RERUN, RESCUE),
-    "migrates": (RESCUE,),
+    "migrates": (RERUN, RESCUE),
     "cleanup": (CANCEL,),
 }
 
@@ -199,7 +201,9 @@ def _check_choices(services: Services, request: CreateRepairRequest, does: str) 
         if getattr(request, name) and does not in actions:
             raise invalid(f"{name} can be given for {' and '.join(actions)}, and for nothing else.")
     is_forced_rescue = request.force and does == RESCUE
-    if is_forced_rescue or request.migrates or request.cleanup or request.previews or request.HasField("task"):
+    if request.migrates or request.rescues:
+        require_upgraded_members(services, REPLAYS_SINCE, "This repair cannot be created")
+    elif is_forced_rescue or request.cleanup or request.previews or request.HasField("task"):
         require_upgraded_members(services, CHOICES_SINCE, "This repair cannot be created")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Iterator
 from itertools import islice
 
 from littlehorse.connection.admin.admin_pb2 import FailedHandler, ListFailedHandlersResponse
@@ -19,14 +20,19 @@ def find_failed_handlers(
 ) -> ListFailedHandlersResponse:
     """Returns the handlers that wait for a rescue, and those that have ended since `earliest_ms`."""
     with open_index(services, tenant, is_exact=is_exact) as index:
-        held = _newest(index, "true", TimeRange())
-        ended = _newest(index, "false", TimeRange(earliest_ms=earliest_ms))
+        held = list(islice(waiting_handlers(index), LISTED_MAX + 1))
+        ended = list(islice(_newest(index, "false", TimeRange(earliest_ms=earliest_ms)), LISTED_MAX + 1))
     has_more = max(len(held), len(ended)) > LISTED_MAX
     return ListFailedHandlersResponse(handlers=held[:LISTED_MAX] + ended[:LISTED_MAX], has_more=has_more)
 
 
-def _newest(index: RunIndex, is_held: str, times: TimeRange) -> list[FailedHandler]:
+def waiting_handlers(index: RunIndex) -> Iterator[FailedHandler]:
+    """Yields the handlers that wait for a rescue, the newest first."""
+    return _newest(index, "true", TimeRange())
+
+
+def _newest(index: RunIndex, is_held: str, times: TimeRange) -> Iterator[FailedHandler]:
     prefixes = [index.prefix(Index.FAILED_HANDLER, is_held)]
     of_shards = [index.entries_in(shard, prefixes, times, None, newest_first=True) for shard in index.shards]
     entries = heapq.merge(*of_shards, key=lambda entry: entry.position, reverse=True)
-    return [FailedHandler.FromString(read(entry).id) for entry in islice(entries, LISTED_MAX + 1)]
+    return (FailedHandler.FromString(read(entry).id) for entry in entries)

@@ -73,11 +73,19 @@ class Engine:
         if run.status != "RUNNING" or run.retried_first:
             return
         holdable = 0 if run.is_cancelled else _HELD_FAILURES_MAX - len(run.held)
-        result = run.activate(self.now_ms, is_rescued=run.is_rescued, holdable=holdable)
+        result = run.activate(
+            self.now_ms,
+            is_rescued=run.is_rescued,
+            holdable=holdable,
+            pausable=holdable,
+            paused_branches=run.paused_branches,
+        )
         for variable in result.variables[:]:
             run.variables[variable.name] = variable.value
         for failed in result.handler_failures[:]:
             name, text = class_and_text(failed.message)
+            if failed.paused_branch:
+                run.paused_branches.append(failed.paused_branch)
             self.errors.append((run, Failure("TASK_FAILURE", failed.message, [name], text)))
         if run.failure is not None:
             self._end(run, Failure.from_arguments(run.failure.arguments))

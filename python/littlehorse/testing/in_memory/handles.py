@@ -85,7 +85,7 @@ class WorldRun(Generic[R]):
 
     def _timeout_error(self, problem: str) -> TimedOut:
         waits = [f"{call.target or call.kind} ({self._run.version.line_of(call)})" for call in self._run.open.values()]
-        if self._run.held or self._run.status == "ERROR":
+        if self._run.held or self._run.paused_branches or self._run.status == "ERROR":
             waits.append("a rescue")
         return TimedOut(f"Run {self.id} {problem}: it waits for {', '.join(waits) or 'a condition'}")
 

@@ -16,7 +16,8 @@ from littlehorse.testing.in_memory.runs import ServedRun
 def can_rescue(run: ServedRun) -> bool:
     """Returns whether a run has failed, and has done nothing since then that a rescue would have to undo."""
     if run.status != "ERROR" or run.failure is None:
-        return run.status == "RUNNING" and bool(run.held)
+        children = [run.children.get(number) for number in run.held]
+        return run.status == "RUNNING" and any(child is None or can_rescue(child) for child in children)
     if not _can_continue_children(run):
         run.savepoint = None
     undone = [*(run.savepoint.outcomes if run.savepoint else ()), *run.inbox, *run.postponed]
@@ -41,6 +42,8 @@ def rescue(engine: Engine, run: ServedRun) -> None:
     run.held = []
     run.postponed = [outcome for outcome in run.postponed if outcome.operation not in held]
     for number in held:
+        if (child := run.children.get(number)) is not None and child.status == "ERROR" and can_rescue(child):
+            rescue(engine, child)
         run.retry(number)
 
 

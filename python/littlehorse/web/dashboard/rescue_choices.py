@@ -9,6 +9,9 @@ from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, Call, igno
 from littlehorse.model import ERROR, WfRun, WfRunId
 from littlehorse.runs.story.rescue_target import plan_in, rescue_plan
 
+_PREVIEWED = (RescuePlan.POSSIBLE, RescuePlan.LATER_STEPS)
+"""The plans whose runs a replay may continue."""
+
 
 @dataclass(frozen=True)
 class RescueChoices:
@@ -24,6 +27,7 @@ class RescueChoices:
             "refusal": self.plan.refusal,
             "canForce": self.forced is not None,
             "isOutdated": any(not run.is_moving for run in outdated),
+            "canPreview": self.plan.reason in _PREVIEWED and any(run.is_resumable for run in outdated),
         }
 
 

@@ -11,11 +11,12 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.client.errors import Conflict
-from littlehorse.client.repairs import dismiss_handlers, execute_rescue, put_plans_of_failed_runs
+from littlehorse.client.repairs import dismiss_handlers, execute_rescue, preview_rescue, put_plans_of_failed_runs
 from littlehorse.connection.admin.client import request_class
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
 from littlehorse.model import STR, TIMESTAMP, RescueThreadRunRequest, VariableDef, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.replays import lines_of, refusal_of
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values, switch_view
 from littlehorse.web.dashboard.graph import inputs_of
@@ -86,20 +87,22 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
     """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began.
 
-    Beside the fields of the contract's request, the body may have `force` and `migrate`, or `dismiss`.
+    Beside the fields of the contract's request, the body may have `force` and `migrate`, or `dismiss`. With
+    `preview`, the response has the `lines` that say what the latest version would do, and its `refusal`.
     """
     fields = MessageToDict(_parse(body, Struct()))
     force = fields.pop("force", False) is True
     migrate = fields.pop("migrate", False) is True
     dismiss = fields.pop("dismiss", False) is True
+    preview = fields.pop("preview", False) is True
     request = _parse(json.dumps(fields).encode(), RescueThreadRunRequest())
     logger.info("%s asks for RescueThreadRun of %s", user, _object_of(request))
-    if dismiss:
+    if dismiss or preview:
         try:
-            return dismiss_handlers(client.call, request.wf_run_id)
+            return _preview(client, request) if preview else dismiss_handlers(client.call, request.wf_run_id)
         except Conflict as error:
             raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
-    plan = rescue_plan(client.call, request.wf_run_id, force=force)
+    plan = rescue_plan(client.call, request.wf_run_id, force=force, migrate=migrate)
     if not force and (refusal := refusal_of_request(plan, request)):
         raise RequestError(409, "FAILED_PRECONDITION", refusal)
     if not request.skip_current_node and plan.wf_run_id != request.wf_run_id:
@@ -108,6 +111,16 @@ def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
         return execute_rescue(client.call, plan, request, force=force, migrate=migrate)
     except Conflict as error:
         raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
+
+
+def _preview(client: ServerClient, request: RescueThreadRunRequest) -> Struct:
+    refusal = rescue_plan(client.call, request.wf_run_id, migrate=True).refusal
+    force = bool(refusal)
+    status = preview_rescue(client.call, request.wf_run_id, force=force)
+    needs_force = status.reports[0].needs_force if refusal_of(status) else force
+    preview = Struct()
+    preview.update({"lines": lines_of(status), "refusal": refusal_of(status) or refusal, "needsForce": needs_force})
+    return preview
 
 
 def submit(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
@@ -164,7 +177,8 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
     if "task" in arguments:
         request.update({"task": _task_filter(client, arguments["task"]), "previews": True})
     if arguments.get("migrates") is True:
-        put_plans_of_failed_runs(client.call, query.text("workflow"))  # the repair reports the runs that lack one
+        status = search.get("status", "") if arguments.get("does") == "rerun" else "RUNNING"
+        put_plans_of_failed_runs(client.call, query.text("workflow"), status)  # the repair reports those without one
     if arguments.get("does") == "cancel" or search.get("status") == "EXCEPTION":
         request.update({"search": search})
     if arguments.get("does") == "rerun":

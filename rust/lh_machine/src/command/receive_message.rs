@@ -49,7 +49,7 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
         Message::ReturnPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CountPermit(message) => Some(MessageTarget::PermitPool(&message.pool)),
         Message::CancelWfRun(message) => message.wf_run_id.as_ref().map(MessageTarget::Run),
-        Message::ContinueRescue(message) | Message::ContinueCancelled(message) => {
+        Message::ContinueRescue(message) | Message::ContinueCancelled(message) | Message::ReplayEnded(message) => {
             message.wf_run_id.as_ref().map(MessageTarget::Run)
         }
         Message::NodeRequest(message) => Some(match message.target.as_ref()? {
@@ -78,10 +78,10 @@ impl CommandBehavior for internal::ReceiveMessage {
     fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
         let is_replaced =
             matches!(&self.message, Some(Message::PermitDecision(it)) if it.kind() == permit_decision::Kind::Replaced);
-        let is_cancelled = matches!(self.message, Some(Message::CancelWfRun(_)));
+        let needs_family = matches!(self.message, Some(Message::CancelWfRun(_) | Message::ReplayEnded(_)));
         let mut keys = match target(self) {
             Some(MessageTarget::Correlation(id)) => vec![correlated_event::record_key(tenant, id)],
-            Some(MessageTarget::Run(id)) if is_replaced || is_cancelled => family_records(state, tenant, Some(id)),
+            Some(MessageTarget::Run(id)) if is_replaced || needs_family => family_records(state, tenant, Some(id)),
             Some(MessageTarget::Run(id)) => ancestor_records(tenant, Some(id)),
             Some(MessageTarget::Start(run_wf)) => run_wf.records(state, tenant, claims_before),
             Some(MessageTarget::Schedule(id)) => vec![scheduled_wf_run::record_key(tenant, id)],
@@ -155,6 +155,7 @@ impl CommandBehavior for internal::ReceiveMessage {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 delayed_rescue::on_parent_decided(state, stamp, tenant, id, effects);
             }
+            Some(Message::ReplayEnded(it)) => rescue_thread_run::replayed::conclude(state, stamp, tenant, it, effects),
             Some(Message::ContinueCancelled(it)) => {
                 rescue_thread_run::continue_child(state, stamp, tenant, it, effects)
             }

@@ -2,6 +2,7 @@
 //! continues after it (spec 03 section 8.1).
 
 mod forced;
+pub(crate) mod replayed;
 pub(crate) mod targets;
 
 use super::stop_wf_run;
@@ -35,7 +36,7 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let id = self.wf_run_id.as_ref();
         match id.and_then(|id| state.run(&key::run(tenant, id))) {
-            Some(run) if run.spec.is_resumable && (!self.skip_current_node || self.is_forced) => {
+            Some(run) if run.spec.is_resumable && (!self.skip_current_node || self.is_forced || self.uses_latest) => {
                 family_records(state, tenant, id)
             }
             _ => ancestor_records(tenant, id),
@@ -43,18 +44,34 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        if MachineVersion::from_stamp(stamp).replays_fixes()
+            && let Some(reply) = replayed::begin_rescue(self, state, stamp, tenant, effects)?
+        {
+            return Ok(reply);
+        }
         let found = self.wf_run_id.as_ref().and_then(|id| state.run(&key::run(tenant, id)));
         if found.is_some_and(|run| activation::failed_handlers::are_rescued(run, self.is_forced)) {
             return rescue_handlers(self, state, stamp, tenant, effects);
         }
-        let is_forced = self.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();
-        let forced_run = self.wf_run_id.as_ref().filter(|_| is_forced);
-        let has_result = self.skip_current_node && !self.supplied_result.is_empty();
-        let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id, has_result)).transpose()?;
-        let reply = rescue_all(self, state, stamp, tenant, effects);
-        forced::close_unrescued(state, reopened.unwrap_or_default());
-        reply
+        rescue_failed(self, state, stamp, tenant, effects)
     }
+}
+
+/// Rescues a failed thread or run on the version that it has.
+fn rescue_failed(
+    request: &pb::RescueThreadRunRequest,
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    effects: &mut Effects,
+) -> Result<Reply, Rejection> {
+    let is_forced = request.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();
+    let forced_run = request.wf_run_id.as_ref().filter(|_| is_forced);
+    let has_result = request.skip_current_node && !request.supplied_result.is_empty();
+    let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id, has_result)).transpose()?;
+    let reply = rescue_all(request, state, stamp, tenant, effects);
+    forced::close_unrescued(state, reopened.unwrap_or_default());
+    reply
 }
 
 /// Rescues the thread, or the failed children for which a run with activations would wait in vain (03/E-1202).
@@ -98,19 +115,41 @@ fn rescue_handlers(
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
     let mut run = stop_wf_run::take(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
+    let children = activation::failed_handlers::held_children(&run.history);
     if request.skip_current_node {
         activation::failed_handlers::dismiss(&mut run);
-    } else if let Err(rejection) = activation::failed_handlers::retry(&mut run) {
+    } else if let Err(rejection) = activation::failed_handlers::require_waiting(&run) {
         state.return_run(run);
         return Err(rejection);
+    } else {
+        activation::failed_handlers::retry(&mut run);
     }
     let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);
     history::interventions::record_rescue(&mut run, request.skip_current_node, &context);
+    activation::replay::discard(&mut run, &mut context);
     let run = advance::advance(run, &mut context);
     let shown = public_wf_run(&run, context.machine_version);
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);
+    if !request.skip_current_node && MachineVersion::from_stamp(stamp).replays_fixes() {
+        rescue_children(request, children, state, stamp, tenant, effects);
+    }
     Ok(Reply::WfRun(Box::new(shown)))
+}
+
+/// Rescues the child runs for which handlers wait again. If a child stays failed, its handler fails again.
+fn rescue_children(
+    request: &pb::RescueThreadRunRequest,
+    children: Vec<pb::WfRunId>,
+    state: &mut State,
+    stamp: &Stamp,
+    tenant: &str,
+    effects: &mut Effects,
+) {
+    for child in children {
+        let request = pb::RescueThreadRunRequest { wf_run_id: Some(child), thread_run_number: 0, ..request.clone() };
+        drop(rescue_failed(&request, state, stamp, tenant, effects));
+    }
 }
 
 /// Checks the rescue of a thread in the order of 03/E-730, then changes a copy of its run, so that a failed rescue has
@@ -290,10 +329,7 @@ fn rescue_copy(
         history::interventions::record_rescue(&mut rescued, skip, context);
         revive(&mut rescued, 0);
         supplied_result::keep(&mut rescued, request.supplied_result.clone());
-        match is_automatic {
-            true => reopening::rescue_overruled(&mut rescued, context),
-            false => activation::rescue::rescue(&mut rescued, skip, context),
-        }
+        continue_workflow(&mut rescued, skip, is_automatic, context);
         ancestors.extend(above);
         return Ok(rescued);
     }
@@ -303,6 +339,7 @@ fn rescue_copy(
     }
     let mut rescued = Box::new(run.clone());
     history::interventions::record_rescue(&mut rescued, skip, context);
+    activation::replay::discard(&mut rescued, context);
     for number in &failed_threads {
         revive(&mut rescued, *number);
         let end = run.thread(*number).and_then(|thread| thread.end_time.as_ref());
@@ -347,6 +384,17 @@ fn halt_new_children(run: &mut Run, thread: i32, version: MachineVersion) {
     let is_halting = run.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
     if is_halting && version.withdraws_attempts() {
         halt::halt_children(run, thread, |_| true);
+    }
+}
+
+/// Continues a revived run with activations. An operator's rescue includes its failed handlers (03/E-3021).
+fn continue_workflow(run: &mut Run, skips: bool, is_automatic: bool, context: &mut Context<'_>) {
+    if is_automatic {
+        return reopening::rescue_overruled(run, context);
+    }
+    activation::rescue::rescue(run, skips, context);
+    if context.machine_version.replays_fixes() {
+        activation::failed_handlers::retry(run);
     }
 }
 

@@ -44,6 +44,7 @@ pub(super) fn arrive(
     }
     record.task_run = Some(task_run);
     record.task_state = Some(task_state);
+    super::task_rescue::take_replayed_key(run, node_ref);
     let name = task_def.id.as_ref().map_or("", |id| &id.name);
     if let Some(result) = run::activation::supplied_result::take(run, node_ref, name) {
         succeed_with(run, at, result, context);
@@ -409,7 +410,7 @@ pub(super) fn progress(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -
 /// Start of the message of a task's failure.
 pub(crate) const TASK_FAILED: &str = "Task execution failed";
 
-fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt, version: MachineVersion) -> pb::Failure {
+pub(crate) fn final_failure(status: TaskStatus, attempt: &pb::TaskAttempt, version: MachineVersion) -> pb::Failure {
     let (name, text) = match status {
         TaskStatus::TaskTimeout => ("TIMEOUT", "Task timed out"),
         TaskStatus::TaskOutputSerdeError => ("VAR_MUTATION_ERROR", "Failed serializing or deserializing Task Output"),

@@ -69,7 +69,8 @@ pub(crate) fn digest<'a>(name: &str, values: impl Iterator<Item = Option<&'a pb:
     hasher.digest128().to_be_bytes().to_vec()
 }
 
-fn call_digest(task_run: &pb::TaskRun) -> Vec<u8> {
+/// Returns what identifies the call of a TaskRun.
+pub(crate) fn call_digest(task_run: &pb::TaskRun) -> Vec<u8> {
     let name = task_run.task_def_id.as_ref().map_or("", |id| &id.name);
     digest(name, task_run.input_variables.iter().map(|input| input.value.as_ref()))
 }
@@ -96,6 +97,18 @@ pub(crate) fn restore_keys(run: &mut Run, keys: Vec<KeptKey>) {
         if run.task(TaskRunRef::node(node_ref)).is_some_and(|task_run| call_digest(task_run) == kept.call_digest) {
             set_replaced(run, node_ref, vec![pb::CheckpointId { task_run: kept.task_run_id, checkpoint_number: 0 }]);
         }
+    }
+}
+
+/// Gives a new task the key of the same call that had failed before a replay (03/E-3003).
+pub(super) fn take_replayed_key(run: &mut Run, node_ref: NodeRunRef) {
+    let Some(activations) = run.history.activations.as_deref_mut().filter(|all| !all.task_keys.is_empty()) else {
+        return;
+    };
+    let digest = run.nodes.get(&node_ref).and_then(|record| record.task_run.as_ref()).map(call_digest);
+    if let Some(index) = activations.task_keys.iter().position(|key| Some(&key.call_digest) == digest.as_ref()) {
+        let key = activations.task_keys.remove(index);
+        set_replaced(run, node_ref, key.replaced);
     }
 }
 

@@ -5,6 +5,7 @@ use prost::Message;
 use super::{
     FetchedRecords, ReadInterrupt,
     get::record_in,
+    recorded_steps,
     view::{ReadView, with_run},
 };
 use crate::{
@@ -34,6 +35,9 @@ pub(super) fn rows(
     with_run(state, tenant, &id.wf_run_id.clone().unwrap_or_default(), fetched, |view| {
         let running = view.nodes.get(&at).and_then(|record| staging::running(record, &id, request.attempt_number));
         running.ok_or_else(staging::not_running)?;
+        if request.reads_steps {
+            return Ok(recorded_steps::page(state, tenant, &view, request.cursor, fetched)?.encode_to_vec());
+        }
         Ok(page(&view, tenant, request, fetched)?.encode_to_vec())
     })
 }
@@ -53,7 +57,8 @@ fn page(
         for (part, rows) in record.parts.iter().map(rows_of).enumerate().skip(cursor.part as usize) {
             bytes += rows.len();
             if bytes > PAGE_BYTES_MAX && !changes.is_empty() {
-                return Ok(ReadRowsResponse { changes, older: Some(StateCursor { part: part as u32, ..cursor }) });
+                let older = Some(StateCursor { part: part as u32, ..cursor });
+                return Ok(ReadRowsResponse { changes, older, steps: Vec::new() });
             }
             changes.push(StateChange { id: record.state.clone(), base: base.id.clone(), rows: rows.to_vec() });
         }
@@ -66,5 +71,5 @@ fn page(
             break;
         }
     }
-    Ok(ReadRowsResponse { changes, older })
+    Ok(ReadRowsResponse { changes, older, steps: Vec::new() })
 }

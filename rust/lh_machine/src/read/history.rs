@@ -7,7 +7,7 @@ use super::{
     view::{decode_run, latest_value, not_found},
 };
 use crate::{
-    State, admin,
+    MachineVersion, State, admin,
     command::run_wf::key_runs,
     extensions::WORKFLOW_FRAMES,
     internal::{CorrectedTask, FailureCause, RunHistory, ThreadState, VariableChange},
@@ -31,6 +31,7 @@ pub(super) fn history(
     } else if has_plan {
         (found.rescue, found.forced_rescue) = rescue_plan::plans(state, tenant, id, fetched)?;
     }
+    found.has_replays = MachineVersion::from_number(state.applied().machine_version).replays_fixes();
     Ok(found.encode_to_vec())
 }
 
@@ -119,6 +120,8 @@ fn public_history<'a>(
         migration_refusal: history.migration_refusal.clone(),
         trace_id: history.trace.as_deref().map(trace::trace_id_text).unwrap_or_default(),
         trace_url: String::new(),
+        replay: history.replayed_repair.as_ref().and_then(|repair| repair.status.clone()),
+        has_replays: false,
         rescue: None,
         forced_rescue: None,
         pending_cleanup: failure.map(|failure| failure.pending_cleanup.clone()).unwrap_or_default(),

@@ -8,6 +8,7 @@ mod list;
 mod moment;
 mod node_run;
 pub mod permits;
+mod recorded_steps;
 mod rescue_plan;
 pub(crate) mod response_size;
 pub mod row;

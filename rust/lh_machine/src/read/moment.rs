@@ -71,7 +71,7 @@ fn restored(
 }
 
 /// Calls `see` with a run that is bound to its WfSpec.
-fn with_whole_run<T>(
+pub(super) fn with_whole_run<T>(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,

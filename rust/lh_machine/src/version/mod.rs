@@ -10,6 +10,7 @@ mod housekeeping;
 mod joins;
 mod order;
 mod outages;
+mod replays;
 mod up_to_9;
 mod values;
 

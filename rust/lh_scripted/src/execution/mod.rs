@@ -137,8 +137,14 @@ impl<'a> Execution<'a> {
         branch.filter(is_awaiting).map(|branch| branch.place).ok_or_else(unexpected)
     }
 
-    /// Moves the run to a revision with the same text (03/E-1156).
+    /// Moves the run to a revision with the same text (03/E-1156). It refuses a replay (03/E-3001).
     fn migrate(mut self, migration: &MigrationRequest) -> Result<ActivationResult, ProtocolError> {
+        if migration.replay.is_some() {
+            let mut result = ActivationResult::default();
+            let replay = result.migration.get_or_insert_default().replay.get_or_insert_default();
+            replay.report.get_or_insert_default().refusal = "A script cannot be replayed.".to_owned();
+            return Ok(result);
+        }
         let mut operation = 0;
         if let Some(shortcut) = &migration.shortcut {
             operation = self.state.new_operation();

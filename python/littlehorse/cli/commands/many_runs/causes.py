@@ -4,23 +4,24 @@ from __future__ import annotations
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.lookup import find, if_permitted
+from littlehorse.client.errors import Conflict
+from littlehorse.client.repairs import preview_rescue
 from littlehorse.connection.admin.admin_pb2 import (
     CountWfRunsRequest,
     CountWfRunsResponse,
     CreateRepairRequest,
-    ListFailedHandlersRequest,
-    ListFailedHandlersResponse,
+    Repair,
 )
-from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, ignoring
+from littlehorse.connection.reads import ABSENT_CODES, ignoring
 from littlehorse.model import ERROR, GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec
+from littlehorse.runs.replays import lines_of, refusal_of
+from littlehorse.runs.story.rescue_target import replayed_runs, rescue_plan
+from littlehorse.runs.story.run_data import fetch_history
 from littlehorse.runs.versions import NO_FIX_IN_RERUN, counted
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import run_id_of
 
 _CAUSES_MAX = 10
 """Maximum number of listed causes, so that they fit on the screen together with the repair."""
-
-_RUNS_MAX = 5
-"""Maximum number of the runs with failed handlers that are named."""
 
 
 def present_causes(connection: Connection, repair: CreateRepairRequest) -> list[str]:
@@ -65,19 +66,23 @@ def other_rescues(connection: Connection, repair: CreateRepairRequest) -> list[s
     return lines
 
 
-def runs_with_failed_handlers(connection: Connection, workflow: str) -> list[str]:
-    """Returns a line about the failed handlers of events, which no repair retries, if the workflow has any."""
-    found = ListFailedHandlersResponse()
-    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-        found = connection.call("ListFailedHandlers", ListFailedHandlersRequest())
-    runs = list(dict.fromkeys(run_name(handler.wf_run_id) for handler in found.handlers if handler.wf_spec == workflow))
-    if not runs:
+def replay_of_trial(connection: Connection, repair: Repair) -> list[str]:
+    """Returns what the latest version does with the run of a trial, or would do with the first run of a dry run."""
+    if repair.does != "rescue" or not repair.migrates:
         return []
-    names = ", ".join(runs[:_RUNS_MAX]) + (", ..." if len(runs) > _RUNS_MAX else "")
-    return [
-        f"A repair does not retry the handlers of events, which have failed in {counted(len(runs), 'run')}: {names}. "
-        f"The dashboard's start page retries all that are waiting. For a single run: lh runs describe {runs[0]}"
-    ]
+    with ignoring(*ABSENT_CODES):
+        if repair.results:
+            status = fetch_history(connection.call, run_id_of(repair.results[-1].run)).replay
+            return lines_of(status) if status.began_ms >= repair.created_ms else []
+        for id in map(run_id_of, repair.preview.first_runs[:1]):
+            if repair.skips or not replayed_runs(rescue_plan(connection.call, id), migrate=True):
+                return []
+            try:
+                status = preview_rescue(connection.call, id, force=repair.force)
+            except Conflict as error:
+                return [error.message]
+            return list(filter(None, [*lines_of(status), refusal_of(status)]))
+    return []
 
 
 def versions_of_reruns(connection: Connection, repair: CreateRepairRequest) -> list[str]:

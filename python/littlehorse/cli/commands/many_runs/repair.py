@@ -11,13 +11,12 @@ from littlehorse.cli.commands.many_runs import task_filter
 from littlehorse.cli.commands.many_runs.causes import (
     other_rescues,
     present_causes,
-    runs_with_failed_handlers,
+    replay_of_trial,
     versions_of_reruns,
 )
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
 from littlehorse.cli.commands.runs.filters import search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
-from littlehorse.cli.display.repair_advice import refusal_of_migrated_rerun
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
@@ -47,7 +46,7 @@ ENDED = ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")
 CANCELLABLE = ("STARTING", "RUNNING", "HALTED", "ERROR")
 # Action -> help text, which says to which runs it applies.
 ACTIONS = {
-    "rescue": "rescue failed runs: retry or skip the failed step",
+    "rescue": "rescue failed runs and handlers: retry or skip the failed step",
     "resume": "let stopped runs continue",
     "stop": "stop runs that are running or wait for a limit",
     "cancel": "end runs permanently, with their child runs",
@@ -147,7 +146,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             help="a new value to use from that step on; repeatable (`--var` selects the runs)",
         )
         parser.add_argument("--force", action="store_true", help="even if that repeats work that a run has completed")
-        parser.add_argument("--migrate", action="store_true", help=argparse.SUPPRESS)  # refused with advice
+        parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
     parser.set_defaults(carry_out=create, does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)
 
@@ -175,8 +174,6 @@ def _add_rate(parser: argparse.ArgumentParser) -> None:
 
 def create(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls CreateRepair, and waits for the result of the trial."""
-    if arguments.does == "rerun" and arguments.migrate:
-        raise CliError(refusal_of_migrated_rerun(f"lh repairs rescue {arguments.wf_spec}"), exit_code=2)
     request = CreateRepairRequest(
         wf_spec=arguments.wf_spec,
         does=arguments.does,
@@ -204,11 +201,11 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             request.variables[name].CopyFrom(value)
     frees_places = request.does == "cancel" and arguments.status in ("RUNNING", "HALTED")
     starts_others = frees_places and _has_waiting_runs(connection, request.wf_spec)
-    warnings = put_plans_of_failed_runs(connection.call, request.wf_spec) if request.migrates else []
+    status = arguments.status or "RUNNING"
+    warnings = put_plans_of_failed_runs(connection.call, request.wf_spec, status) if request.migrates else []
     if request.does == "rescue":
         warnings += other_rescues(connection, request)
-        warnings += runs_with_failed_handlers(connection, request.wf_spec)
-    if request.does == "rerun":
+    if request.does == "rerun" and not request.migrates:
         warnings += versions_of_reruns(connection, request)
     result = create_and_try(connection, request)
     if starts_others:
@@ -279,7 +276,8 @@ def _after_trial(connection: Connection, repair: Repair) -> CommandResult:
     while repair.state == "tries" and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
         repair = connection.call_admin("GetRepair", GetRepairRequest(id=repair.id))
-    return _result(repair)
+    result = _result(repair)
+    return replace(result, note="\n".join([*replay_of_trial(connection, repair), result.note]))
 
 
 def _state(repair: Repair) -> str:
@@ -316,11 +314,13 @@ def _result(repair: Repair) -> CommandResult:
         rows = [
             [run.run, PENDING if run.is_pending else words[run.result], status_word(run.text)] for run in repair.results
         ]
-        blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows, complete=["NOW"] if repair.does == "migrate" else []))
+        is_moving = repair.does == "migrate" or repair.migrates
+        blocks.append(Table(["WF RUN", "RESULT", "NOW"], rows, complete=["NOW"] if is_moving else []))
     notes = [_next_step_hint(repair)]
     if len(repair.results) < sum(counts.values()) + repair.pending:
         notes.insert(0, f"These are the latest {len(repair.results)} results. To see all: lh repairs show {repair.id}")
     has_failed = repair.does == "migrate" and count_left_behind(repair) > repair.pending
+    has_failed |= repair.migrates and repair.refused > 0
     return CommandResult(repair, blocks, "\n".join(filter(None, notes)), exit_code=int(has_failed))
 
 

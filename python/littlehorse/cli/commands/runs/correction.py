@@ -8,14 +8,16 @@ from itertools import islice
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, struct_of
-from littlehorse.cli.display.repair_advice import refusal_of_migrated_rerun
 from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
+from littlehorse.client.errors import Conflict
+from littlehorse.client.repairs import start_rerun
 from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
+from littlehorse.connection.admin.workflow_activation_pb2 import ReplayStatus
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -28,6 +30,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.replays import lines_of
 from littlehorse.runs.story.copies import open_copies
 from littlehorse.runs.story.corrections import describe_tasks, latest_correction, unreached
 from littlehorse.runs.story.declared_variables import declared_variables
@@ -83,13 +86,11 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         "--force", action="store_true", help="even if that repeats an earlier rerun, or the work of other branches"
     )
     parser.add_argument("--dry-run", action="store_true", help="only list the steps that would run again")
-    parser.add_argument("--migrate", action="store_true", help=argparse.SUPPRESS)  # refused with advice
+    parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
 
 
 def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls RerunWfRun. The new run has the results of all earlier steps."""
-    if arguments.migrate:
-        raise CliError(refusal_of_migrated_rerun(f"lh runs rescue {arguments.wf_run}"), exit_code=2)
     wf_run_id = parse_wf_run_id(arguments.wf_run)
     try:
         step = find_step(connection.call, wf_run_id, arguments.step)
@@ -98,7 +99,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     nodes = list_node_runs(connection.call, wf_run_id)
     original = if_permitted(lambda: connection.call("GetWfRun", wf_run_id), otherwise=None)
     status = None if original is None else original.status
-    version = "" if original is None else version_of_rerun(connection.call, original.wf_spec_id)
+    version = "" if original is None or arguments.migrate else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
     if arguments.dry_run:
         names = repeated_steps(nodes, step.thread_run_number, step.position)
@@ -107,6 +108,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         return CommandResult(content, [], f"{version}\n{repeated}".lstrip())
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
     request.avoids_repeats = not arguments.force
+    request.uses_latest = arguments.migrate
     declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
     if arguments.var and step.thread_run_number:
         declared = declared_variables(connection.call, wf_run_id) | declared
@@ -115,7 +117,12 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         if not mark:
             raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
         request.variables[name].CopyFrom(_parse(connection, wf_run_id, declared, name, value))
-    wf_run: WfRun = connection.call_admin("RerunWfRun", request)
+    replays: list[ReplayStatus] = []
+    try:
+        wf_run = start_rerun(connection.call, request, replays.append)
+    except Conflict as error:
+        raise CliError(error.message) from error
+    repeats = [*repeats, *(line for replay in replays for line in lines_of(replay))]
     note = f"Next: lh runs describe {run_name(wf_run.id)}"
     if status in (RUNNING, HALTED):
         note = (

@@ -10,8 +10,10 @@ from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_
 from littlehorse.cli.display.output import CommandResult, Sentences, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.parser import whole_number
+from littlehorse.connection.admin.admin_pb2 import ListFailedHandlersRequest, ListFailedHandlersResponse
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.runs.titles import with_title
+from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import second_text
 from littlehorse.values.readers.timestamps import from_milliseconds
 
@@ -27,6 +29,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
     parser.add_argument("--before", default="", metavar="PLACE", help="continue where the previous list ended")
     parser.add_argument("--ids", action="store_true", help="print only the ids, one per line, e.g. for xargs")
+    parser.add_argument("--failed-handlers", action="store_true", help="list the handlers that wait for a rescue")
 
 
 def newest_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -36,6 +39,8 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     search = search_request(connection, arguments)
     # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
     connection.call("SearchWfRun", SearchWfRunRequest(wf_spec_name=search.wf_spec_name, limit=1))
+    if arguments.failed_handlers:
+        return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search
     rows, place = _fetch(connection, search, arguments.limit, arguments.before)
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
@@ -54,6 +59,28 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     older = f"There may be older runs. To see them, add --before={place}" if place else ""
     ids = Sentences([row["id"] for row in rows])
     return CommandResult(message, [ids if arguments.ids else table], next_page=older)
+
+
+def _failed_handlers(
+    connection: Connection, search: SearchWfRunRequest, arguments: argparse.Namespace
+) -> CommandResult:
+    """Calls ListFailedHandlers, and lists the open runs whose handlers wait."""
+    if arguments.title or arguments.before or any(field.name != "wf_spec_name" for field, _ in search.ListFields()):
+        raise CliError("--failed-handlers takes no other filter than WORKFLOW.", exit_code=2)
+    found: ListFailedHandlersResponse = connection.call_admin("ListFailedHandlers", ListFailedHandlersRequest())
+    waiting = [
+        handler for handler in found.handlers if handler.is_held and search.wf_spec_name in ("", handler.wf_spec)
+    ]
+    has_more = found.has_more or len(waiting) > arguments.limit
+    listed = ListFailedHandlersResponse(handlers=waiting[: arguments.limit], has_more=has_more)
+    table = Table(["RUN", "FAILED", "WORKFLOW", "EVENT", "ERROR"], complete=["RUN"])
+    for handler in listed.handlers:
+        failed = second_text(from_milliseconds(handler.failed_ms))
+        event = handler.event.partition("/")[0]
+        table.rows.append([run_name(handler.wf_run_id), failed, handler.wf_spec, event, handler.message])
+    ids = Sentences(list(dict.fromkeys(run_name(handler.wf_run_id) for handler in listed.handlers)))
+    older = "There may be more. `lh repairs rescue WORKFLOW --dry-run` counts all runs." if has_more else ""
+    return CommandResult(listed, [ids if arguments.ids else table], next_page=older)
 
 
 def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place: str) -> tuple[list[Any], str]:

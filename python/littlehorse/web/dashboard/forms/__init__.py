@@ -21,6 +21,8 @@ from typing import Any
 
 import grpc
 
+from littlehorse.client.errors import Conflict
+from littlehorse.client.repairs import start_rerun
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
 from littlehorse.connection.admin.schedules import find_schedule_id, is_problem, start_now
 from littlehorse.model import (
@@ -193,7 +195,10 @@ def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> An
     for name in given.texts:
         request.variables[name].CopyFrom(reading.values.get(name, VariableValue()))
     with reading.refusals():
-        return client.call_admin(rpc, request)
+        try:
+            return start_rerun(client.call, request)
+        except Conflict as error:
+            raise RequestError(409, "FAILED_PRECONDITION", error.message) from error
 
 
 def changed_values(client: ServerClient, declared: Iterable[VariableDef], given: FormInput) -> dict[str, VariableValue]:

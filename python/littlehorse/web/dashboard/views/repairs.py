@@ -96,6 +96,7 @@ def _repair(found: Repair) -> dict[str, Any]:
         "workflow": found.wf_spec,
         "does": found.does,
         "skips": found.skips,
+        "migrates": found.migrates,
         "state": found.state,
         "isIncomplete": is_incomplete(found),
         "isEndedEarly": found.is_ended_early,

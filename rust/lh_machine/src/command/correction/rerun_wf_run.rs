@@ -80,6 +80,9 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         (run.reported_status, run.history.incarnation) = (None, incarnation);
         inherit_start(&mut run, old, version);
+        if self.uses_latest && version.replays_fixes() {
+            rescue_thread_run::replayed::begin_rerun(&mut run, old, !self.avoids_repeats, state, stamp)?;
+        }
         if has_failed(old) {
             scheduled_wf_run::report_rerun(state, old, &new_id, effects);
         }
@@ -87,9 +90,6 @@ impl CommandBehavior for internal::RerunWfRun {
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         if version.withdraws_attempts() {
             history::rerun_start::withdraw_copied_attempts(&mut run);
-        }
-        if version.passes_unfinished_events() {
-            activation::unfinished_events::inherit(&mut run, &old.history);
         }
         run.wf_run.start_time = Some(timestamp(stamp.now_ms));
         run.history.origin = Some(RerunOrigin {
@@ -123,10 +123,13 @@ impl CommandBehavior for internal::RerunWfRun {
     }
 }
 
-/// Gives a rerun what its original knows about its start: the schedule and the input.
+/// Gives a rerun what its original knows about its start: the schedule, the input and the unfinished events.
 fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
+    if version.passes_unfinished_events() {
+        activation::unfinished_events::inherit(run, &old.history);
+    }
     if version.describes_runs() {
         run.history.original_inputs.clone_from(&old.history.original_inputs);
         history::title::begin(run, version);

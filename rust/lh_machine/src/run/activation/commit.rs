@@ -19,6 +19,7 @@ use crate::{
         NodeRunRef, Run, TaskRunRef, VariableRef, edge, failure, history::VariableWriter, scope::ComputedValue,
         task_run_ref::is_open, timestamp,
     },
+    spec::CompiledWfSpec,
     state::Context,
     value::{self, mask::Secrets, truncate::truncate_middle},
 };
@@ -31,6 +32,9 @@ const LOG_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum size of a call trace, in bytes, which suffices for 100,000 branches. Pages can do without a larger one.
 const CALL_TRACE_BYTES_MAX: usize = 2 << 20;
+
+/// Maximum size of a tape, in bytes. A replay notices that a larger one is missing.
+const TAPE_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum number of the pending `finally` blocks that a failure names.
 const PENDING_CLEANUP_MAX: usize = 20;
@@ -82,6 +86,9 @@ pub fn accept(
     if !version.describes_runs() {
         (result.log, result.call_trace) = (String::new(), None);
     }
+    if !version.replays_fixes() || result.tape.len() > TAPE_BYTES_MAX {
+        result.tape.clear();
+    }
     result.call_trace.take_if(|trace| trace.len() > CALL_TRACE_BYTES_MAX);
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
@@ -121,15 +128,19 @@ fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(
     }
     result.joins.iter().try_for_each(|declared| joins::check(run, declared))?;
     let failing = result.failure.as_ref().map(raise_step);
-    result.steps.iter().chain(&failing).filter(|step| step.action() == Action::Enter).try_for_each(|step| {
-        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
-        let is_known = node.is_some_and(|node| match step.arguments.is_empty() {
-            true => !matches!(node.node, Some(Node::Entrypoint(_))),
-            false => arguments::combine(node, &step.arguments).is_some(),
-        });
-        let is_allowed = is_known && step.node_name != ACTIVATION_NODE && step.branch != SPARE_BRANCH;
-        is_allowed.then_some(()).ok_or_else(|| format!("the WfSpec has no such node as {}", step.node_name))
-    })
+    let mut entering = result.steps.iter().chain(&failing).filter(|step| step.action() == Action::Enter);
+    entering.try_for_each(|step| check_step(&run.spec, step))
+}
+
+/// Checks that a branch can enter the node of a step.
+pub(super) fn check_step(spec: &CompiledWfSpec, step: &BranchStep) -> Result<(), String> {
+    let node = spec.node(&spec.wf_spec.entrypoint_thread_name, &step.node_name);
+    let is_known = node.is_some_and(|node| match step.arguments.is_empty() {
+        true => !matches!(node.node, Some(Node::Entrypoint(_))),
+        false => arguments::combine(node, &step.arguments).is_some(),
+    });
+    let is_allowed = is_known && step.node_name != ACTIVATION_NODE && step.branch != SPARE_BRANCH;
+    is_allowed.then_some(()).ok_or_else(|| format!("the WfSpec has no such node as {}", step.node_name))
 }
 
 /// Executes one step of the thread of an activation. Returns whether anything has changed.
@@ -150,6 +161,9 @@ fn end(run: &mut Run, node_ref: NodeRunRef) {
 /// Handles an activation that has used up its attempts or could not begin. Another one follows if workers have only
 /// handed it back.
 pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure) {
+    if super::replay::holds(run, node_ref) {
+        return outcomes::set_handled(run, node_ref);
+    }
     end(run, node_ref);
     outcomes::set_handled(run, node_ref);
     let Some(record) = run.nodes.get(&node_ref) else { return };
@@ -256,6 +270,7 @@ fn apply(
 /// Makes the rows of an activation the state of the run.
 pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
     let is_cancelled = run.history.cancellation.is_some();
+    activation.tape.clone_from(&result.tape);
     let activations = activations_mut(run);
     for name in std::mem::take(&mut activation.variables) {
         activations.written.remove(&name);

@@ -92,6 +92,9 @@ pub fn on_corrected(run: &mut Run, thread: i32, name: &str) {
 /// Discards the result of an activation that a worker already has, because it could start operations without knowing of
 /// a client's command. A claim resets the mark.
 pub(crate) fn discard_result(run: &mut Run) {
+    if let Some(replay) = &mut activations_mut(run).replay {
+        replay.is_outdated = true;
+    }
     let current = activations_mut(run).current.map(node_ref_of);
     if let Some(activation) = current.and_then(|at| run.nodes.get_mut(&at)?.activation.as_deref_mut()) {
         activation.is_outdated = true;

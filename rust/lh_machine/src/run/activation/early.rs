@@ -147,7 +147,11 @@ fn confirm(
     let (task_run, task_state) = (record.task_run.as_ref()?, record.task_state.as_ref()?);
     let is_queued = task_run.status() == TaskStatus::TaskScheduled && task_state.queue_sequence != 0;
     let is_free = is_queued && task_run.attempts.len() == 1 && !is_limited(run, &early.task_def_name, definitions);
-    if !is_free || task::task_def_name(task_run) != early.task_def_name || whole::pending(run).is_some() {
+    if !is_free
+        || task::task_def_name(task_run) != early.task_def_name
+        || whole::pending(run).is_some()
+        || activations.replay.is_some()
+    {
         return None;
     }
     let mut assumed = early.request.take().filter(|it| it.now_ms.abs_diff(now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;

@@ -1,21 +1,24 @@
 //! Records the events whose handlers have failed, and retries the failed calls of those (03/E-2320 to E-2323).
 //!
 //! If the error of a task would end a handler, the worker does not give it to the workflow. The failure is *held*: it
-//! stays among the postponed outcomes, and the handler waits as if the task were still being retried. Any other failed
-//! handler has ended, and is only recorded.
+//! stays among the postponed outcomes, and the handler waits as if the task were still being retried. For any other error,
+//! the worker *pauses* the branch before the code that would raise it. A handler that has ended is only recorded.
 
-use super::{activations_mut, forced::kept_steps, retries};
+use super::{activations_mut, control, forced::kept_steps, retries};
 use crate::{
     Rejection, RejectionCode,
-    admin::{self, ActivationResult, HandlerFailure},
-    internal::{FailedHandler, PendingOutcome, RunHistory},
-    pb::LhStatus,
+    admin::{self, ActivationRequest, ActivationResult, HandlerFailure},
+    internal::{Activations, FailedHandler, PendingOutcome, RunHistory},
+    pb::{LhStatus, WfRunId},
     run::Run,
     value::truncate::truncate_middle,
 };
 
 /// Maximum number of the held failures of a run. Each has the inputs of its task in the record of the run.
 const HELD_MAX: usize = 200;
+
+/// Maximum number of the paused branches of a run. Each has its message in the record of the run.
+const PAUSED_MAX: usize = 1_000;
 
 /// Number of the latest handlers that a run remembers after they have ended with an error.
 const ENDED_MAX: usize = 100;
@@ -29,13 +32,43 @@ fn operation_of(pending: &PendingOutcome) -> u64 {
 
 fn is_held(history: &RunHistory, handler: &FailedHandler) -> bool {
     let mut postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
-    handler.operation != 0 && postponed.any(|pending| operation_of(pending) == handler.operation)
+    handler.paused_branch != 0
+        || handler.operation != 0 && postponed.any(|pending| operation_of(pending) == handler.operation)
 }
 
 /// Returns the operations whose failures are held.
 pub(super) fn held(history: &RunHistory) -> Vec<u64> {
-    let handlers = history.failed_handlers.iter().filter(|handler| is_held(history, handler));
-    handlers.map(|handler| handler.operation).collect()
+    waiting(history).map(|handler| handler.operation).filter(|operation| *operation != 0).collect()
+}
+
+/// Returns the handlers that wait for a rescue.
+pub(crate) fn waiting(history: &RunHistory) -> impl Iterator<Item = &FailedHandler> {
+    history.failed_handlers.iter().filter(|handler| is_held(history, handler))
+}
+
+/// Returns the child runs whose failures are held.
+pub(crate) fn held_children(history: &RunHistory) -> Vec<WfRunId> {
+    let operations = held(history);
+    let postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
+    postponed.filter(|pending| operations.contains(&operation_of(pending))).filter_map(retries::awaited_child).collect()
+}
+
+/// Removes the records of the handlers that wait for a rescue, and returns them.
+pub(super) fn take_waiting(history: &mut RunHistory) -> Vec<FailedHandler> {
+    let handlers = std::mem::take(&mut history.failed_handlers);
+    let (waiting, ended) = handlers.into_iter().partition(|handler| is_held(history, handler));
+    history.failed_handlers = ended;
+    waiting
+}
+
+/// Tells an activation which branches stay paused.
+pub(super) fn add_paused(request: &mut ActivationRequest, history: &RunHistory, activations: &Activations) {
+    if activations.pauses_handlers {
+        let branches = history.failed_handlers.iter().map(|handler| handler.paused_branch);
+        request.paused_branches = branches.filter(|branch| *branch != 0).collect();
+        request.pausable = PAUSED_MAX.saturating_sub(request.paused_branches.len()) as u32;
+        request.dismissed_events.clone_from(&activations.dismissed_events);
+    }
 }
 
 /// Returns how many further failures a run can hold.
@@ -56,20 +89,30 @@ pub(crate) fn public(history: &RunHistory, status: LhStatus) -> impl Iterator<It
 
 /// Applies the result of an activation, whose postponed failures are in their place.
 pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64) {
+    activations_mut(run).dismissed_events.retain(|event| !result.finished_events.contains(event));
     if run.history.failed_handlers.is_empty() && result.handler_failures.is_empty() {
         return;
     }
     // A handler may have several held failures, as in `gather`.
     let is_outdated = |handler: &FailedHandler| {
-        let is_same = |failure: &HandlerFailure| failure.operation == handler.operation || failure.operation == 0;
+        let is_same = |failure: &HandlerFailure| {
+            [(handler.operation, handler.paused_branch), (0, 0)].contains(&(failure.operation, failure.paused_branch))
+        };
         let mut of_event = result.handler_failures.iter().filter(|failure| failure.event == handler.event);
         result.finished_events.contains(&handler.event) || of_event.any(is_same)
     };
     let mut handlers = std::mem::take(&mut run.history.failed_handlers);
     handlers.retain(|handler| !is_outdated(handler));
-    for HandlerFailure { event, message, operation } in result.handler_failures.iter().cloned() {
+    for HandlerFailure { event, message, operation, paused_branch } in result.handler_failures.iter().cloned() {
         let message = truncate_middle(&message, MESSAGE_BYTES_MAX).unwrap_or(message);
-        handlers.push(FailedHandler { event, message, operation, failed_ms: now_ms, is_outdated: false });
+        handlers.push(FailedHandler {
+            event,
+            message,
+            operation,
+            paused_branch,
+            failed_ms: now_ms,
+            is_outdated: false,
+        });
     }
     let ended = handlers.iter().filter(|handler| !is_held(&run.history, handler)).count();
     let forgotten = handlers.extract_if(.., |handler| !is_held(&run.history, handler));
@@ -86,7 +129,11 @@ pub(super) fn on_migrated(run: &mut Run, outdated: &[u64]) {
 
 /// Gives the next generation of a run the records of the earlier one, whose handlers have all ended.
 pub(super) fn inherit(run: &mut Run, earlier: &RunHistory) {
-    let ended = earlier.failed_handlers.iter().map(|handler| FailedHandler { operation: 0, ..handler.clone() });
+    let ended = earlier.failed_handlers.iter().map(|handler| FailedHandler {
+        operation: 0,
+        paused_branch: 0,
+        ..handler.clone()
+    });
     run.history.failed_handlers = ended.collect();
 }
 
@@ -97,19 +144,34 @@ pub(crate) fn are_rescued(run: &Run, is_forced: bool) -> bool {
     !run.history.failed_handlers.is_empty() && !continues_run
 }
 
-/// Starts the operations of the held failures again.
+/// Checks that a rescue can continue a failed handler.
 ///
 /// # Errors
-/// `FAILED_PRECONDITION` if no failure is held. Nothing has changed then.
-pub(crate) fn retry(run: &mut Run) -> Result<(), Rejection> {
-    let operations = if run.is_terminal() { Vec::new() } else { held(&run.history) };
-    if operations.is_empty() {
+/// `FAILED_PRECONDITION` if none waits.
+pub(crate) fn require_waiting(run: &Run) -> Result<(), Rejection> {
+    if run.is_terminal() || waiting(&run.history).next().is_none() {
         let text = "The failed handlers of this WfRun have ended, so a rescue cannot continue them. Send their events \
                     again under new ids if that is safe, and dismiss the failures with a rescue that skips.";
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
-    let retried = run.history.failed_handlers.extract_if(.., |handler| operations.contains(&handler.operation));
-    let outdated: Vec<u64> = retried.filter(|handler| handler.is_outdated).map(|handler| handler.operation).collect();
+    Ok(())
+}
+
+/// Has an activation continue the paused branches of handlers whose records have been removed.
+fn resume(run: &mut Run, handlers: &[FailedHandler]) {
+    if handlers.iter().any(|handler| handler.paused_branch != 0) {
+        activations_mut(run).is_due = true;
+        control::discard_result(run);
+    }
+}
+
+/// Starts the operations of the held failures again, and continues the paused branches.
+pub(crate) fn retry(run: &mut Run) {
+    let operations = held(&run.history);
+    let retried = take_waiting(&mut run.history);
+    resume(run, &retried);
+    let outdated: Vec<u64> =
+        retried.iter().filter(|handler| handler.is_outdated).map(|handler| handler.operation).collect();
     for pending in take_postponed(run, &operations) {
         if outdated.contains(&operation_of(&pending)) {
             call_again(run, pending);
@@ -117,7 +179,6 @@ pub(crate) fn retry(run: &mut Run) -> Result<(), Rejection> {
             retries::retry_later(run, pending);
         }
     }
-    Ok(())
 }
 
 /// Returns those of these failures to the inbox that are held. They are void there, after a late word (04/E-2812).
@@ -143,6 +204,12 @@ fn call_again(run: &mut Run, pending: PendingOutcome) {
 /// Forgets all failed handlers. Those that wait get their failures, and so end.
 pub(crate) fn dismiss(run: &mut Run) {
     let operations = if run.is_terminal() { Vec::new() } else { held(&run.history) };
+    if !run.is_terminal() && activations_mut(run).pauses_handlers {
+        let dismissed = take_waiting(&mut run.history);
+        resume(run, &dismissed);
+        activations_mut(run).has_dismissed_handlers = true;
+        activations_mut(run).dismissed_events.extend(dismissed.into_iter().map(|handler| handler.event));
+    }
     run.history.failed_handlers.clear();
     for mut pending in take_postponed(run, &operations) {
         pending.outcome.iter_mut().for_each(|outcome| outcome.is_dismissed = true);

@@ -101,12 +101,13 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
         header: header(destination).unwrap_or_default(),
         nodes: pairs.map(|(old, new)| (old.clone(), new.new_node_name.clone())).collect(),
         retried: [activations.uncancelled.as_slice(), &failed_handlers::held(&run.history)].concat(),
+        replay: None,
         shortcut: shortcut.map(|outcome| OperationOutcome { value: None, ..outcome }),
     });
 }
 
 /// Returns the first input of the activations of a version, by which workers find its code.
-fn header(spec: &CompiledWfSpec) -> Option<String> {
+pub(super) fn header(spec: &CompiledWfSpec) -> Option<String> {
     let Node::Task(task) = spec.node(&spec.wf_spec.entrypoint_thread_name, ACTIVATION_NODE)?.node.as_ref()? else {
         return None;
     };

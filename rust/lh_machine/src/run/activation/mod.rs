@@ -14,6 +14,7 @@
 //! `joins` waits for a whole `gather`, and feeds an `each` ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
+//! `replay` has a worker execute a fix against the recorded steps ·
 //! `supplied_result` lets a rescue give a task its result ·
 //! `failed_handlers` holds the failed calls of handlers for a rescue.
 
@@ -33,6 +34,7 @@ pub(super) mod order;
 pub mod outcomes;
 pub mod prediction;
 pub mod renewal;
+pub(crate) mod replay;
 pub mod request;
 pub mod rerun;
 pub mod rescue;
@@ -151,7 +153,7 @@ pub(super) fn record_arrival(run: &Run, thread: i32, record: &mut NodeRecord) {
 /// `None` for all other threads.
 pub(super) fn step(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> Option<bool> {
     let branch = run.spec.is_resumable.then(|| branch(run, node_ref.thread)).flatten()?;
-    if branch.is_idle || is_parked(run, node_ref) {
+    if replay::holds(run, node_ref) || branch.is_idle || is_parked(run, node_ref) {
         return Some(false);
     }
     let is_activation = run.nodes.get(&node_ref)?.activation.is_some();
@@ -172,6 +174,9 @@ fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
 /// Begins an activation if one is due and none is running, or ends a run whose activation has failed (03/E-1102).
 /// Returns whether it did.
 pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
+    if let Some(has_changed) = replay::advance(run, context) {
+        return has_changed;
+    }
     let Some(activations) = run.history.activations.as_deref() else { return false };
     let Some(main) = run.thread(0).filter(|main| main.status() == LhStatus::Running) else { return false };
     let main = NodeRunRef::current(main);
@@ -210,16 +215,20 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));
     let free = spare.or_else(|| waiting.into_iter().chain([0]).find(|thread| is_free(*thread)));
     let thread = free.unwrap_or_else(|| steps::thread_of(run, SPARE_BRANCH, context));
+    begin_activation(run, thread, context);
+    activations_mut(run).retries_first = None;
+    true
+}
+
+fn begin_activation(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     steps::leave(run, thread, context);
     if let Some(branch) = branch_mut(run, thread) {
         (branch.is_idle, branch.step) = (false, None);
     }
     let next = run.current_node_ref(thread).map(|at| NodeRunRef::new(thread, at.position + 1));
     activations_mut(run).current = next.map(position_of);
-    activations_mut(run).retries_first = None;
     activations_mut(run).joins = None;
     advance::activate(run, thread, ACTIVATION_NODE, context);
-    true
 }
 
 /// Returns whether the end of a task changes nothing but its own thread, the inbox and its join.

@@ -49,6 +49,7 @@ pub(in crate::run) fn on_finished(
     }
     add(run, node_ref, pending, context);
     if has_mark(run, node_ref, REPEATED) {
+        activations_mut(run).pauses_handlers |= context.machine_version.replays_fixes();
         advance::activate(run, node_ref.thread, &node_name, context);
     } else {
         set_idle(run, node_ref.thread);

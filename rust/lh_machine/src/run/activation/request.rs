@@ -34,6 +34,7 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     super::migration::add_to(&mut request, run);
     request.accepts_calls = crate::MachineVersion::from_stamp(stamp).has_joins() && joins::may_begin_calls(run);
     request.repeats_calls = !request.is_rescued && request.outcomes.iter().any(|outcome| outcome.successor != 0);
+    super::replay::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
     record_delivery(run, node_ref, &request);
     request.key.clone_from(&run.history.key);
@@ -73,6 +74,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
         held_operations: super::failed_handlers::held(&run.history),
         ..Default::default()
     };
+    super::failed_handlers::add_paused(&mut request, &run.history, activations);
     add_values(&mut request, run, activations);
     request
 }

@@ -29,7 +29,8 @@ const LISTED_OUTCOMES_MAX: usize = 256;
 /// Completes a decision after its steps, and adds it to a NodeRun.
 pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision: Decision, is_committed: bool) {
     decision.arrivals_after = run.history.arrivals;
-    if decision.arrivals_before > NODE_RUNS_MAX as u64 {
+    // A replay must know which events a state has got, however long the run is.
+    if decision.arrivals_before > NODE_RUNS_MAX as u64 && !activations_mut(run).pauses_handlers {
         return;
     }
     let now = activations_mut(run);
@@ -70,7 +71,7 @@ pub(super) fn record_retries(run: &mut Run, main: NodeRunRef, arrivals_before: u
     record_decision(run, main, Decision { arrivals_before, ..Default::default() }, true);
 }
 
-fn decisions(record: &NodeRecord) -> impl Iterator<Item = &Decision> {
+pub(super) fn decisions(record: &NodeRecord) -> impl Iterator<Item = &Decision> {
     record.operation.iter().flat_map(|operation| &operation.decisions)
 }
 
@@ -214,6 +215,8 @@ pub fn restore(
     let known_outcomes = own.map_or(decision.outcomes, |own| own.map_or(now.outcomes, |own| own.outcomes));
     let mut restored = Past { run, definitions, step, arrival, decision, known_outcomes, rules }.build(open);
     restored.activations.outcomes = now.outcomes;
+    restored.activations.pauses_handlers = now.pauses_handlers;
+    restored.activations.has_dismissed_handlers = now.has_dismissed_handlers;
     if let Some(own) = own {
         restored.activations.is_due = true;
         restored.activations.assignments = own.map(|own| own.assignments.clone()).unwrap_or_default();

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::{
     activations_mut, branch, branch_mut, cancelled_children,
     forced::{kept_steps, passed_savepoints},
-    has_mark, later_nodes, node_type, order, outcomes, rerun, retries, steps,
+    has_mark, later_nodes, node_type, order, outcomes, replay, rerun, retries, steps,
 };
 use crate::{
     MachineVersion,
@@ -224,6 +224,9 @@ pub fn of_child(run: &Run, waiting: NodeRunRef) -> ChildRescue {
 /// # Errors
 /// Why it would not.
 pub fn check(run: &Run) -> Result<(), String> {
+    if run.history.activations.as_ref().is_some_and(|activations| activations.needs_replay) {
+        return Err("The rerun has not begun, so only a rescue that migrates it can start it.".to_owned());
+    }
     if let Some(step) = cancelled_children::deleted(run).map(title_of) {
         return Err(format!("The cancelled child WfRun of {step} has been deleted. Start a rerun instead."));
     }
@@ -275,13 +278,15 @@ pub fn child_is_gone(node_name: &str) -> String {
 
 /// Returns to the savepoint, and retries or skips the failed operations. Thread 0 must have been revived.
 pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
+    replay::discard(run, context);
+    let is_replayed = std::mem::take(&mut activations_mut(run).is_replayed);
     let (main, arrivals) = (run.current_node_ref(0).unwrap_or_default(), run.history.arrivals);
     let skipped: Vec<_> = causes(run).flatten().filter(|_| skips).filter_map(retries::awaited_child).collect();
     let was_cancelled = cancelled_children::is_prepared(run);
     let failure = activations_mut(run).failure.take().unwrap_or_default();
     super::migration::drop_if_superseded(run, context);
     // The workflow function has ended, so only the renewal remains (03/E-1167).
-    if has_mark(run, main, RENEWING) {
+    if has_mark(run, main, RENEWING) && !is_replayed {
         let step = outcomes::retry_step(run, main);
         return steps::enter(run, step, false, context);
     }
@@ -289,7 +294,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     // What the rescue itself ends or begins does not belong to the earlier savepoints.
     let passed = std::mem::take(&mut activations_mut(run).passed_savepoints);
     kept_steps::set_aside(run, &[failure.operations.as_slice(), &failure.further_operations].concat(), context);
-    let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker || was_cancelled);
+    let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker || was_cancelled || is_replayed);
     // Otherwise the code that has failed may not be executed again.
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
         activations_mut(run).assignments.clear();
@@ -367,6 +372,7 @@ fn prepare_next_activation(run: &mut Run, was_cancelled: bool, is_complete: bool
 /// Returns to the savepoint of a failed run that is cancelled, and has everything since then delivered again. The
 /// workflow then fails in the same way, but its other branches clean up (03/E-2420). Thread 0 must have been revived.
 pub fn repeat_failure(run: &mut Run, message: String, context: &mut Context<'_>) {
+    replay::discard(run, context);
     let activations = activations_mut(run);
     activations.failure = None;
     passed_savepoints::clear(activations);

@@ -65,6 +65,13 @@ pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
+/// Returns the value of an outcome that only stands for a technical error until it is retried.
+pub(super) fn any_error() -> pb::VariableValue {
+    let error =
+        serde_json::json!({"name": "TASK_FAILURE", "message": "The step has failed.", "classes": [], "fields": {}});
+    value::of(Value::JsonObj(error.to_string()))
+}
+
 /// Returns whether an outcome is a technical error.
 pub(super) fn is_error(pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|it| it.kind() == Kind::Failed) else { return false };
@@ -142,7 +149,7 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     steps::enter(run, step, outcome.follows_shortcuts, context);
     let thread = activations_mut(run).threads.get(&outcome.branch).copied();
     let node_ref = thread.and_then(|thread| run.current_node_ref(thread));
-    if let Some(node_ref) = node_ref.filter(|_| is_same_call) {
+    if let Some(node_ref) = node_ref.filter(|_| is_same_call && !replaced.is_empty()) {
         task_rescue::set_replaced(run, node_ref, replaced);
     }
     if let Some((cancelled, node_ref)) = cancelled.zip(node_ref) {

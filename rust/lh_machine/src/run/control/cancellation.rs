@@ -202,6 +202,7 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
 
 /// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
 pub(in crate::run) fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
+    activation::replay::discard(run, context);
     cancelled_children::before_end(run, context);
     run.history.is_cancelled = true;
     run.history.delayed_until_ms = 0;

@@ -21,6 +21,10 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     let open: Vec<i32> = open.iter().map(|thread| thread.number).collect();
     let (Some(mut start), Some(step)) = (run.history.start.take(), run.history.origin.clone()) else { return false };
     open.iter().for_each(|number| set_running(run, *number));
+    if run.history.activations.as_ref().is_some_and(|activations| activations.needs_replay) {
+        activation::replay::start_rerun(run, *start, context);
+        return true;
+    }
     let others = open.iter().filter(|number| **number != step.thread_run_number);
     for node_ref in others.filter_map(|number| run.current_node_ref(*number)).collect::<Vec<_>>() {
         trace::begin_step(run, node_ref, context.now_ms);

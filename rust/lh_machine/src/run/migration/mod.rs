@@ -177,7 +177,7 @@ pub(super) fn finish_migration(run: &mut Run) {
 }
 
 /// Removes the plan from a run, and the state of migrations if none has changed it.
-pub(super) fn detach_plan(run: &mut Run) {
+pub(crate) fn detach_plan(run: &mut Run) {
     run.wf_run.workflow_migration_plan_id = None;
     run.wf_run.migration_variables.clear();
     run.history.latest_at_plan = None;

@@ -150,20 +150,21 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
   const draft = useDraft(`rerun ${run.id} ${thread} ${position}`, maskedNames(declared));
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
   const [isForced, force] = useState(false);
+  const [usesLatest, chooseLatest] = useState(false);
   if (!isOpen) return <p><button type="button" class={isMain ? "main" : undefined} onClick={() => open(true)}>Rerun from here</button></p>;
   const close = () => {
     draft.discard();
     open(false);
   };
   const act = async () => {
-    const { id } = await draft.check(submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position, avoidsRepeats: !isForced }, draft.texts));
+    const { id } = await draft.check(submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position, avoidsRepeats: !isForced, usesLatest }, draft.texts));
     close();
     go("run", { id: id.id });
   };
   return (
     <div class="inline-form stacked" role="group" aria-label="Rerun from here">
       <p>A new run keeps the results of all earlier steps, and executes this step and the later ones again.</p>
-      <RerunValues place={place} declared={declared} draft={draft} />
+      <RerunValues place={place} declared={declared} draft={draft} usesLatest={usesLatest} chooseLatest={chooseLatest} />
       {["ERROR", "EXCEPTION"].includes(run.status) && (
         <label><input type="checkbox" checked={isForced} onChange={(event) => force(event.currentTarget.checked)} /> Force it, even if it repeats an earlier rerun or the work of other branches</label>
       )}
@@ -172,12 +173,15 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
   );
 }
 
-function RerunValues({ place, declared, draft }: { place: Place; declared: Variable[]; draft: Draft }) {
+function RerunValues({ place, declared, draft, usesLatest, chooseLatest }: {
+  place: Place; declared: Variable[]; draft: Draft; usesLatest: boolean; chooseLatest: (isChosen: boolean) => void;
+}) {
   const { data, error } = useMoment(place);
   if (!data) return <Waiting error={error} />;
   return (
     <>
-      {data.rerunVersion && <p><strong><bdi>{data.rerunVersion}</bdi></strong></p>}
+      {data.rerunVersion && <label><input type="checkbox" checked={usesLatest} onChange={(event) => chooseLatest(event.currentTarget.checked)} /> With the latest version</label>}
+      {data.rerunVersion && !usesLatest && <p><strong><bdi>{data.rerunVersion}</bdi></strong></p>}
       <ValueChanges declared={declared} values={data.variables} draft={draft} />
     </>
   );

@@ -46,11 +46,11 @@ export interface FailedHandlers { workflow: string; event: string; isHeld: boole
 export interface Runs { rows: Row[]; parents: Row[]; next: string | null; until: number | null; lookedAt: number; total: number | null }
 
 /** `isOutdated`: a rescue could take a newer version. `pendingCleanup`: the finally blocks that a cancellation may execute. */
-export interface Rescue { refusal: string; canSkip: boolean; canForce: boolean; isOutdated: boolean; pendingCleanup: string[] }
+export interface Rescue { refusal: string; canSkip: boolean; canForce: boolean; canPreview: boolean; isOutdated: boolean; pendingCleanup: string[] }
 export interface Repair {
   /** `choices`: its further options in words. `preview`: what it has found before its trial, if it begins with that. */
   choices: string[]; preview: { isComplete: boolean; runs: number; repeats: { step: string; runs: number }[] } | null;
-  id: string; created: number; workflow: string; step: string; cause: string; does: string; skips: boolean;
+  id: string; created: number; workflow: string; step: string; cause: string; does: string; skips: boolean; migrates: boolean;
   plan: string; from: string; variables: string[];
   state: "tries" | "tried" | "works" | "paused" | "stopped" | "done";
   rate: number; good: number; same: number; other: number; refused: number; open: number;

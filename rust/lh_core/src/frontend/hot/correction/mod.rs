@@ -53,7 +53,7 @@ pub async fn cancel_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes)
 
 /// Handles `RerunWfRun`; returns the new WfRun. Errors: those of 03/E-755.
 pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let RerunWfRunRequest { wf_run_id, thread_run_number, position, variables, avoids_repeats } =
+    let RerunWfRunRequest { wf_run_id, thread_run_number, position, variables, avoids_repeats, uses_latest } =
         decode("RerunWfRun", request)?;
     let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
@@ -73,6 +73,7 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
         trace,
         unsampled_trace,
         avoids_repeats,
+        uses_latest,
     };
     match frontend.propose(&shard, caller, command::Kind::RerunWfRun(command)).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),

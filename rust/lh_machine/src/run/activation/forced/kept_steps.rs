@@ -119,7 +119,11 @@ pub(in crate::run::activation) fn set_aside(run: &mut Run, retried: &[u64], cont
 
 /// Leaves the open NodeRun of a halted thread, and returns its outcome. Work that has ended meanwhile puts its outcome
 /// into the inbox instead.
-fn close(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> Option<PendingOutcome> {
+pub(in crate::run::activation) fn close(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    context: &mut Context<'_>,
+) -> Option<PendingOutcome> {
     let is_event = matches!(node_type(run, node_ref), Some(NodeType::ExternalEvent(_)));
     match if is_event { NodeProgress::Waiting } else { node::progress(run, node_ref, context) } {
         NodeProgress::Finished { output, end_ms } => finish::finish_node(run, node_ref, output, end_ms, context),

@@ -164,7 +164,7 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
   const [first] = errors.values();
   const hasTask = Boolean(task.texts.name);
   const button = hasTask ? "Find these runs" : data.count > 1 ? "Try it with one" : `${act} it`;
-  const options = does === "rescue" ? { migrates, force } : does === "cancel" ? { cleanup } : {};
+  const options = does === "rescue" ? { migrates, force } : does === "cancel" ? { cleanup } : does === "rerun" ? { migrates } : {};
   const begin = async (more: object = {}) => {
     const selection = hasTask ? { task: { texts: task.texts, zone: zoneName(), mark: decimalMark() } } : {};
     const { id } = await write<{ id: string }>("CreateRepair", { does, skips: choice === "skip", filter, ...options, ...selection, ...more });
@@ -189,7 +189,7 @@ function Plan({ filter, suggested }: { filter: Record<string, string>; suggested
                 {choices.map((name) => <option key={name} value={name}>{CHOICE_TITLES[name]}</option>)}
               </select></label>
             )}
-            {does === "rescue" && data.isOutdated && <Choice isOn={migrates} set={setMigrates}>with the latest version</Choice>}
+            {(does === "rerun" || (does === "rescue" && data.isOutdated)) && <Choice isOn={migrates} set={setMigrates}>with the latest version</Choice>}
             {does === "rescue" && <Choice isOn={force} set={setForce}>even if they have reacted to their failure</Choice>}
             {does === "cancel" && filter.status === "ERROR" && <Choice isOn={cleanup} set={setCleanup}>execute their pending finally blocks</Choice>}
             {does !== "rerun" && (force || filter.status !== "EXCEPTION") && <Action isMain act={() => begin()}>{button}</Action>}
@@ -218,7 +218,6 @@ function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, 
   return (
     <form class="start form" onSubmit={(event) => event.preventDefault()}>
       <p>Each rerun is a new run that keeps the results of the earlier steps, and executes this step and the later ones again. The old runs stay as they are.</p>
-      <p>A rerun executes the version of its original, even if there is a later one. It gets fixes in the bodies of tasks, but a fix in the workflow's own code needs a new run.</p>
       <label>From step <select value={step} onChange={(event) => choose(event.currentTarget.value)}>
         <option value="">{hasTask ? "that of the task" : "choose one"}</option>
         {steps.map(({ name, title, lines }) => <option key={name} value={name}>{[title, ...lines.map(([, line]) => line)].join(":")}</option>)}
@@ -261,7 +260,7 @@ function RepairDetails({ id, all, hasAllResults }: { id: string; all: number; ha
           <LongList items={data.told} height={ROW} label="Results" at={-1} draw={({ run, result, text, isPending }) => (
             <div class="result">
               <RunName id={run} about={[]} />
-              <bdi class="short soft" title={text}>{result === "good" && !["rerun", "migrate"].includes(data.does) ? "" : text}</bdi>
+              <bdi class="short soft" title={text}>{result === "good" && !["rerun", "migrate"].includes(data.does) && !data.migrates ? "" : text}</bdi>
               <span class={`status ${isPending ? "wait" : results[result][1]}`}>{isPending ? "moves later" : results[result][0]}</span>
             </div>
           )} />

@@ -1,5 +1,6 @@
 // The ways to continue a failed run, and the further choices of a repair of many runs.
 
+import { useState } from "preact/hooks";
 import { change } from "../address";
 import type { Draft } from "../drafts";
 import { Fields } from "../fields";
@@ -8,6 +9,31 @@ import { isCancelled } from "../rows";
 import { runId, write } from "../server";
 import type { Repair, Run } from "../shapes";
 import { count } from "../text";
+
+interface Replay { lines: string[]; refusal: string; needsForce: boolean }
+
+/** Shows what a run of a Python workflow would do with the latest version, and then offers to do that. */
+function FixPreview({ run, title, done }: { run: Run; title: string; done?: () => void }) {
+  const [replay, show] = useState<Replay | null>(null);
+  const request = { wfRunId: runId(run.id), migrate: true };
+  const preview = async () => show(await write<Replay>("RescueThreadRun", { ...request, preview: true }));
+  if (!replay) return <Action isMain act={preview}>{title}</Action>;
+  const { lines, refusal, needsForce } = replay;
+  const rescue = async () => {
+    await write("RescueThreadRun", { ...request, force: needsForce });
+    show(null);
+  };
+  return (
+    <div class="inline-form stacked" role="group" aria-label={title}>
+      <ul class="reasons">{lines.map((line, index) => <li key={index}><bdi>{line}</bdi></li>)}</ul>
+      {refusal && <p><strong><bdi>{refusal}</bdi></strong></p>}
+      <p class="actions">
+        {(needsForce || !refusal) && <Action isMain={!needsForce} act={rescue} done={done}>{needsForce ? "Continue anyway" : "Continue"}</Action>}
+        <button type="button" onClick={() => show(null)}>Cancel</button>
+      </p>
+    </div>
+  );
+}
 
 /** Retries the failed step, with the run's own version or the latest one, or skips it. */
 export function RescueActions({ run }: { run: Run }) {
@@ -23,7 +49,8 @@ export function RescueActions({ run }: { run: Run }) {
   const title = force ? "Rescue it anyway" : "Rescue the run";
   return (
     <>
-      {isOffered && rescue.isOutdated && <Action isMain={!force} act={send({ force, migrate: true })} done={done} {...question}>{`${title} with the latest version`}</Action>}
+      {rescue.canPreview && <FixPreview key={run.id} run={run} title="Rescue the run with the latest version" done={done} />}
+      {isOffered && rescue.isOutdated && !rescue.canPreview && <Action isMain={!force} act={send({ force, migrate: true })} done={done} {...question}>{`${title} with the latest version`}</Action>}
       {isOffered && <Action isMain={!force && !rescue.isOutdated} act={send({ force })} done={done} {...question}>{title}</Action>}
       {rescue.canSkip && <Action act={send({ skipCurrentNode: true })} ask={`Continue ${run.id} without ${failure?.subject ?? "this step"}?`}>Skip the step</Action>}
     </>
@@ -32,7 +59,7 @@ export function RescueActions({ run }: { run: Run }) {
 
 const HANDLERS_SHOWN = 5;
 
-/** The handlers of events that have failed while the run went on. A rescue retries those that wait at a failed call. */
+/** The handlers of events that have failed while the run went on. A rescue retries those that wait. */
 export function FailedHandlers({ run }: { run: Run }) {
   const handlers = run.failedHandlers;
   if (!handlers.length) return null;
@@ -52,7 +79,7 @@ export function FailedHandlers({ run }: { run: Run }) {
       {/* The rescue of a failed run concerns its own failure. */}
       {run.status !== "ERROR" && (
         <div class="actions">
-          {run.canMoveHandlers && <Action isMain act={send({ migrate: true })}>Retry with the latest version</Action>}
+          {run.canMoveHandlers && <FixPreview key={run.id} run={run} title="Retry with the latest version" />}
           {held > 0 && <Action act={send({})}>{`Retry ${count(held, "failed call")}`}</Action>}
           <Action act={send({ dismiss: true })} ask={`Dismiss ${count(handlers.length, "failure")}? No handler will be retried.`}>Dismiss</Action>
         </div>

@@ -1,0 +1,107 @@
+"""Reads the arguments of calls in one form, whether the server has recorded them or a workflow has just made them."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection, Iterable
+
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep
+from littlehorse.definitions.calls import SPELLING, is_omitted, is_spelling
+from littlehorse.durable.format import nodes
+from littlehorse.durable.machine.operations import Definition
+from littlehorse.durable.memory.calls import is_masked, value_of
+from littlehorse.model import Node, VariableAssignment, VariableValue
+from littlehorse.values.compiled import converter_for
+from littlehorse.values.notes.format import notes_of
+from littlehorse.values.notes.messages import data_of_message
+
+Arguments = list[ActivationVariable]
+
+KINDS = {
+    nodes.TASK: RecordedStep.TASK,
+    nodes.CHILD: RecordedStep.CHILD,
+    nodes.START: RecordedStep.START,
+    nodes.SLEEP: RecordedStep.TIMER,
+    nodes.DEADLINE: RecordedStep.TIMER,
+    nodes.RECEIVE: RecordedStep.EVENT,
+    nodes.HANDLE: RecordedStep.EVENT,
+    nodes.EMIT: RecordedStep.MESSAGE,
+    nodes.SEND: RecordedStep.MESSAGE,
+    nodes.REPLY: RecordedStep.MESSAGE,
+    nodes.ASK: RecordedStep.FORM,
+}
+"""How the server records each kind of operation."""
+
+
+def arguments_of(node: Node, called: Definition | None = None) -> Arguments:
+    """Returns the arguments in a step, without options such as timeouts. Those of a task need its definition."""
+    given: dict[str, VariableAssignment] = {}
+    if node.HasField("task") and called is not None:
+        names = (input_name for _, _, input_name, *_ in called.parameters)
+        given = dict(zip(names, node.task.variables, strict=False))
+        if node.task.variables and is_spelling(node.task.variables[-1]):
+            given[SPELLING] = node.task.variables[-1].format_string.args[0]
+    elif node.HasField("run_child_wf"):
+        given = dict(sorted(node.run_child_wf.inputs.items())) | {"(key)": node.run_child_wf.child_id}
+    elif node.HasField("user_task"):
+        given = {"user": node.user_task.user_id, "group": node.user_task.user_group, "notes": node.user_task.notes}
+    elif node.HasField("external_event"):
+        given = {"key": node.external_event.correlation_key}
+    elif len(addressed := node.throw_event.content.format_string.args) == 2:
+        # Its step does not say whether the content derives from a masked value.
+        address, content = (part.literal_value for part in addressed)
+        return [
+            ActivationVariable(name="to", value=address, is_masked=True),
+            ActivationVariable(name="content", value=content, is_masked=True),
+        ]
+    elif node.HasField("throw_event"):
+        given = {"content": node.throw_event.content}
+    return given_of(
+        ActivationVariable(name=name, value=value_of(argument), is_masked=is_masked(argument))
+        for name, argument in given.items()
+        if argument.WhichOneof("source")
+    )
+
+
+def given_of(inputs: Iterable[ActivationVariable]) -> Arguments:
+    """Returns the inputs without the defaults of workers, and a spelling only with the arguments in it."""
+    arguments = []
+    for given in inputs:
+        if given.name == SPELLING:
+            spelling = json.loads(given.value.json_obj or "{}")
+            if further := {key: spelling[key] for key in ("args", "kwargs") if key in spelling}:
+                # The new value lacks the notes that mask single fields.
+                is_secret = given.is_masked or bool(notes_of(given.value))
+                value = VariableValue(json_obj=json.dumps(further))
+                arguments.append(ActivationVariable(name=SPELLING, value=value, is_masked=is_secret))
+        elif given.value.WhichOneof("value") or not is_omitted(given.value):
+            arguments.append(given)
+    return arguments
+
+
+def without_defaults(arguments: Arguments, called: Definition, kept: Collection[str]) -> Arguments:
+    """Removes the arguments that equal the defaults of their parameters, except those named in `kept`."""
+    defaults = {
+        name: canonical(VariableValue.FromString(converter_for(annotation).write_parameter_variable(default[0])))
+        for _, _, name, annotation, *default in called.parameters
+        if default and name not in kept and any(argument.name == name for argument in arguments)
+    }
+    return [argument for argument in arguments if defaults.get(argument.name) != canonical(argument.value)]
+
+
+def canonical(value: VariableValue) -> str:
+    """Returns a text that is the same for all forms of a value. The server stores 1 as 1.0 for a `float`."""
+    data = json.loads(json.dumps(data_of_message(value)), parse_float=_number)
+    return json.dumps(data, sort_keys=True)
+
+
+def _number(text: str) -> float:
+    number = float(text)
+    return int(number) if number.is_integer() else number
+
+
+def digest_of(arguments: Iterable[ActivationVariable]) -> bytes:
+    """Returns what is equal for equal arguments."""
+    texts = sorted((argument.name, canonical(argument.value)) for argument in arguments)
+    return hashlib.sha256(json.dumps([pair for pair in texts if pair[1] != "null"]).encode()).digest()

@@ -1,0 +1,524 @@
+"""Executes a workflow in memory, and gives its calls their recorded outcomes in the recorded order (03/E-3003).
+
+A *moment* is the workflow's reaction to one outcome. A play ends when the record has no outcome for any open call.
+"""
+
+from __future__ import annotations
+
+import copy
+import heapq
+import math
+from collections import Counter, defaultdict, deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from inspect import Parameter
+from typing import Any, cast
+
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+    BranchStep,
+    OperationOutcome,
+    RecordedStep,
+    StateChange,
+)
+from littlehorse.durable.activation.execution import activate_in_stages
+from littlehorse.durable.activation.failed_handlers import NO_HOLDS, MustHold
+from littlehorse.durable.activation.failures import related
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.repairs import is_in_handler
+from littlehorse.durable.activation.steps import MAIN_BRANCH, OPERATIONS_MAX
+from littlehorse.durable.format.nodes import HANDLE
+from littlehorse.durable.machine.futures import FINISHED, Task
+from littlehorse.durable.machine.operations import Definition
+from littlehorse.durable.machine.scope import scope
+from littlehorse.durable.machine.tape import TIME, Number, playing
+from littlehorse.durable.memory.calls import OpenCall, value_of
+from littlehorse.durable.memory.run import MemoryRun
+from littlehorse.durable.migration.objects import CannotMove
+from littlehorse.durable.migration.rows import inputs_for, migrate
+from littlehorse.durable.replay.arguments import arguments_of, canonical
+from littlehorse.durable.replay.matching import Matcher, PlayedCall
+from littlehorse.durable.replay.record import BEGINNING, Place, Record, RecordedCall, place_of, restart_arguments
+from littlehorse.model import VariableValue
+from littlehorse.worker.calling.activations import run_to_end
+
+_NO_OPERATION = 2**64 - 1
+"""Stands for the operation of an event that nothing waits for, which the run then keeps."""
+
+_NOWHERE: Place = -1, 0
+
+_OMITTED_MAX = 1_000
+"""Number of the new calls in the past that a play leaves out. An endless loop may make them."""
+
+
+@dataclass
+class Script:
+    """What the plays from one beginning have in common."""
+
+    record: Record
+    request: ActivationRequest
+    old: Program
+    new: Program
+    validated: Sequence[Parameter]
+    start: RecordedStep | None
+    """The activation whose state they begin with; None for the input."""
+    changes: Sequence[StateChange]
+    withheld: set[RecordedCall] = field(default_factory=set)
+    """The calls whose failures the new code does not get, so that they are retried."""
+    skipped: set[RecordedCall] = field(default_factory=set)
+    """The failed calls that an earlier rescue has skipped."""
+    invented: dict[tuple[Place, str], list[float]] = field(default_factory=dict)
+    """The values that a play has drawn beyond the tape. All later plays get the same."""
+    original: Play | None = None
+    """The play of the old code."""
+    settled: set[Place] = field(default_factory=set)
+    """The moments before the one that has gone wrong."""
+
+
+@dataclass
+class Moment:
+    """What the workflow has done in reaction to the outcome of a NodeRun."""
+
+    place: Place
+    recorded: RecordedCall | None
+    is_past: bool
+    """Whether the run has kept its own reaction. One that has failed the run has had no effect."""
+    calls: list[PlayedCall] = field(default_factory=list)
+    draws: Counter[str] = field(default_factory=Counter)
+    assignments: dict[str, int] | None = None
+    """How often the workflow function has assigned each variable; None unless it has run."""
+    written: set[str] = field(default_factory=set)
+    """The Variables that have changed."""
+
+
+class MustBackdate(Exception):
+    """A play must be repeated, because a correction applies to a moment that it has passed."""
+
+
+class Play(MemoryRun):
+    """Executes the old code, and from the moment `switch` on the new one. Raises CannotMove and MustBackdate.
+
+    `backdated` has the moments of corrections, by their positions in the record.
+    """
+
+    def __init__(self, script: Script, switch: float, backdated: dict[int, Moment]) -> None:
+        super().__init__(script.old, script.request.run_id, script.changes)
+        self.script = script
+        self.switch = switch
+        self.is_new = False
+        self.moments: list[Moment] = []
+        self.calls: dict[int, PlayedCall] = {}
+        """All calls so far, by the numbers of their operations."""
+        self.omitted: list[PlayedCall] = []
+        self.results: list[ActivationResult] = []
+        """The tapes and the call traces of the new code."""
+        self.handler_errors: dict[str, tuple[int, BaseException]] = {}
+        """The moment at which each event's handler has ended with an error."""
+        self.paused_messages: dict[str, str] = {}
+        self.has_invented = False
+        """Whether the tape lacks a random value that the run has used."""
+        self.overwritten: list[str] = []
+        """The corrected variables that the repetition of their moments has changed again."""
+        self.last_state = self.state
+        self._backdated = backdated
+        self._withheld = script.withheld if script.original else set()
+        self._raised: dict[int, tuple[int, BaseException]] = {}
+        self._begun: list[OpenCall] = []
+        self._ready: list[tuple[tuple[int, float, int], int]] = []
+        """The open operations with recorded outcomes, as a heap."""
+        self._stopped: deque[PlayedCall] = deque()
+        self._omissible: deque[PlayedCall] = deque()
+        self._listeners: dict[int, PlayedCall] = {}
+        self._now_ms = 0
+        self._read_record()
+
+    def _read_record(self) -> None:
+        script = self.script
+        record = script.record
+        since = script.start.arrival if script.start else 0
+        held = [self._restore(number) for number, it in self.state.loop.operations.items() if it.arguments is None]
+        taken = {call.recorded for call in held}
+        later = [call for call in record.calls if call.first.arrival > since and call not in taken]
+        self.matcher = Matcher([call for call in later if call.kind != RecordedStep.EVENT], self._withheld)
+        self.events: defaultdict[tuple[str, str], deque[RecordedCall]] = defaultdict(deque)
+        """The events that the play has not delivered, by their names and keys."""
+        for call in sorted(record.calls, key=lambda call: call.order):
+            is_event = call.kind == RecordedStep.EVENT and call.has_answer and call not in self._withheld
+            if is_event and (call.first.arrival > since or self._was_waiting(call)):
+                self.events[call.target, call.last.outcome.key].append(call)
+        reactions = map(record.reaction_to_correction, record.corrections)
+        arrivals = (math.inf if reaction is None else reaction.arrival for reaction in reactions)
+        self._corrections = deque((index, arrival) for index, arrival in enumerate(arrivals) if arrival > since)
+        self._originals = {moment.place: moment for moment in script.original.moments} if script.original else {}
+        for call in held:
+            self._expect(call)
+
+    def _was_waiting(self, event: RecordedCall) -> bool:
+        """Returns whether the first state lacks an event whose wait had begun before it."""
+        start = self.script.start
+        assert start is not None
+        if start.HasField("delivered"):
+            waiting = [(place.thread_run_number, place.position) for place in start.waiting]
+            return event.last.outcome_order > start.delivered or place_of(event.last) in waiting
+        waiter = self.open.get(event.last.outcome.operation)
+        if waiter is not None and waiter.kind == HANDLE:
+            raise CannotMove("Its record does not show which events it had handled")
+        return waiter is not None and not event.last.outcome.follows_shortcuts
+
+    def _restore(self, number: int) -> PlayedCall:
+        """Has the run wait for an operation of its first state."""
+        operation = self.state.loop.operations[number]
+        start = self.script.start
+        assert start is not None
+        following = self.script.record.reaction_to(start.arrival, 0)
+        numbered = self.script.record.numbered[number]
+        begun = [call for call in numbered if following is None or call.first.arrival < following.arrival]
+        if not begun:
+            raise CannotMove("It has no stored state from before the step")
+        recorded = begun[-1]
+        step = BranchStep(branch=operation.branch, operation=number, node_name=operation.node)
+        call = self.calls[number] = PlayedCall(self.add_call(step), recorded.arguments or [], -1)
+        step.arguments = restart_arguments(recorded)
+        call.open.node.ParseFromString(step.arguments)
+        call.open.is_stopping = operation.is_stopping
+        call.recorded = None if call.kind == RecordedStep.EVENT else recorded
+        return call
+
+    # ---- the course of a play
+
+    def run(self) -> None:
+        """Plays as far as the record goes."""
+        if self.script.start is None:
+            self._begin()
+        while True:
+            if len(self.moments) >= self.switch and not self.is_new and self.failure is None:
+                self._move()
+            if self.has_ended or not self._advance():
+                break
+        if self.switch != math.inf and not self.is_new:
+            raise CannotMove("Its old code does not repeat what it has done")
+        while self._corrections and self.is_new:  # one of them may remove the failure
+            self._correct()
+        if self.is_new and not self.has_ended:
+            self._go_live()
+
+    def _begin(self) -> None:
+        script = self.script
+        inputs = script.record.inputs or []
+        if self.switch == 0:
+            self.is_new = True
+            self.program = script.new
+            self.validated = script.validated
+            inputs = inputs_for(script.old, script.new, inputs)
+        self.start(inputs)
+        self._react(BEGINNING, None, script.record.reaction_to(0, 0))
+
+    def _move(self) -> None:
+        """Translates the state as a migration does."""
+        script = self.script
+        request = ActivationRequest(run_id=self.id, now_ms=script.request.now_ms)
+        request.migration.nodes.update(script.request.migration.nodes)
+        if script.new is not script.old:
+            if self.has_ended:
+                raise CannotMove("Its old code has ended")
+            result = migrate(self.state, request, script.new, has_parent=False)
+            if result.migration.refusal:
+                raise CannotMove(result.migration.refusal.removesuffix("."))
+            self.program = script.new
+            self.changes = (result.change,)
+            self.last_state = self.state
+            for named in (*(call.step for call in self.open.values()), *self.postponed, *self.inbox):
+                named.node_name = result.migration.nodes[named.node_name]
+        self.is_new = True
+
+    def _advance(self) -> bool:
+        """Delivers the next outcome or correction. Returns False if there is none."""
+        if self.inbox:
+            self._react(_NOWHERE, None, None, is_immediate=True)
+            return True
+        for queue, kind in ((self._stopped, OperationOutcome.CANCELLED), (self._omissible, OperationOutcome.FINISHED)):
+            while queue:
+                if (call := queue.popleft()).open.step.operation in self.open:
+                    self.omitted += [call] if queue is self._omissible else []
+                    self.end(call.open, kind, thread_run_number=-1)
+                    return True
+        upcoming = self._next_outcome()
+        if self._corrections and self._is_correction_due(upcoming[1] if upcoming else None):
+            self._correct()
+        elif upcoming is not None:
+            self._deliver(*upcoming)
+        else:
+            return False
+        return True
+
+    def _next_outcome(self) -> tuple[PlayedCall, RecordedCall] | None:
+        while self._ready and self._ready[0][1] not in self.open:
+            heapq.heappop(self._ready)
+        first = [self.calls[number] for _, number in self._ready[:1]]
+        found = [(call, call.recorded) for call in first if call.recorded]
+        self._listeners = {number: call for number, call in self._listeners.items() if number in self.open}
+        for call in self._listeners.values():
+            if events := self.events.get((call.target, key_of(call))):
+                found.append((call, events[0]))
+        return min(found, key=lambda pair: pair[1].order, default=None)
+
+    def _deliver(self, call: PlayedCall, recorded: RecordedCall) -> None:
+        step = recorded.last
+        if step.is_lost:
+            raise CannotMove(f"The outcome of {recorded.target} has been deleted")
+        if call.kind == RecordedStep.EVENT:
+            self.events[call.target, key_of(call)].popleft()
+            call.recorded = recorded
+        outcome = self.end(call.open, step.outcome.kind)
+        outcome.CopyFrom(_addressed(step.outcome, call.open.step))
+        if recorded in self.script.skipped:
+            outcome.kind = OperationOutcome.SKIPPED
+        self._now_ms = max(self._now_ms, min(call.open.due_ms, self.script.request.now_ms))
+        self._react(place_of(step), recorded, self.script.record.reaction_to(step.arrival, step.ended_ms))
+
+    def _go_live(self) -> None:
+        """Gives the run the events that it has not read, restarts the timers that have failed it, and resumes it."""
+        nodes = self.program.facts["nodes"]
+        waits = {node["target"]: name for name, node in nodes.items() if node["kind"] in (HANDLE, "receive")}
+        for event in self.unread:
+            if event.target not in waits or event.last.is_lost:
+                continue
+            step = BranchStep(operation=_NO_OPERATION, node_name=waits[event.target])
+            self.inbox.append(_addressed(event.last.outcome, step))
+        for call in self.live:
+            if call.kind == RecordedStep.TIMER and call.recorded in self._withheld:
+                self.end(call.open, OperationOutcome.OUTDATED, thread_run_number=-1)
+        self._react(_NOWHERE, None, None, resumes=True)
+
+    @property
+    def unread(self) -> list[RecordedCall]:
+        """The recorded events that nothing has waited for."""
+        return sorted((event for events in self.events.values() for event in events), key=lambda event: event.order)
+
+    @property
+    def live(self) -> list[PlayedCall]:
+        """The calls for which the run waits."""
+        return [] if self.has_ended else [self.calls[number] for number in self.open]
+
+    # ---- corrections
+
+    def _is_for_retry(self, index: int, arrival: float) -> bool:
+        replay = self.script.request.migration.replay
+        is_last = arrival == math.inf and replay.is_rerun
+        return is_last or self.script.record.is_for_retry(self.script.record.corrections[index])
+
+    def _is_correction_due(self, upcoming: RecordedCall | None) -> bool:
+        record = self.script.record
+        index, arrival = self._corrections[0]
+        if upcoming is None:
+            return True
+        if self._is_for_retry(index, arrival):
+            correction = record.corrections[index]
+            return upcoming.last.ended_ms > correction.began_ms or upcoming.last.arrival > correction.arrival
+        reaction = record.reaction_to(upcoming.last.arrival, upcoming.last.ended_ms)
+        return reaction is None or reaction.arrival >= arrival
+
+    def _correct(self) -> None:
+        """Applies the next correction. One for a retry applies to the latest moment of the workflow function."""
+        index, arrival = self._corrections.popleft()
+        (variable,) = self.script.record.corrections[index].inputs
+        if index in self._backdated or variable.name not in self.program.plan.variables:
+            return
+        for moment in reversed(self.moments) if self._is_for_retry(index, arrival) else ():
+            if moment.assignments is not None and moment.place != _NOWHERE:
+                self._backdated[index] = moment
+                raise MustBackdate
+            if variable.name in moment.written:
+                break
+        if not self.has_ended:
+            self.written.append(_as_correction(variable))
+            self._react(_NOWHERE, None, None, is_immediate=True)
+
+    def correct_failure(self) -> None:
+        """Applies the corrections with which an earlier rescue has got past the failure of this play."""
+        while self._corrections and self._corrections[0][1] != math.inf and self._is_correction_due(self._following()):
+            self._correct()
+
+    def _following(self) -> RecordedCall | None:
+        return next(iter(self.matcher.unused), None)
+
+    # ---- one moment
+
+    def _react(
+        self,
+        place: Place,
+        recorded: RecordedCall | None,
+        reaction: RecordedStep | None,
+        *,
+        is_immediate: bool = False,
+        resumes: bool = False,
+    ) -> None:
+        """Executes an activation at the time of the run's own `reaction`; an immediate one continues the moment."""
+        request = self.script.request
+        if not (is_immediate and self.moments):
+            self._now_ms = max(self._now_ms, request.now_ms if reaction is None else reaction.began_ms)
+            self.moments.append(Moment(place, recorded, is_past=reaction is not None))
+        moment = self.moments[-1]
+        fields: dict[str, Any] = {"key": request.key, "pausable": OPERATIONS_MAX if self.is_new else 0}
+        fields["scheduled"] = request.scheduled if request.HasField("scheduled") else None
+        fields["paused_branches"] = () if resumes else self.last_state.notes.get("paused", ())
+        corrected = {}
+        for index, earlier in self._backdated.items():
+            (variable,) = self.script.record.corrections[index].inputs
+            if earlier.place == place and variable.name in self.program.plan.variables:
+                self.written.append(_as_correction(variable))
+                corrected[variable.name] = canonical(variable.value)
+                fields["assignments"] = earlier.assignments
+        result = self.activate(self._now_ms, **fields)
+        for variable in result.variables:
+            moment.written.add(variable.name)
+            if moment.is_past and variable.name in corrected and canonical(variable.value) != corrected[variable.name]:
+                self.overwritten.append(variable.name)
+        if self.is_new:
+            self.results.append(ActivationResult(tape=result.tape, call_trace=result.call_trace))
+            self.paused_messages |= {failure.event: failure.message for failure in result.handler_failures}
+        self._match(moment)
+
+    def execute(self, request: ActivationRequest) -> ActivationResult:
+        """See `MemoryRun`. It keeps the state of a workflow that has ended, and rewinds the tape for a repetition."""
+        holds = NO_HOLDS
+        draws = self.moments[-1].draws
+        while True:
+            state = self.last_state = self.state
+            self._state = None
+            self.moments[-1].draws = draws.copy()
+            playing.player = self
+            try:
+                validated = () if state.id else self.validated
+                result = run_to_end(activate_in_stages(state, request, False, validated, holds=holds))
+            except MustHold as must:
+                holds = must.holds
+                continue
+            finally:
+                playing.player = None
+            self._state = state if result.HasField("change") else None
+            return result
+
+    def draw(self, kind: str, fresh: Number) -> Number:
+        """See `Player`."""
+        moment = self.moments[-1]
+        index = moment.draws[kind]
+        moment.draws[kind] += 1
+        taped = self.script.record.tape.get((moment.place, kind), ())
+        if index < len(taped):
+            return cast(Number, taped[index])
+        if kind == TIME or moment.place == _NOWHERE:
+            return fresh
+        self.has_invented |= moment.is_past
+        invented = self.script.invented.setdefault((moment.place, kind), [])
+        if index - len(taped) == len(invented):
+            invented.append(fresh)
+        return cast(Number, invented[index - len(taped)])
+
+    def on_reacted(self) -> None:
+        """See `Player`."""
+        index = len(self.moments) - 1
+        if MAIN_BRANCH in scope.moved:
+            self.moments[-1].assignments = dict(scope.assignments)
+        for error in scope.raised.values():
+            for cause in related(error, set()):
+                self._raised.setdefault(id(cause), (index, cause))
+        for task in scope.moved.values():
+            if isinstance(task, Task) and task.event and task.state == FINISHED and task.error is not None:
+                self.handler_errors[task.event] = index, task.error
+
+    def moment_of(self, error: BaseException | None) -> int:
+        """Returns the moment at which an exception, or one that has led to it, was raised; or else the last one."""
+        known = (self._raised[id(cause)][0] for cause in related(error, set()) if id(cause) in self._raised)
+        return min(known, default=max(len(self.moments) - 1, 0))
+
+    def on_begun(self, call: OpenCall) -> None:
+        """See `MemoryRun`."""
+        self._begun.append(call)
+
+    def on_stopping(self, call: OpenCall) -> None:
+        """See `MemoryRun`."""
+        self._expect(self.calls[call.step.operation])
+
+    def _match(self, moment: Moment) -> None:
+        calls = [self._described(call) for call in self._begun]
+        self._begun.clear()
+        moment.calls += calls
+        original = self._originals.get(moment.place) if self.is_new else None
+        matchable = [call for call in calls if call.kind != RecordedStep.EVENT]
+        self.matcher.match(matchable, original.calls if original else (), self.script.request.migration.nodes)
+        is_settled = self.is_new and moment.place in self.script.settled
+        # The old code has begun and cancelled these within one activation, so that the server has never seen them.
+        unrecorded = {(call.target, call.digest) for call in original.calls if not call.recorded} if original else ()
+        for call in calls:
+            self.calls[call.open.step.operation] = call
+            is_added = is_settled and call.recorded is None and (call.target, call.digest) not in unrecorded
+            if is_added and len(self.omitted) < _OMITTED_MAX and self._has_no_result(call):
+                self._omissible.append(call)
+            else:
+                self._expect(call)
+
+    def _described(self, call: OpenCall) -> PlayedCall:
+        loop = self.last_state.loop
+        target = loop.operations[call.step.operation].target
+        called = target if isinstance(target, Definition) else None
+        arguments = arguments_of(call.node, called)
+        if call.node.HasField("sleep"):
+            seconds = VariableValue(double=round(max(call.due_ms - self._now_ms, 0) / 1000, 2))
+            arguments = [ActivationVariable(name="seconds", value=seconds)]
+        task = loop.tasks.get(call.step.branch)
+        return PlayedCall(call, arguments, len(self.moments) - 1, task is not None and is_in_handler(task), called)
+
+    def _has_no_result(self, call: PlayedCall) -> bool:
+        called = self.last_state.loop.operations[call.open.step.operation].target
+        if call.kind in (RecordedStep.TASK, RecordedStep.CHILD):
+            return called.result in (None, type(None))
+        return call.kind == RecordedStep.MESSAGE or call.open.kind == "sleep"
+
+    def _expect(self, call: PlayedCall) -> None:
+        """Has the outcome of a call delivered in its turn, if the workflow may get it."""
+        number = call.open.step.operation
+        recorded = call.recorded
+        if call.kind == RecordedStep.EVENT:
+            self._listeners[number] = call
+        elif recorded is not None and self._gets_outcome(call, recorded):
+            heapq.heappush(self._ready, (recorded.order, number))
+        elif call.open.is_stopping:
+            self._stopped.append(call)
+
+    def _gets_outcome(self, call: PlayedCall, recorded: RecordedCall) -> bool:
+        if not recorded.has_ended or recorded in self._withheld:
+            return False
+        if recorded.is_cancelled:
+            return call.open.is_stopping
+        # The outcome of an adopted step arrives after the rescue, which decides on its order and on its retry.
+        return call.open.is_stopping or not can_adopt(call, recorded)
+
+
+def can_adopt(call: PlayedCall, recorded: RecordedCall) -> bool:
+    """Returns whether the thread that waits at a recorded step can serve the branch of a call."""
+    branch = recorded.last.outcome.branch
+    return recorded.last.is_open and branch != 0 and (branch == MAIN_BRANCH) == (call.open.step.branch == MAIN_BRANCH)
+
+
+def key_of(call: PlayedCall) -> str:
+    """Returns the correlation key with which a call waits for an event."""
+    return value_of(call.open.node.external_event.correlation_key).str
+
+
+def _addressed(recorded: OperationOutcome, step: BranchStep) -> OperationOutcome:
+    outcome = copy.copy(recorded)
+    outcome.branch = step.branch
+    outcome.operation = step.operation
+    outcome.node_name = step.node_name
+    outcome.follows_shortcuts = False
+    outcome.successor = 0
+    return outcome
+
+
+def _as_correction(variable: ActivationVariable) -> ActivationVariable:
+    correction = copy.copy(variable)
+    correction.is_corrected = True
+    return correction

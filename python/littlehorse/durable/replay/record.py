@@ -1,0 +1,214 @@
+"""Turns the NodeRuns of a run into the calls that its workflow has made, with their outcomes (03/E-3002)."""
+
+from __future__ import annotations
+
+import bisect
+import json
+import math
+from collections import defaultdict
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass
+from functools import cached_property
+
+from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome, RecordedStep, ReplayRequest
+from littlehorse.definitions.calls import SPELLING
+from littlehorse.durable.machine.failures import is_rescuable
+from littlehorse.durable.machine.tape import read_tape
+from littlehorse.durable.replay.arguments import Arguments, arguments_of, digest_of, given_of
+from littlehorse.durable.values.assignments import argument, spelling
+from littlehorse.model import Node, VariableValue
+from littlehorse.runs.fallback.names import node_title
+
+Place = tuple[int, int]
+"""The thread and the position of a NodeRun."""
+
+BEGINNING: Place = 0, 0
+"""The NodeRun whose outcome starts the workflow function."""
+
+WORK = (RecordedStep.TASK, RecordedStep.START, RecordedStep.CHILD, RecordedStep.MESSAGE, RecordedStep.FORM)
+"""The calls whose effects others can see."""
+
+_CALLS = (*WORK, RecordedStep.TIMER, RecordedStep.EVENT)
+
+
+def place_of(step: RecordedStep) -> Place:
+    """Returns the NodeRun of a step."""
+    return step.outcome.thread_run_number, step.outcome.position
+
+
+@dataclass(eq=False)
+class RecordedCall:
+    """One call, from its `first` NodeRun to that of its `last` attempt: earlier rescues may have retried it."""
+
+    first: RecordedStep
+    last: RecordedStep
+    arguments: Arguments | None = None
+    """None if a shortcut has computed them, until the old code has done so too."""
+    digest: bytes = b""
+
+    def __post_init__(self) -> None:
+        self.kind = self.first.kind
+        self.target = self.first.target or node_title(self.first.outcome.node_name)
+        if self.kind == RecordedStep.TASK and self.first.target:
+            self.set_arguments(given_of(self.first.inputs))
+        elif self.first.arguments and self.kind not in (RecordedStep.TASK, RecordedStep.TIMER):
+            self.set_arguments(arguments_of(Node.FromString(self.first.arguments)))
+
+    def set_arguments(self, arguments: Arguments) -> None:
+        """Sets them with their digest."""
+        self.arguments = arguments
+        self.digest = digest_of(arguments)
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it has an outcome."""
+        return self.last.ended_ms != 0
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether it has stopped without a result."""
+        return self.last.outcome.kind == OperationOutcome.CANCELLED
+
+    @cached_property
+    def error(self) -> str | None:
+        """The class of its technical error. A business exception is an answer like any result."""
+        if self.last.outcome.kind != OperationOutcome.FAILED:
+            return None
+        failure = json.loads(self.last.outcome.value.json_obj)
+        return "".join(failure["classes"][:1]) or failure["name"] if is_rescuable(failure) else None
+
+    @property
+    def has_answer(self) -> bool:
+        """Whether it has ended with a result or a business exception."""
+        return self.has_ended and not (self.is_cancelled or self.error)
+
+    @property
+    def has_effect(self) -> bool:
+        """Whether it has done work, or still does. A failed child run may have done a part of its own."""
+        return self.is_good_work or self.last.is_running or self.kind == RecordedStep.CHILD
+
+    @property
+    def is_good_work(self) -> bool:
+        """Whether it is work that has got an answer, however late, or may still get one."""
+        return self.kind in WORK and (self.has_answer or not self.has_ended or self.last.has_late_result)
+
+    @property
+    def order(self) -> tuple[int, float, int]:
+        """Sorts outcomes as the workflow has got them."""
+        return self.last.ended_ms, self.last.outcome_order or math.inf, self.last.arrival
+
+
+class Record:
+    """What has happened to a run. All lists are in the order of the NodeRuns."""
+
+    def __init__(self, recorded: Iterable[RecordedStep], request: ReplayRequest) -> None:
+        steps = sorted(recorded, key=lambda step: step.arrival)
+        given = [step for step in steps if step.kind == RecordedStep.INPUT]
+        self.inputs = [variable for step in given for variable in step.inputs] if given else None
+        self.corrections = [step for step in steps if step.kind == RecordedStep.CORRECTION]
+        self.activations = [step for step in steps if step.kind == RecordedStep.ACTIVATION]
+        self.calls = _joined(step for step in steps if step.kind in _CALLS)
+        self.numbered: defaultdict[int, list[RecordedCall]] = defaultdict(list)
+        """The calls by the numbers of their operations. Shortcuts and forced rescues use a number again."""
+        for call in self.calls:
+            for number in {call.first.outcome.operation, call.last.outcome.operation}:
+                self.numbered[number].append(call)
+        self.causes = {call for call in self.calls if call.last.is_cause}
+        """The calls from which the run or its handlers have failed."""
+        self.causes.update(call for number in request.causes for call in self.numbered[number][-1:])
+        self._nodes = [step for step in steps if step.kind not in (RecordedStep.INPUT, RecordedStep.CORRECTION)]
+        self._reactions = [step for step in steps if step.state or step.outcome.follows_shortcuts]
+        self.rescued_at = max((step.arrival for step in self._nodes[:-1] if _has_failed_run(step)), default=0)
+        """The arrival of the latest failure after which the run has continued."""
+        self.tape = self._read_tapes()
+        """The values of each kind that the workflow has drawn in its reaction to an outcome."""
+
+    def reaction_to(self, arrival: int, time_ms: int) -> RecordedStep | None:
+        """Returns the activation or the shortcut that has followed what happened at a time, after some NodeRun."""
+        by_arrival = bisect.bisect_right(self._reactions, arrival, key=lambda step: step.arrival)
+        by_time = bisect.bisect_left(self._reactions, time_ms, key=lambda step: step.began_ms)
+        index = max(by_arrival, by_time)
+        return self._reactions[index] if index < len(self._reactions) else None
+
+    def reaction_to_correction(self, correction: RecordedStep) -> RecordedStep | None:
+        """Does the same for a correction, which an activation also gets if it was already waiting for a worker."""
+        waiting = self.reaction_to(0, correction.began_ms + 1)
+        if waiting is not None and waiting.arrival <= correction.arrival:
+            return waiting
+        return self.reaction_to(correction.arrival, 0)
+
+    def is_for_retry(self, correction: RecordedStep) -> bool:
+        """Returns whether a correction was meant for a call that the workflow had already computed."""
+        index = bisect.bisect_right(self._nodes, correction.arrival, key=lambda step: step.arrival)
+        latest = self._nodes[index - 1] if index else RecordedStep()
+        return correction.is_running or (_has_failed_run(latest) and latest.ended_ms <= correction.began_ms)
+
+    def _read_tapes(self) -> dict[tuple[Place, str], list[float]]:
+        """Values from after other NodeRuns than those of calls count for the latest outcome before them."""
+        ended = sorted((call for call in self.calls if call.has_ended), key=lambda call: call.order)
+        known = {BEGINNING, *(place_of(call.last) for call in ended)}
+        tape: dict[tuple[Place, str], list[float]] = {}
+        for activation in filter(lambda step: step.tape, self.activations):
+            index = bisect.bisect_right(ended, activation.began_ms, key=lambda call: call.last.ended_ms)
+            latest = place_of(ended[index - 1].last) if index else BEGINNING
+            own: defaultdict[tuple[Place, str], list[float]] = defaultdict(list)
+            others: defaultdict[tuple[Place, str], list[float]] = defaultdict(list)
+            for place, kind, value in read_tape(activation.tape):
+                (own[place, kind] if place in known else others[latest, kind]).append(value)
+            tape |= own  # after a rescue, the workflow has reacted again
+            for key, values in others.items():
+                tape.setdefault(key, values)
+        return tape
+
+
+def _has_failed_run(step: RecordedStep) -> bool:
+    return step.kind == RecordedStep.RAISE or step.is_unhandled
+
+
+def _joined(steps: Iterable[RecordedStep]) -> list[RecordedCall]:
+    """Joins the start of a child run with its waits, and any step with its retries."""
+    calls = []
+    by_identity: dict[Hashable, RecordedCall] = {}
+    for step in steps:
+        outcome = step.outcome
+        work = (step.key.replaced[0].task_run if step.key.replaced else step.child).SerializeToString()
+        operation = outcome.branch, outcome.operation, step.kind, node_title(outcome.node_name)
+        call = by_identity.get(work) if work and step.kind != RecordedStep.START else None
+        if call is None and operation in by_identity and _is_retry(by_identity[operation].last, step):
+            call = by_identity[operation]
+        if call is None:
+            calls.append(call := RecordedCall(step, step))
+        elif step.kind == RecordedStep.TASK and step.target:
+            call.set_arguments(given_of(step.inputs))  # a correction may have changed them
+        call.last = step
+        call.kind = step.kind
+        by_identity[work] = by_identity[operation] = call
+    return calls
+
+
+def _is_retry(earlier: RecordedStep, step: RecordedStep) -> bool:
+    """Returns whether a step has begun the same operation again."""
+    if step.kind == RecordedStep.EVENT or not step.outcome.branch:
+        return False
+    if step.outcome.follows_shortcuts:
+        return earlier.is_unhandled and earlier.outcome.node_name == step.outcome.node_name
+    return earlier.outcome.kind != OperationOutcome.FINISHED or step.kind == RecordedStep.TIMER
+
+
+def restart_arguments(call: RecordedCall) -> bytes:
+    """Returns the arguments of a step that begins a call again."""
+    node = Node.FromString((call.first if call.kind == RecordedStep.CHILD else call.last).arguments)
+    if call.kind == RecordedStep.TASK:
+        node.task.retries = node.task.retries if node.HasField("task") else -1
+        for given in call.last.inputs:
+            assignment = argument(given.value, given.is_masked and not given.is_partly_masked)
+            if given.name != SPELLING:
+                node.task.variables.append(assignment)
+            elif given.value.WhichOneof("value"):  # the server adds an empty one for omitted arguments
+                node.task.variables.append(spelling(assignment))
+    elif call.kind == RecordedStep.TIMER:
+        node.sleep.timestamp.literal_value.int = call.last.due_ms
+    elif call.last.outcome.key and not node.HasField("external_event"):
+        key = argument(VariableValue(str=call.last.outcome.key), is_masked=True)
+        node.external_event.correlation_key.CopyFrom(key)
+    return node.SerializeToString()

@@ -1,0 +1,72 @@
+"""Serves a replay: fetches both versions, the record and the stored states that it needs (03/E-3002)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from inspect import Parameter
+
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ReadRowsRequest,
+    ReadRowsResponse,
+    RecordedStep,
+    StateChange,
+    StateCursor,
+)
+from littlehorse.durable.replay.answer import refusal, replay
+from littlehorse.durable.replay.play import Script
+from littlehorse.durable.replay.record import Record, place_of
+from littlehorse.durable.serving.states import remove_signatures
+from littlehorse.durable.serving.transfer import read_changes
+from littlehorse.durable.serving.versions import Version, Versions
+from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
+
+_RECORD_BYTES_MAX = 256 << 20
+"""Maximum size of the arguments and results of a replayed run, all of which are in memory at once."""
+
+
+def serve_replay(
+    call: ActivationCall, request: ActivationRequest, old: Version, versions: Versions, validated: Sequence[Parameter]
+) -> ActivationResult:
+    """Returns the result of a replay. What this worker cannot do is a refusal, because an operator is waiting."""
+    try:
+        new = versions.get(call, request.migration.destination, request.migration.header)
+        if new.refusal:
+            raise CannotExecute(new.refusal)
+        record = Record(_read_steps(call), request.migration.replay)
+        script = Script(record, request, old.program, new.program, validated if new.has_own_code else (), None, ())
+        has_parent = call.task.task_run_id.wf_run_id.HasField("parent_wf_run_id")
+        result: ActivationResult = call.in_hooks(replay, script, partial(_read_state, call, old), has_parent)
+    except CannotExecute as error:
+        return refusal(str(error))
+    for version in (old, new):
+        if version.program.is_changed:
+            versions.forget(version)
+    if result.HasField("change"):
+        new.trust.sign_rows(new.program.bundle.code_digest, result.change)
+    return result
+
+
+def _read_steps(call: ActivationCall) -> Iterator[RecordedStep]:
+    task = call.task
+    request = ReadRowsRequest(task_run_id=task.task_run_id, attempt_number=task.attempt_number, reads_steps=True)
+    size = 0
+    while True:
+        page: ReadRowsResponse = call.rpc("ReadRows", request)
+        size += page.ByteSize()
+        if size > _RECORD_BYTES_MAX:
+            raise CannotExecute(f"Its recorded steps take more than {_RECORD_BYTES_MAX >> 20} MiB")
+        yield from page.steps
+        if not page.HasField("older"):
+            return
+        request.cursor.CopyFrom(page.older)
+
+
+def _read_state(call: ActivationCall, version: Version, activation: RecordedStep) -> list[StateChange]:
+    thread, position = place_of(activation)
+    request = ActivationRequest(older=StateCursor(thread_run_number=thread, position=position))
+    changes = read_changes(call, request, b"")
+    remove_signatures(call, version, changes)
+    return changes
