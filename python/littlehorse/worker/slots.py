@@ -116,7 +116,7 @@ class Slots:
         free = self.limit + (self.prefetch.extra_polls if self.prefetch else 0) - self._taken
         if free <= 0:
             return
-        if self.total is None or self.is_prefetching():
+        if self.total is None or not self.total.is_scarce or self.is_prefetching():
             self.send_polls(free)
         else:
             self.total.request_polls(self)
@@ -200,14 +200,15 @@ class Slots:
         now = attempt.turn_began = time.monotonic()
         is_late = attempt.is_extra and now - attempt.received >= settings.PREFETCH_WAIT_SECONDS
         total = self.total
-        if total is not None:
+        if total is not None and total.is_scarce:
             total.on_arrival(self)
-        if self.turns >= self.limit or is_late or (total is not None and total.is_full()):
+        if self.turns >= self.limit or is_late or (total is not None and total.turns >= total.limit):
             attempt.turn_began = None
             return False
         self.turns += 1
         if total is not None:
-            total.on_turn_begun(self)
+            total.turns += 1
+            total.is_scarce |= total.turns >= total.limit
         return True
 
     async def wait_for_turn(self, attempt: RunningAttempt) -> None:
@@ -252,6 +253,8 @@ class Slots:
             self.prefetch.count(time.monotonic() - attempt.turn_began)
         self.turns -= 1
         if self.total is not None:
+            self.total.turns -= 1
+        if self.total is not None and self.total.is_scarce:
             self.total.on_turn_ended(self)
         elif self._waiting:
             self.pass_turn()
@@ -264,6 +267,6 @@ class Slots:
                 turn.set_result(None)
                 self.turns += 1
                 if self.total is not None:
-                    self.total.on_turn_begun(self)
+                    self.total.turns += 1
                 return True
         return False

@@ -103,7 +103,7 @@ def _share_total_limit(
         return
     tasks = {name: worker.slots for name, worker in workers.items() if not name.endswith(COMPUTING_TASK)}
     members = [slots for name, slots in tasks.items() if given is not None or name not in chosen]
-    total = TotalLimit(given or TOTAL_CONCURRENCY_DEFAULT)
+    total = TotalLimit(given or TOTAL_CONCURRENCY_DEFAULT, members)
     if sum(slots.limit for slots in members) > total.limit:
         for slots in members:
             slots.total = total

@@ -7,6 +7,8 @@ It may even have more functions than turns.
 So a new poll *reserves* a turn, but only for as long as the answer from a queue with tasks takes. After that, the queue
 counts as empty, the poll stays open, and the turn is offered to the next function. If such an old poll gets a task
 while all turns are taken, the task gets the next free turn, or is handed back after a moment.
+
+All this happens only while turns are *scarce*. Otherwise the functions poll freely, and merely count their turns.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter, deque
+from collections.abc import Sequence
 from typing import Protocol
 
 TOTAL_CONCURRENCY_DEFAULT = 32
@@ -21,6 +24,9 @@ TOTAL_CONCURRENCY_DEFAULT = 32
 
 RESERVATION_SECONDS = 0.1
 """Minimum time for which an unanswered poll reserves a turn."""
+
+_CALM_REVIEWS = 4
+"""Number of reviews in a row, two for each reservation's time, after which turns are no longer scarce."""
 
 
 class Member(Protocol):
@@ -43,17 +49,20 @@ class TotalLimit:
     """The turns that the functions of one `Workers` share.
 
     Attributes:
-        turns: Number of the turns that are taken.
+        turns: Number of the turns that are taken. The members count them.
+        is_scarce: Whether the members must call its methods. They set it when they take the last turn.
     """
 
-    def __init__(self, limit: int) -> None:
+    def __init__(self, limit: int, members: Sequence[Member]) -> None:
         self.limit = limit
         self.turns = 0
+        self.is_scarce = True  # the queues may have a backlog
+        self._members = members
         # The dicts without values are ordered sets: the member that has waited longest is the first.
         self._wanting_polls: dict[Member, None] = {}
         self._wanting_turns: dict[Member, None] = {}
-        self._running: set[Member] = set()
         self._reservations: dict[Member, deque[float]] = {}
+        self._calm_reviews = 0
         self._timer: asyncio.TimerHandle | None = None
 
     # ---- polls
@@ -71,7 +80,7 @@ class TotalLimit:
     def _deal_polls(self) -> None:
         """Prefers the members with the fewest open polls, whose queues may have tasks, and then the least busy ones."""
         # The tasks of a member that prefetches are so short that their turns are as good as free.
-        taken = sum(member.turns for member in self._running if not member.is_prefetching())
+        taken = sum(member.turns for member in self._members if member.turns and not member.is_prefetching())
         free = self.limit - taken - sum(map(len, self._reservations.values()))
         dealt = Counter[Member]()
         while free > 0 and self._wanting_polls:
@@ -87,10 +96,11 @@ class TotalLimit:
         for member, count in dealt.items():
             self._reservations.setdefault(member, deque()).extend([time.monotonic()] * count)
             member.send_polls(count)
-        if self._timer is None and (self._reservations or self._wanting_polls):
-            self._timer = asyncio.get_running_loop().call_later(RESERVATION_SECONDS / 2, self._end_old_reservations)
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(RESERVATION_SECONDS / 2, self._review)
 
-    def _end_old_reservations(self) -> None:
+    def _review(self) -> None:
+        """Ends old reservations, and the scarcity once at most half of the turns have been in use for a while."""
         self._timer = None
         oldest = time.monotonic() - RESERVATION_SECONDS
         for member, reservations in list(self._reservations.items()):
@@ -98,28 +108,28 @@ class TotalLimit:
                 reservations.popleft()
             if not reservations:
                 del self._reservations[member]
-        self._deal_polls()
+        self._calm_reviews = 0 if self.turns * 2 > self.limit else self._calm_reviews + 1
+        if self._calm_reviews < _CALM_REVIEWS:
+            self._deal_polls()
+            return
+        self.is_scarce = False
+        self._calm_reviews = 0
+        self._reservations.clear()
+        for member in self._wanting_polls:
+            if (count := member.wanted_polls()) > 0:
+                member.send_polls(count)
+        self._wanting_polls.clear()
 
     # ---- turns
-
-    def is_full(self) -> bool:
-        """Returns whether all turns are taken."""
-        return self.turns >= self.limit
 
     def request_turn(self, member: Member) -> None:
         """Notes that an attempt of a member waits for a turn."""
         self._wanting_turns[member] = None
 
-    def on_turn_begun(self, member: Member) -> None:
-        """Counts a turn that a member has taken."""
-        self.turns += 1
-        self._running.add(member)
-
     def on_turn_ended(self, member: Member) -> None:
         """Passes a turn on to the least busy member that has an attempt for it."""
-        self.turns -= 1
-        if not member.turns:
-            self._running.discard(member)
+        if self.turns * 2 >= self.limit - 1:  # short tasks may all end between two reviews
+            self._calm_reviews = 0
         self._wanting_turns[member] = None  # its own concurrency may have held an attempt back
         for candidate in sorted(self._wanting_turns, key=lambda found: found.turns):
             del self._wanting_turns[candidate]
