@@ -21,22 +21,27 @@ from littlehorse.durable import task, workflow
 from littlehorse.testing import Server
 
 
-@task
-def years() -> list[int]:
-    return [date.today().year, time.gmtime(time.time()).tm_year]
+@dataclass
+class Invoice:
+    due: date
 
 
 @task
-async def today() -> int:
+def years(moment: datetime, invoice: Invoice) -> list[int]:
+    return [moment.year, invoice.due.year, date.today().year, time.gmtime(time.time()).tm_year]
+
+
+@task
+async def today() -> date:
     await asyncio.sleep(0.01)
-    return date.today().year
+    return date.today()
 
 
 @workflow
-async def remind() -> int:
+async def remind(moment: datetime) -> int:
     first = await today()
     await asyncio.sleep(86_400)
-    return max(first, await today())
+    return max(await years(moment.replace(day=2), Invoice(first)))
 
 
 async def in_loop():
@@ -46,22 +51,22 @@ async def in_loop():
 
 def check(server, year):
     with Client() as client:
-        assert client.run_task(years).result(timeout=60) == [year] * 2
-        run = client.start(remind)
+        assert client.run_task(years, datetime.now(UTC), Invoice(date.today())).result(timeout=60) == [year] * 4
+        run = client.start(remind, datetime.now(UTC))
         try:
             run.result(timeout=0.1)
         except TimedOut:
             server.skip(days=2)
         assert run.result(timeout=60) == year
-    assert asyncio.run(in_loop()) == year
+    assert asyncio.run(in_loop()).year == year
     print(year)
 
 
 with Server() as server, server.redirect_clients():
-    with server.workers(years, remind), FAKE(datetime(2020, 6, 1, tzinfo=UTC), tick=False):
+    with FAKE(datetime(2020, 6, 1, tzinfo=UTC), tick=False), server.workers(years, remind):
         check(server, 2020)
     server.forget_everything()
-    with FAKE(datetime(2090, 6, 1, tzinfo=UTC), tick=False), server.workers(years, remind):
+    with server.workers(years, remind), FAKE(datetime(2090, 6, 1, tzinfo=UTC), tick=False):
         check(server, 2090)
 """
 

@@ -105,11 +105,11 @@ class ChannelCache:
         with self._lock:
             channel: _SharedChannel | None = self._channels.get(key)
             if channel is None or channel.is_closed or certificate_times not in (None, channel.certificate_times):
-                protect_deadlines()
                 if is_async:
                     self._forget_stopped_loops(key.loop)
                 channel = (_AsyncChannel if is_async else _SyncChannel)(establish(), certificate_times)
                 self._channels[key] = channel
+                protect_deadlines()
             return channel
 
     def _forget_stopped_loops(self, current: asyncio.AbstractEventLoop | None) -> None:

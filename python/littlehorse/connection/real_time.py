@@ -44,7 +44,10 @@ def monotonic() -> float:
 
 
 def protect_deadlines() -> None:
-    """Gives the waiting modules the real clocks, if the process has imported a library that fakes them."""
+    """Gives the waiting modules the real clocks, if the process has imported a library that fakes them.
+
+    Call it after opening a channel, because gRPC imports some of its modules only then.
+    """
     if "freezegun" not in sys.modules and "time_machine" not in sys.modules:
         return
     for name, module in list(sys.modules.items()):

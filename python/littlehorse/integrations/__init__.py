@@ -66,6 +66,9 @@ LIBRARIES = {
 }
 """By the names of their packages, with which the names of their forms begin."""
 
+FAKE_DATES_MODULE = "freezegun.api"
+"""Its subclasses replace `date` and `datetime` during a test, also in the annotations that are resolved meanwhile."""
+
 RETRY_ENGINE = "tenacity"
 """The package whose strategies make up the policy of a retry loop."""
 

@@ -53,8 +53,8 @@ def _call(address: str, method: str, request: Duration | Timestamp | Empty, pati
     if patience is None and is_debugged():
         patience = _DEBUGGER_PATIENCE_SECONDS
     metadata = () if patience is None else (("patience-ms", str(round(patience * 1000))),)
-    protect_deadlines()
     with grpc.insecure_channel(address, channel_options(address)) as channel:
+        protect_deadlines()
         call = channel.unary_unary(
             _SERVICE + method,
             request_serializer=type(request).SerializeToString,

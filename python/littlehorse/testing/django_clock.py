@@ -12,7 +12,7 @@ _clocks: list[Callable[[], datetime]] = []
 """Those of all running workers of tests. The latest one applies."""
 
 
-class _SameInstances(type):
+class _SameInstances(type(datetime)):  # type: ignore[misc]  # freezegun's datetime has a metaclass
     def __instancecheck__(cls, instance: object) -> bool:
         return isinstance(instance, datetime)
 

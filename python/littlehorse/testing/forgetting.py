@@ -25,8 +25,8 @@ _DEFINITIONS = ("WfSpec", "TaskDef", "UserTaskDef", "ExternalEventDef", "Workflo
 
 def forget_everything(address: str) -> None:
     """Deletes all runs, events, schedules, definitions and limits of the server at HOST:PORT. Raises grpc.RpcError."""
-    protect_deadlines()
     with grpc.insecure_channel(address, channel_options(address)) as channel:
+        protect_deadlines()
         admin = AdminClient(channel)
         for limit in admin.call("ListLimits", ListLimitsRequest(), _CALL_SECONDS).limits:
             admin.call("DeleteLimit", DeleteLimitRequest(name=limit.name), _CALL_SECONDS)

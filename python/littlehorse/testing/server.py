@@ -125,7 +125,11 @@ class Server:
     def redirect_clients(self) -> Iterator[None]:
         """Makes all clients and workers use this server during a `with` block, as the fixture `lh_server` does."""
         from littlehorse.connection import redirection
+        from littlehorse.integrations import FAKE_DATES_MODULE
 
+        if FAKE_DATES_MODULE in sys.modules:  # an import under a frozen time would keep the fake classes in tables
+            importlib.import_module("littlehorse.durable.deploying.deployment")
+            importlib.import_module("littlehorse.testing.workers")
         variables_before = client_variables()
         redirection_before = redirection.current
         _replace_client_variables(self.settings)

@@ -210,7 +210,7 @@ class Checks:
     def _scalar(self, cls: type, name: str) -> None:
         source = self._source
         conditions = [f"type({name}) is {source.constant(cls)}"]
-        if cls in (datetime, time):
+        if _PLAIN_ZONE in _CONDITIONS[cls]:
             zone_class = source.constant(_pydantic_zone_class())
             is_plain = f"type({name}.tzinfo) is {zone_class} or {source.constant(is_plain_zone)}"
             conditions.append(_CONDITIONS[cls].format(name, utc=source.constant(UTC), is_plain_zone=is_plain))

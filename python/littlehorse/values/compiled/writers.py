@@ -25,6 +25,10 @@ from littlehorse.values.notes.messages import ComputedFields
 Writer = Callable[[Any], bytes]
 """Returns a serialized VariableValue."""
 
+# These are tuples because a test that fakes the time may replace the globals `date` and `datetime` (09/E-3262).
+_TEXT_CLASSES = (Decimal, UUID, date)
+_TIMESTAMP_CLASSES = (datetime,)
+
 _NATIVE_DEPTH_MAX = 8
 """Nesting of blocks from which an array or a map is left to the general code."""
 
@@ -148,9 +152,9 @@ class _Statements:
             return f"{short} if 0 <= {name} < {wire.SHORT_MAX} else {message}(int={name}).SerializeToString()"
         if cls is float:
             return f"{wire.DOUBLE!r} + {source.constant(struct.Struct('<d').pack)}({name})"
-        if cls in (Decimal, UUID, date):
+        if cls in _TEXT_CLASSES:
             return self._field(wire.STR, f"str({name}).encode()")
-        if cls is datetime and self._is_native:
+        if cls in _TIMESTAMP_CLASSES and self._is_native:
             source.require(f"{name}.tzinfo is {source.constant(UTC)}")
             span = source.assign(f"{name} - {source.constant(datetime.fromtimestamp(0, UTC))}")
             fields = f"{{'seconds': {span}.days * 86400 + {span}.seconds, 'nanos': {span}.microseconds * 1000}}"

@@ -9,6 +9,7 @@ import typing
 from collections import abc
 from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
+from littlehorse.integrations import FAKE_DATES_MODULE
 from littlehorse.utils import unwrap_annotation
 from littlehorse.values.classes import is_named_tuple as is_named_tuple
 from littlehorse.values.classes import is_typeddict as is_typeddict
@@ -73,6 +74,8 @@ def unwrapped(annotation: object) -> Any:
             plain = plain.__value__
         elif isinstance(plain, TypeVar):
             plain = plain.__bound__ or Any
+        elif type(plain).__module__ == FAKE_DATES_MODULE:
+            plain = plain.__bases__[0]
         if plain is annotation:
             break
         annotation = plain
