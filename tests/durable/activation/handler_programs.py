@@ -57,7 +57,7 @@ async def account(booked: list[str]) -> list[str]:
             booked.append(str(1 / len(booked)))
 
     order = await receive("close", str)
-    if order != "at once":
+    if order == "finish":
         await finish_handlers()
     if order == "renew":
         account.continue_as_new(booked)

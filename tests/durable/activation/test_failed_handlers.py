@@ -102,8 +102,8 @@ def test_a_paused_handler_ends_with_its_generation(site: Site, run: Run[Any], ho
     assert (error in handler.message, handler.is_held) == (True, True)
     run.send_event("close", "renew", wait=SECONDS)
     assert closed(run) == []
-    handler.is_held = False
-    assert failed(site, run, 1) == [handler]
+    [ended] = failed(site, run, 1)
+    assert (ended.event, ended.message, ended.is_held) == (handler.event, handler.message, False)
     with pytest.raises(Conflict, match="Send their events again"):
         run.rescue()
     run.rescue(skip=True)

@@ -34,11 +34,10 @@ KINDS = {
 """How the server records each kind of operation."""
 
 
-def arguments_of(node: Node, called: Definition | None = None) -> Arguments:
-    """Returns the arguments in a step, without options such as timeouts. Those of a task need its definition."""
+def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
+    """Returns the arguments in a step, without options such as timeouts. Those of a task need their names."""
     given: dict[str, VariableAssignment] = {}
-    if node.HasField("task") and called is not None:
-        names = (input_name for _, _, input_name, *_ in called.parameters)
+    if node.HasField("task"):
         given = dict(zip(names, node.task.variables, strict=False))
         if node.task.variables and is_spelling(node.task.variables[-1]):
             given[SPELLING] = node.task.variables[-1].format_string.args[0]

@@ -464,7 +464,11 @@ class Play(MemoryRun):
         loop = self.last_state.loop
         target = loop.operations[call.step.operation].target
         called = target if isinstance(target, Definition) else None
-        arguments = arguments_of(call.node, called)
+        names = [name for _, _, name, *_ in called.parameters] if called else []
+        if call.target in self.program.facts["external"]:  # its declaration may have other names than its TaskDef
+            recorded = self.script.record.input_names.get(call.target, [])
+            names[: len(recorded)] = recorded
+        arguments = arguments_of(call.node, names)
         if call.node.HasField("sleep"):
             seconds = VariableValue(double=round(max(call.due_ms - self._now_ms, 0) / 1000, 2))
             arguments = [ActivationVariable(name="seconds", value=seconds)]

@@ -108,6 +108,10 @@ class Record:
         self.corrections = [step for step in steps if step.kind == RecordedStep.CORRECTION]
         self.activations = [step for step in steps if step.kind == RecordedStep.ACTIVATION]
         self.calls = _joined(step for step in steps if step.kind in _CALLS)
+        tasks = {step.target: step for step in steps if step.kind == RecordedStep.TASK}
+        self.input_names = {
+            target: [given.name for given in step.inputs if given.name != SPELLING] for target, step in tasks.items()
+        }
         self.numbered: defaultdict[int, list[RecordedCall]] = defaultdict(list)
         """The calls by the numbers of their operations. Shortcuts and forced rescues use a number again."""
         for call in self.calls:
