@@ -256,8 +256,10 @@ class JobCall:
 
 def _parameter_for(variable: VariableDef) -> Parameter:
     """Describes an input of a task whose function is unknown."""
-    default = None if variable.HasField("default_value") else Parameter.empty
-    return Parameter(variable.name.replace("-", "_"), Parameter.POSITIONAL_OR_KEYWORD, default=default)
+    default = variable.default_value if variable.HasField("default_value") else Parameter.empty
+    return Parameter(
+        variable.name.replace("-", "_"), Parameter.POSITIONAL_OR_KEYWORD, default=default, annotation=VariableValue
+    )
 
 
 def _job(

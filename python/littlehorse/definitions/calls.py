@@ -163,6 +163,9 @@ class CallRules:
     def _written(
         self, parameters: Sequence[Parameter], values: Sequence[object], write: Callable[[Parameter, object], T]
     ) -> dict[str, T]:
+        pairs = zip(parameters, values, strict=True)
+        if self.is_wrapped and any(value is None and null_selects_default(parameter) for parameter, value in pairs):
+            return {}
         try:
             return {parameter.name: write(parameter, values[index]) for index, parameter in enumerate(parameters)}
         except Exception:
@@ -184,6 +187,15 @@ PLAIN_CALLS: Final = CallRules()
 
 def _is_required(parameter: Parameter) -> bool:
     return parameter.default is Parameter.empty
+
+
+def null_selects_default(parameter: Parameter) -> bool:
+    """Returns whether NULL is no value of an input, and so stands for its default."""
+    from littlehorse.values.notes.annotations import AnyArgument  # slow to import, and servers never need it
+    from littlehorse.values.passing.annotations import is_optional
+
+    allows_none = parameter.default is None or parameter.annotation is AnyArgument or is_optional(parameter.annotation)
+    return not (allows_none or _is_required(parameter))
 
 
 def _by_keyword(parameters: Sequence[Parameter]) -> dict[str, Parameter]:

@@ -28,7 +28,7 @@ from littlehorse.durable.signatures import (
     masked_fields,
     with_mask,
 )
-from littlehorse.durable.written_values import setting_defaults
+from littlehorse.durable.written_values import workflow_defaults
 from littlehorse.text.definition_names import definition_name
 from littlehorse.values.passing.masked_fields import masked_paths
 from littlehorse.worker.context import WorkerContext
@@ -120,7 +120,7 @@ class DecoratedFunction(NeedsCall):
     @cached_property
     def _inputs(self) -> Inputs:
         # Forms show the defaults of a workflow, and the server may fill them in. So it keeps all that it safely can.
-        return inputs_of(self.function, self._passed_signature, bool(self._masked - {RESULT}), setting_defaults)
+        return inputs_of(self.function, self._passed_signature, bool(self._masked - {RESULT}), workflow_defaults)
 
     @cached_property
     def call_rules(self) -> CallRules:

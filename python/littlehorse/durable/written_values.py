@@ -20,6 +20,7 @@ from inspect import Parameter
 from typing import NamedTuple
 
 from littlehorse.values.classes import is_installed
+from littlehorse.values.notes.annotations import AnyArgument
 from littlehorse.values.schemas.settings import setting_finders
 
 _VALUE_MODULES = ("builtins", "datetime", "decimal", "enum", "fractions", "uuid", "zoneinfo")
@@ -120,6 +121,17 @@ def unwritten_defaults(function: Callable[..., object], parameters: list[Paramet
 def setting_defaults(function: Callable[..., object], parameters: list[Parameter]) -> tuple[str, ...]:
     """Returns the parameters whose defaults do not follow from the source."""
     return _defaults_unless(_Expression.follows_from_source, function, parameters)
+
+
+def workflow_defaults(function: Callable[..., object], parameters: list[Parameter]) -> tuple[str, ...]:
+    """Returns the `setting_defaults`, and the defaults whose classes a WfSpec could lose for lack of an annotation."""
+    settings = setting_defaults(function, parameters)
+    return tuple(parameter.name for parameter in parameters if parameter.name in settings or _needs_notes(parameter))
+
+
+def _needs_notes(parameter: Parameter) -> bool:
+    is_plain = parameter.default is Parameter.empty or type(parameter.default) in (type(None), bool, int, float, str)
+    return parameter.annotation is AnyArgument and not is_plain
 
 
 def _defaults_unless(

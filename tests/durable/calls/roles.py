@@ -58,7 +58,7 @@ def start(connected: Any, module: ModuleType, seed: str) -> None:
     from littlehorse.outbox.writer import OutboxWriter
 
     def send(message: Message) -> None:
-        for error in Sender(None, 60).send({1: Message.decode(message.encode())}).refused.values():
+        for error in Sender(None, 60).send({1: Message.decode(message.encode())}, {}).refused.values():
             raise error
 
     key = f"seed-{seed}"

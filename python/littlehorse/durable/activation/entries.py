@@ -216,11 +216,16 @@ class Entries(Table):
                 if isinstance(default, _CONTAINERS):
                     self._share({f"{entry}.{index}": default})
 
+    def _apply_settings(self, entry: Entry, cls: object) -> None:
+        """Replaces the attributes of a new class, before a default reads them."""
+        for key, rows in self.settings.items():
+            owner, _, name = key.partition(".")
+            if owner == entry and name and cls is not self._own.classes.get(entry):
+                setattr(cls, name, self._value(rows, key))
+
     def _watch(self, entry: Entry, names: list[str]) -> None:
         cls = self._entries[entry]
         for name in names:
-            if (rows := self.settings.get(f"{entry}.{name}")) is not None:
-                setattr(cls, name, self._value(rows, f"{entry}.{name}"))
             self._class_attributes.append((cls, name))
             value = vars(cls).get(name)
             if isinstance(value, _CONTAINERS):
@@ -258,6 +263,7 @@ class Entries(Table):
         if not entry.startswith("rt:"):
             self._entries[entry] = value
         if self._is_own_class(entry, value):
+            self._apply_settings(entry, value)
             for name, member in vars(value).items():
                 function = member.__func__ if type(member) in (classmethod, staticmethod) else member
                 if issubclass(type(function), (FunctionType, type)):

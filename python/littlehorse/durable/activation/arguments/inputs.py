@@ -15,13 +15,12 @@ from littlehorse.definitions.calls import (
     checked_spelling,
     has_arguments,
     is_omitted,
+    null_selects_default,
 )
 from littlehorse.durable.activation.borders import converting, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.tracking import mark_changed
-from littlehorse.values.notes.annotations import AnyArgument
-from littlehorse.values.passing.annotations import is_optional
 from littlehorse.values.passing.differences import differences
 from littlehorse.worker.calling.written_calls import written_call
 
@@ -57,9 +56,7 @@ def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object])
     values = []
     for parameter in parameters:
         # Clients in other languages send a null for an input that they leave out.
-        stands_for_default = inputs.get(parameter.name) is None and not _allows_none(parameter)
-        has_default = parameter.default is not Parameter.empty
-        if parameter.name in omitted or (stands_for_default and has_default):
+        if parameter.name in omitted or (inputs.get(parameter.name) is None and null_selects_default(parameter)):
             inputs.pop(parameter.name, None)
             values.append(_omitted_value(state, masks, parameter))
         else:
@@ -69,10 +66,6 @@ def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object])
         if rules.is_spelled:
             spelling.setdefault("positional", rules.positions)
         return written_call(program.main, parameters, values, spelling)
-
-
-def _allows_none(parameter: Parameter) -> bool:
-    return parameter.default is None or parameter.annotation is AnyArgument or is_optional(parameter.annotation)
 
 
 def _omitted_value(state: RunState, masks: Masks, parameter: Parameter) -> object:

@@ -11,6 +11,7 @@ which a condition gives one of several constants.
 from __future__ import annotations
 
 import ast
+import enum
 import functools
 from collections.abc import Iterator
 from types import FunctionType, ModuleType
@@ -86,6 +87,19 @@ class VerifiedOrigins(Origins):
         module = self._project.source(variable.namespace)
         is_scalar = type(variable.value) in (bool, int, float, str)
         return is_scalar and module is not None and _exposes_globals(module.tree)
+
+
+class _ImmutableOrigins(VerifiedOrigins):
+    """Origins for the values that no worker can compare: what is read from a mutable object may be a setting."""
+
+    def _is_literal(self, node: ast.AST, namespace: Namespace, is_evaluated: bool) -> bool:
+        if isinstance(node, ast.Attribute | ast.Subscript) and (path := path_of(node.value)):
+            owner = variable_at(namespace, path)[0]
+            is_own = not self._project.is_foreign(self.defining(owner).namespace)
+            is_fixed = isinstance(owner.value, ModuleType | enum.EnumType | enum.Enum | str | tuple)
+            if is_own and not is_fixed and owner.name in owner.namespace:
+                return False
+        return super()._is_literal(node, namespace, is_evaluated)
 
 
 def _selectors(variable: Global, statements: list[ast.stmt]) -> Iterator[ast.AST]:
@@ -164,4 +178,4 @@ def follows_from_source(expression: ast.expr, namespace: Namespace) -> bool:
     if any(variable.name not in variable.namespace for variable in variables):  # a local of the function around it
         return False
     package = str(namespace.get("__name__")).partition(".")[0]
-    return VerifiedOrigins(Project(package)).is_literal(expression, namespace)
+    return _ImmutableOrigins(Project(package)).is_literal(expression, namespace)
