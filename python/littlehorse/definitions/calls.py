@@ -43,7 +43,11 @@ SPELLING_ANNOTATION: Final = dict[str, Any]
 
 USUAL_SPELLING: Final = VariableValue(json_obj="{}")
 
-_OMITTED_NOTES = b"d"
+WORKER_DEFAULT: Final = "<the default of the worker>"
+"""Makes a parameter optional in stored code. No call passes it."""
+
+_OMITTED_NOTES = b"dnull"
+"""A kind of its own and an empty note, so that the clients of all releases can read the value."""
 
 
 class _Omitted(enum.Enum):

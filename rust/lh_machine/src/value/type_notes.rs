@@ -27,7 +27,7 @@ const OPTIONAL: u8 = b'o';
 const SECRET: u8 = b's';
 
 /// The whole notes of an argument that the call has omitted. Its value is NULL, or only shows the default (04/E-3301).
-const OMITTED: &[u8] = b"d";
+const OMITTED: &[u8] = b"dnull";
 
 /// The key under which notes have a secret.
 const SECRET_KEY: &str = "secret";
