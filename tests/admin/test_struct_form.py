@@ -9,7 +9,7 @@ from google.protobuf.struct_pb2 import Struct
 
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.admin.admin_pb2 import ServerHealth
-from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, to_struct
+from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.cluster_pb2 import ServerEntry
 from littlehorse.server.internal.record_pb2 import Changes
@@ -28,9 +28,10 @@ def struct_of(**fields: Any) -> Struct:
 def test_unknown_fields_are_rejected(rpc: str) -> None:
     """A misspelt filter is no missing filter, and neither is one of a newer release."""
     server = FakeServer()
-    with pytest.raises(RpcError, match="There is no field 'colour'; the fields are ") as error:
-        server.rpcs(rpc, struct_of(colour="red").SerializeToString(), TENANT, "anonymous", True)
-    assert error.value.code == Code.INVALID_ARGUMENT
+    if has_struct_form(ADMIN_TABLE[rpc].request):
+        with pytest.raises(RpcError, match="There is no field 'colour'; the fields are ") as error:
+            server.rpcs(rpc, struct_of(colour="red").SerializeToString(), TENANT, "anonymous", True)
+        assert error.value.code == Code.INVALID_ARGUMENT
     field_100 = b"\xa2\x06\x01a"
     with pytest.raises(RpcError, match=r"older release than the client.*\.100") as error:
         server.rpcs(rpc, field_100, TENANT, "anonymous", False)

@@ -189,5 +189,6 @@ class Reader:
     def _stop(self, command: str) -> None:
         worker = self._workers.pop(command, None)
         if worker is not None:
-            worker.send_signal(signal.SIGINT)
+            # Java keeps ignoring SIGINT if a shell has started the tests in the background.
+            worker.send_signal(signal.SIGTERM if command.startswith("java ") else signal.SIGINT)
             worker.wait(timeout=DEADLINE_SECONDS)

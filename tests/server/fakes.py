@@ -117,6 +117,9 @@ class FakeKeys:
     def run_key(self, tenant: str, wf_run_id: bytes, /) -> bytes:
         return self.trees_prefix(tenant) + _text(run_name(WfRunId.FromString(wf_run_id)))
 
+    def message_in(self, _key: bytes, record: bytes, /) -> tuple[str, bytes]:
+        return RunRecord.DESCRIPTOR.full_name, record.removeprefix(FORMAT)
+
     def large_value_keys(self, _key: bytes, _record: bytes, /) -> list[bytes]:
         return []
 

@@ -288,7 +288,9 @@ def _preview(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Nam
         status = preview_rescue(connection.call, wf_run_id, force=arguments.force)
     except Conflict as error:
         raise CliError(error.message) from error
-    command = f"lh runs rescue {arguments.wf_run} --migrate{' --force' if arguments.force else ''}"
+    command = f"lh runs rescue {arguments.wf_run} --migrate"
+    if arguments.force:
+        command += " --force"
     refusal = refusal_of(status)
     lines = [*lines_of(status), refusal or f"Nothing has been changed. To do this: {command}"]
     return CommandResult(status, [], "\n".join(lines), exit_code=int(bool(refusal)))
