@@ -54,7 +54,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "decorated decorator_arguments",
         "declarations task_defaults",
         "options direct policy_settings",
-        "limit schedule values format awaited_calls signatures written_values debugging policies",
+        "limit schedule values format awaited_calls signatures wrappers written_values debugging policies",
     ),
     "durable.compiler.": (
         "forms",

@@ -11,6 +11,7 @@ from types import CodeType, NoneType, SimpleNamespace
 from typing import Annotated, Any, ForwardRef, NamedTuple, get_args, get_type_hints
 
 from littlehorse.definitions.calls import CallRules
+from littlehorse.durable.wrappers import changes_positions
 from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, is_passable
 from littlehorse.values.notes.secrets import Path
 from littlehorse.values.passing.masked_fields import masked_paths
@@ -169,10 +170,10 @@ def _has_mask(parameter: Parameter) -> bool:
 
 
 def _begins_with(function: Callable[..., Any], names: list[str]) -> bool:
-    """Returns False if the outermost decorator has other positional parameters than the function."""
+    """Returns False if a decorator takes other positional arguments than the function."""
     outer = outermost_signature(function).parameters.values()
     positional = [parameter.name for parameter in outer if parameter.kind <= Parameter.POSITIONAL_OR_KEYWORD]
-    return positional == names[: len(positional)]
+    return positional == names[: len(positional)] and not changes_positions(function)
 
 
 def inner_parameters(code: CodeType) -> set[str]:

@@ -17,6 +17,7 @@ import linecache
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from inspect import Parameter
+from types import FunctionType
 from typing import NamedTuple
 
 from littlehorse.values.classes import is_installed
@@ -100,17 +101,23 @@ def _defaults_of(function: Callable[..., object]) -> dict[str, _Expression]:
         return _defaults_of(inner.func)
     if inspect.ismethod(inner):
         return _defaults_of(inner.__func__)
-    if not inspect.isfunction(inner):
+    node = statement_of(inner) if inspect.isfunction(inner) else None
+    if node is None:
         return {}
-    code = inner.__code__
-    for node in _definitions_in(_source(code.co_filename, inner.__globals__)).get(code.co_name, ()):
+    positional = [*node.args.posonlyargs, *node.args.args]
+    parameters = [*positional[len(positional) - len(node.args.defaults) :], *node.args.kwonlyargs]
+    pairs = zip(parameters, [*node.args.defaults, *node.args.kw_defaults], strict=True)
+    return {parameter.arg: _Expression(tree, inner.__globals__) for parameter, tree in pairs if tree}
+
+
+def statement_of(function: FunctionType) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
+    """Returns the `def` of a function; None if it has no source."""
+    code = function.__code__
+    for node in _definitions_in(_source(code.co_filename, function.__globals__)).get(code.co_name, ()):
         first_line = node.decorator_list[0].lineno if node.decorator_list else node.lineno
         if first_line == code.co_firstlineno and not isinstance(node, ast.ClassDef):
-            positional = [*node.args.posonlyargs, *node.args.args]
-            parameters = [*positional[len(positional) - len(node.args.defaults) :], *node.args.kwonlyargs]
-            pairs = zip(parameters, [*node.args.defaults, *node.args.kw_defaults], strict=True)
-            return {parameter.arg: _Expression(tree, inner.__globals__) for parameter, tree in pairs if tree}
-    return {}
+            return node
+    return None
 
 
 def unwritten_defaults(function: Callable[..., object], parameters: list[Parameter]) -> tuple[str, ...]:

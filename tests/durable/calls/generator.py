@@ -113,7 +113,7 @@ _VALUES = {
 }
 """Expressions for each annotation."""
 
-_ROUTES = ("call", "call", "call", "client", "name", "schedule", "outbox")
+_ROUTES = ("call", "call", "call", "client", "name", "schedule", "outbox", "outbox by name")
 
 
 @dataclass(frozen=True)
@@ -137,7 +137,10 @@ class Program:
         self._statements, self._setting = SETTINGS[self._random.choice(list(SETTINGS))]
         self._route = self._random.choice(_ROUTES)
         self._is_workflow = self._chance(0.3)
-        has_positions = self._route != "schedule" and not (self._route == "name" and self._is_workflow)
+        has_positions = self._route not in ("schedule", "outbox by name") and (self._route, self._is_workflow) != (
+            "name",
+            True,
+        )
         changing = ["taking_keyword", "adding_keyword", "adding_first", *(["taking_first"] if has_positions else [])]
         self._change = self._random.choice(changing) if self._chance(0.4) else ""
         required = self._random.randint(0, 2)

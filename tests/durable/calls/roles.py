@@ -69,9 +69,9 @@ def start(connected: Any, module: ModuleType, seed: str) -> None:
     if module.ROUTE == "schedule":
         connected.schedule(module.target, "0 0 29 2 *", inputs=kwargs).run_now(key=key)
         return
-    sender = OutboxWriter(send) if module.ROUTE == "outbox" else connected
+    sender = OutboxWriter(send) if "outbox" in module.ROUTE else connected
     starter = sender.task if isinstance(module.target, TaskDefinition) else sender.workflow
-    starter(f"shop.seed_{seed}" if module.ROUTE == "name" else module.target, key=key)(*args, **kwargs)
+    starter(f"shop.seed_{seed}" if "name" in module.ROUTE else module.target, key=key)(*args, **kwargs)
 
 
 if __name__ == "__main__":

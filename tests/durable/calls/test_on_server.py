@@ -205,3 +205,26 @@ def test_a_world_makes_the_same_calls(world: World) -> None:
     run = world.run(close, "ada")
     assert run.result() == "('ada',) {'dry_run': True} north north"
     assert run.emitted("app/user.deleted") == ["ada"]
+
+
+def test_a_mask_holds_if_a_decorator_adds_an_argument(lh_server: Server) -> None:
+    """04/E-3302."""
+
+    def log_in(session: str, user: str = "", password: str = "") -> int:
+        return len(password)
+
+    @task(masked="password")
+    @functools.wraps(log_in)
+    def in_session(*args: str) -> int:
+        return log_in("session", *args)
+
+    with lh_server.workers(in_session), Client() as client:
+        job = client.run_task(in_session, "ada", "hunter2")
+        assert job.result() == 7
+        assert "hunter2" not in repr(job.story())
+
+
+def test_lh_passes_further_keywords(lh_server: Server) -> None:
+    with lh_server.workers(delete), Client() as client:
+        lh("tasks", "start", "billing.tasks.delete_account", "--id", "job", "--input", '{"user": "ada", "why": 1.5}')
+        assert client.run("job").result() == "() {'why': 1.5, 'user': 'ada'} north"

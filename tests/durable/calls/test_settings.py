@@ -93,3 +93,14 @@ def test_a_worker_declines_a_task_whose_argument_it_would_have_changed(company: 
         run = client.start("pay")
         eventually(lambda: "shop.app.MODE another value" in run.explain() or None, "the worker's refusal", 120)
         assert "note" in run.explain()
+
+
+def test_a_worker_declines_a_version_without_its_decorator(company: Company) -> None:
+    """03/E-3313."""
+    guard = 'from shop import kit\ndef guarded(f): return kit.watching(f) if os.getenv("STAGE") else f\n@guarded\n'
+    source = CHOSEN_COROUTINE.replace("async def check", f"{guard}async def check").replace("approve()", "check()")
+    company.write({**SHARED_MODULES, "app": source})
+    company.deploy()
+    with company.client() as client, company.working(STAGE="production"):
+        run = client.start("pay")
+        eventually(lambda: "shop.app.check another value" in run.explain() or None, "the worker's refusal", 120)

@@ -20,7 +20,7 @@ from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.bundle import FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
-from littlehorse.values.classes import declared_fields, is_installed
+from littlehorse.values.classes import declared_fields, is_installed, is_library_module
 
 
 def provenance_of(freezer: Freezer, in_wf_spec: Set[str]) -> Provenance:
@@ -89,8 +89,22 @@ def _name_of_code(value: object) -> str | None:
     if isinstance(code, type):
         return code.__name__ if is_installed(code) else class_name(code)
     if inspect.isfunction(code) and not is_installed(code):
-        return f"{stable_module_name(code.__module__)}.{code.__name__}:{code.__code__.co_firstlineno}"
+        return (
+            f"{stable_module_name(code.__module__)}.{code.__name__}:{code.__code__.co_firstlineno}{_wrappers_of(value)}"
+        )
     return code.__name__ if inspect.isroutine(code) else None
+
+
+def _wrappers_of(function: object) -> str:
+    """Names the program's own wrappers, since a decorator may return its function unchanged in some environments."""
+    names = []
+    while hasattr(function, "__wrapped__"):
+        if inspect.isfunction(function):
+            module = function.__globals__
+            if not is_library_module(str(module.get("__name__")), module.get("__file__")):
+                names.append(f" in {function.__code__.co_qualname}")
+        function = function.__wrapped__
+    return "".join(names)
 
 
 def _contents(value: object) -> list[object]:

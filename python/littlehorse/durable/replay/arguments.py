@@ -7,7 +7,7 @@ import json
 from collections.abc import Collection, Iterable
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep
-from littlehorse.definitions.calls import SPELLING, is_omitted, is_spelling
+from littlehorse.definitions.calls import SPELLING, WORKER_DEFAULT, is_omitted, is_spelling
 from littlehorse.durable.format import nodes
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.memory.calls import is_masked, value_of
@@ -84,7 +84,8 @@ def without_defaults(arguments: Arguments, called: Definition, kept: Collection[
     defaults = {
         name: canonical(VariableValue.FromString(converter_for(annotation).write_parameter_variable(default[0])))
         for _, _, name, annotation, *default in called.parameters
-        if default and name not in kept and any(argument.name == name for argument in arguments)
+        if default and default != [WORKER_DEFAULT]
+        if name not in kept and any(argument.name == name for argument in arguments)
     }
     return [argument for argument in arguments if defaults.get(argument.name) != canonical(argument.value)]
 

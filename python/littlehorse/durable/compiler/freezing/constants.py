@@ -16,7 +16,7 @@ from collections.abc import Collection
 from inspect import Parameter
 from types import BuiltinFunctionType, FunctionType, MappingProxyType, ModuleType
 
-from littlehorse.definitions.calls import PLAIN_CALLS, CallRules
+from littlehorse.definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.origins import Global, is_record_class
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -39,9 +39,6 @@ from littlehorse.worker.task_definition import input_name
 _CODE = (type, FunctionType, ModuleType, *DEFINITION_CLASSES)
 _STATEFUL_CLASSES = ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper")
 """A run can store instances of these, but as globals they belong to the worker."""
-
-_WORKER_DEFAULT = "<the default of the worker>"
-"""Only makes a parameter optional. No call passes it."""
 
 _HOLDING_DEPTH_MAX = 3
 """Number of levels of containers in which coroutine functions are looked for."""
@@ -111,7 +108,7 @@ def _stand_in(definition: AnyDefinition) -> operations.Definition:
         annotation = plain_annotation(parameter.annotation, plain_annotations)
         fields = parameter.name, int(parameter.kind), input_name(parameter), annotation
         if parameter.name in call_rules(definition).worker_defaults:
-            return *fields, _WORKER_DEFAULT
+            return *fields, WORKER_DEFAULT
         return fields if parameter.default is parameter.empty else (*fields, parameter.default)
 
     parameters = tuple(map(described, definition.signature.parameters.values()))
