@@ -140,6 +140,8 @@ def test_the_exception_of_a_handler_is_shown(client: Client, lh: Lh) -> None:
     run = client.start(sharing)
     for parts in (0, 4):
         run.send_event("parts", parts)
+    eventually(lambda: "waits for a rescue" in lh(f"runs describe {run.id}").out or None, "the failure of the handler")
+    lh(f"runs rescue {run.id} --dismiss")
     assert run.result(timeout=DEADLINE_SECONDS) == 25
     text = lh(f"runs describe {run.id}").out
     assert re.search(r"─ divide  failed.*\n.*ZeroDivisionError\(", text), text

@@ -60,7 +60,7 @@ def handler_failures(
         cause = next((operation for operation in causes if operation in holdable), 0)
         if cause and len(holds) + len(further_holds) < request.holdable:
             further_holds[cause] = HandlerFailure(event=event, message=sendable(message), operation=cause)
-        elif len(further_holds) < pausable and task.branch not in holds:
+        elif len(further_holds) < pausable and task.branch not in holds and not task.cancels:
             further_holds[task.branch] = HandlerFailure(
                 event=event, message=sendable(message), paused_branch=task.branch
             )
