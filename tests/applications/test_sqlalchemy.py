@@ -330,7 +330,7 @@ def test_a_field_that_the_deployed_version_would_drop_is_refused(database: Datab
         (lambda outbox: outbox.workflow(collect, key=1, if_open="refuse")(1), ValueError, "use a client"),
         (lambda outbox: outbox.workflow(collect, delay=-1)(1), ValueError, "delay is -1"),
         (lambda outbox: outbox.send_event("paid", 1, "x" * 4_000_000), InvalidRequest, "more than 3 MiB"),
-        (lambda outbox: outbox.run(1).send_event("was paid"), ValueError, "cannot be the name"),
+        (lambda outbox: outbox.run(1).send_event(""), ValueError, "needs a name"),
     ],
 )
 def test_mistakes_are_raised_before_the_commit(write: Any, kind: type[Exception], text: str) -> None:

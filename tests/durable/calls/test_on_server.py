@@ -228,3 +228,12 @@ def test_lh_passes_further_keywords(lh_server: Server) -> None:
     with lh_server.workers(delete), Client() as client:
         lh("tasks", "start", "billing.tasks.delete_account", "--id", "job", "--input", '{"user": "ada", "why": 1.5}')
         assert client.run("job").result() == "() {'why': 1.5, 'user': 'ada'} north"
+
+
+def test_the_keywords_of_a_schedule_allow_the_next_deployment(lh_server: Server) -> None:
+    deploy(collect, delete)
+    with Client() as client:
+        client.schedule(collect, "0 0 29 2 *", inputs={"item": "a", "tenant": "acme"})
+        client.schedule(delete, "0 0 29 2 *", inputs={"user": "a", "tenant": "acme"})
+        deploy(collect, delete, check=True)
+        assert len(list(client.schedules(collect))) == 1

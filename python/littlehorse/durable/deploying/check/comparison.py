@@ -13,6 +13,7 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import find
+from littlehorse.definitions.calls import SPELLING
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of
@@ -90,6 +91,7 @@ class DeploymentCheck:
         self._workflows: dict[str, Schemas] = {name: schemas_of(request) for name, request in self._requests.items()}
         """The new schemas, like the next. What a newer release has deployed is removed, because it stays in force."""
         self._tasks: dict[str, Schemas] = {name: task.schemas() for name, task in self._definitions.items()}
+        self._spelled = {workflow.name for workflow in deployment.workflows if workflow.call_rules.is_spelled}
         self._unsent = {name: _without_known_default(request) for name, request in self._requests.items()}
         self._latest: dict[str, WfSpec | None] = {}
         self._outdated: set[str] = set()
@@ -164,8 +166,9 @@ class DeploymentCheck:
             return
         old_inputs = schemas_of(find(self._call, "GetWfSpec", id) or WfSpec()).get("inputs") or {}
         name = schedule.id.id
+        given = [input for input in schedule.variables if input != SPELLING or id.name not in self._spelled]
         for problem in (
-            *borders.schedule_problems(name, schedule.variables, old_inputs, new["inputs"]),
+            *borders.schedule_problems(name, given, old_inputs, new["inputs"]),
             *borders.unsent_problems(f"schedule {name}", schedule.variables, self._unsent[id.name]),
         ):
             yield Harm(id.name, f"{id.major_version}.{id.revision}", 0, f"the schedule {name}", problem)
