@@ -233,6 +233,13 @@ def _replay_status(call: Call, id: WfRunId) -> ReplayStatus:
     return ReplayStatus()
 
 
+def is_being_rescued(call: Call, id: WfRunId) -> bool:
+    """Returns whether a run that was just seen failed waits for the replay of a rescue, or has continued since."""
+    status = _replay_status(call, id)
+    is_pending = bool(status.number) and status.state == ReplayStatus.PENDING and not status.is_dry
+    return is_pending or call("GetWfRun", id).status not in (ERROR, EXCEPTION)
+
+
 def _await_replay(call: Call, id: WfRunId) -> ReplayStatus:
     """Waits a moment for the end of the latest replay of a run."""
     began = time.monotonic()

@@ -229,9 +229,6 @@ async def test_a_rescue_waits_for_a_worker(company: Company, monkeypatch: pytest
     await overtaken.rescue()
     await cancelled.cancel()
     async with workers:
-        async with asyncio.timeout(DEADLINE_SECONDS):
-            while await waiting.status() == "ERROR":  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
         assert [await result_of(waiting), await result_of(overtaken)] == [119, 190]
     assert sorted(WORLD.subjects("bank")[3:]) == [119, 190]
 
@@ -243,7 +240,7 @@ async def test_a_long_record_is_read_in_pages(company: Company, count: int) -> N
     [run] = await failed_runs(company, body)
     async with await company.release(FIX):
         await run.rescue(migrate=True)
-        assert await result_of(run) == 119
+        assert await run.result() == 119
     assert len(WORLD.subjects("mail")) == count
 
 

@@ -29,7 +29,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
+from littlehorse.client.repairs import cancel_run, is_being_rescued, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.values import moment, read, to_request_value
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
@@ -51,6 +51,8 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse.model import (
     COMPLETED,
+    ERROR,
+    EXCEPTION,
     ApplyWorkflowMigrationPlanRequest,
     AwaitWorkflowEventRequest,
     DeleteWfRunRequest,
@@ -105,6 +107,7 @@ class AsyncRun(Generic[R]):
         """What `as_completed` has read, while the body of its loop has this run. It spares `result` a call."""
         self._started_ms: int | None = None
         """The start of the run, or 0 if only its existence is known. Events are not for a later run with its id."""
+        self._may_be_replayed = False
         self.wf_run_id = id
         """The id as a message of the contract, for direct calls of RPCs."""
         self.is_new: bool = is_new
@@ -440,6 +443,7 @@ class AsyncRun(Generic[R]):
         await self._connection.fetch_with(
             partial(rescue_run, id=self.wf_run_id, skip=skip, result=result, force=force, migrate=migrate)
         )
+        self._may_be_replayed |= migrate
 
     async def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.
@@ -576,11 +580,15 @@ class AsyncRun(Generic[R]):
             next_check = min(time.monotonic() + poll_delay(began), end)
             with wait:
                 run = await read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
-                if run.status in ENDS:
+                if run.status in ENDS and not (self._may_be_replayed and await self._is_being_rescued(run)):
                     return run
                 if time.monotonic() >= end:
                     raise await self._timeout_error(run, "has not ended", timeout)
             await self._connection.sleep(max(next_check - time.monotonic(), 0))
+
+    async def _is_being_rescued(self, run: WfRun) -> bool:
+        has_failed = run.status in (ERROR, EXCEPTION)
+        return has_failed and await self._connection.fetch_with(partial(is_being_rescued, id=self.wf_run_id))
 
     async def _timeout_error(self, run: WfRun, what: str, timeout: float | None) -> TimedOut:
         reason = reasons(await self._current_story(run))

@@ -27,7 +27,7 @@ from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
-from littlehorse.client.repairs import cancel_run, report_version_of_rerun, rescue_run, start_rerun
+from littlehorse.client.repairs import cancel_run, is_being_rescued, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.synchronous.follower import RunFollower
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
 from littlehorse.client.synchronous.sending import post_to_run, send_to_run, warn_if_lost
@@ -54,6 +54,8 @@ from littlehorse.connection.admin.admin_pb2 import (
 from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse.model import (
     COMPLETED,
+    ERROR,
+    EXCEPTION,
     ApplyWorkflowMigrationPlanRequest,
     AwaitWorkflowEventRequest,
     DeleteWfRunRequest,
@@ -108,6 +110,7 @@ class Run(Generic[R]):
         """What `as_completed` has read, while the body of its loop has this run. It spares `result` a call."""
         self._started_ms: int | None = None
         """The start of the run, or 0 if only its existence is known. Events are not for a later run with its id."""
+        self._may_be_replayed = False
         self.wf_run_id = id
         """The id as a message of the contract, for direct calls of RPCs."""
         self.is_new: bool = is_new
@@ -436,6 +439,7 @@ class Run(Generic[R]):
         self._connection.fetch_with(
             partial(rescue_run, id=self.wf_run_id, skip=skip, result=result, force=force, migrate=migrate)
         )
+        self._may_be_replayed |= migrate
 
     def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.
@@ -572,11 +576,15 @@ class Run(Generic[R]):
             next_check = min(time.monotonic() + poll_delay(began), end)
             with wait:
                 run = read_at_end(self._connection, self.wf_run_id, end - time.monotonic())
-                if run.status in ENDS:
+                if run.status in ENDS and not (self._may_be_replayed and self._is_being_rescued(run)):
                     return run
                 if time.monotonic() >= end:
                     raise self._timeout_error(run, "has not ended", timeout)
             self._connection.sleep(max(next_check - time.monotonic(), 0))
+
+    def _is_being_rescued(self, run: WfRun) -> bool:
+        has_failed = run.status in (ERROR, EXCEPTION)
+        return has_failed and self._connection.fetch_with(partial(is_being_rescued, id=self.wf_run_id))
 
     def _timeout_error(self, run: WfRun, what: str, timeout: float | None) -> TimedOut:
         reason = reasons(self._current_story(run))
