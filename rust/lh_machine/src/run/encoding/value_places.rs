@@ -168,14 +168,16 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
-    const LEFT_OUT: [&str; 12] = [
+    const LEFT_OUT: [&str; 14] = [
         "lhadmin.BranchStep.unread",
+        "lhinternal.Activations.replay",
         "lhinternal.Activations.supplied_result",
         "lhinternal.Decision.left",
         "lhinternal.QueuedThread.thread",
         "lhinternal.RerunStart.steps",
         "lhinternal.RunHistory.cancellation",
         "lhinternal.RunHistory.renewal",
+        "lhinternal.RunHistory.replayed_repair",
         "lhinternal.RunRecord.correlation",
         "lhinternal.RunRecord.schedule",
         "lhinternal.TaskState.return_type",
