@@ -18,6 +18,7 @@ from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.values.classes import declared_fields, is_installed, is_library_module
@@ -75,6 +76,8 @@ def _described(value: object, holders: frozenset[int]) -> object:
 
 
 def _name_of_code(value: object) -> str | None:
+    if is_mock(value):  # it would record a closer look as a call
+        return "a mock"
     if isinstance(value, DEFINITION_CLASSES):
         return value.name
     if isinstance(value, enum.Enum):

@@ -15,6 +15,7 @@ import grpc
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.compiler.provenance import digest_of
+from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import Bundle, FrozenGlobal, Provenance
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.rows import ConstantRows
@@ -96,7 +97,7 @@ def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) ->
         value = namespace[name]
         if frozen["attribute"]:
             value = getattr(value, frozen["attribute"], None)
-        if digest_of(value) != frozen["digest"]:
+        if not is_mock(value) and digest_of(value) != frozen["digest"]:
             yield frozen, value
 
 
