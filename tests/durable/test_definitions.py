@@ -133,7 +133,7 @@ def test_each_begins_no_call_after_a_failure_and_finishes_the_others() -> None:
         (task, {"timeout": "1m"}, "give a number of seconds"),
         (task, {"backoff": Backoff(multiplier=0.5)}, "multiplier of at least 1"),
         (task, {"masked": "cart"}, "masked names cart"),
-        (task, {"name": "a_b"}, "Use 'a-b'"),
+        (task, {"name": "_"}, "cannot be the name"),
         (task, {"limits": Limit("x", task="other", running=1)}, "remove its task="),
         (workflow, {"searchable": ["cart"]}, "no parameter or variable cart"),
         (workflow, {"retention": -1}, "The retention is -1"),

@@ -25,6 +25,7 @@ from littlehorse.durable import (
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import ListNodeRunsRequest, SearchWfRunRequest
 from littlehorse.testing import until as eventually
+from tests.durable.paused_handlers import dismiss_when_failed
 from tests.durable.waiting_programs import NOTES, RUNNING, Page, count_running, note
 from tests.durable.waiting_server import Site, site_with
 
@@ -205,7 +206,7 @@ def open_task(run: Run) -> UserTask:
 
 @pytest.mark.parametrize("is_stopped", [False, True])
 def test_handlers_run_in_the_order_of_their_events(site: Site, is_stopped: bool) -> None:
-    """Also those that arrive while the run is stopped. An exception ends only its handler (03/E-1009)."""
+    """Also those that arrive while the run is stopped. An exception stops only its handler (03/E-1009)."""
 
     async def directly() -> str:
         direct = DirectRun(account())
@@ -220,6 +221,7 @@ def test_handlers_run_in_the_order_of_their_events(site: Site, is_stopped: bool)
     for name, content in EVENTS:
         run.send_event(name, content)
     run.resume()
+    dismiss_when_failed(run)
     assert run.result(timeout=60) == asyncio.run(directly()) == "open 12.5 a b 2.5 c"
     assert run.event("closed") == ["open", "12.5", "a", "b", "2.5", "c"]
     threads = site.config.stub().GetWfRun(run.wf_run_id).thread_runs

@@ -19,6 +19,7 @@ from littlehorse.testing import Server
 from littlehorse.web.in_process import serve
 from tests.dashboard.conftest import Browser
 from tests.dashboard.diagram.geometry import boxes
+from tests.durable.paused_handlers import dismiss_when_failed
 from tests.source import shop
 from tests.source.conftest import Lh
 from tests.source.shop import payment, reserve
@@ -140,8 +141,7 @@ def test_the_exception_of_a_handler_is_shown(client: Client, lh: Lh) -> None:
     run = client.start(sharing)
     for parts in (0, 4):
         run.send_event("parts", parts)
-    eventually(lambda: "waits for a rescue" in lh(f"runs describe {run.id}").out or None, "the failure of the handler")
-    lh(f"runs rescue {run.id} --dismiss")
+    dismiss_when_failed(run)
     assert run.result(timeout=DEADLINE_SECONDS) == 25
     text = lh(f"runs describe {run.id}").out
     assert re.search(r"─ divide  failed.*\n.*ZeroDivisionError\(", text), text

@@ -21,6 +21,7 @@ from tests.dashboard.diagram import outcomes
 from tests.dashboard.diagram.geometry import Shape, boxes, only
 from tests.dashboard.diagram.test_runs import diagram_of, statuses
 from tests.dashboard.diagram.test_statements import listening
+from tests.durable.paused_handlers import dismiss_when_failed
 from tests.source.conftest import server
 from tests.support.driver import DEADLINE_SECONDS, EventLoopThread, eventually
 
@@ -55,6 +56,7 @@ def test_a_handler_shows_the_exception_that_it_has_raised(client: Client, served
     """The end of the run stops its wait. That is not a failure."""
     run = client.start(listening, key="listening")
     run.send_event("parts", 0)
+    dismiss_when_failed(run)
     eventually(lambda: any(it.shown_status == "ERROR" for it in run.story().threads), "the handler has failed")
     run.send_event("closed")
     run.wait(DEADLINE_SECONDS)
@@ -77,6 +79,7 @@ def test_a_thread_may_start_while_a_run_is_read(client: Client) -> None:
 
         before = stub.GetWfRun(run.wf_run_id)
         run.send_event("parts", 0)
+        dismiss_when_failed(run)
         eventually(lambda: any(it.shown_status == "ERROR" for it in run.story().threads), "the handler has failed")
         assert stub.GetWfRun(run.wf_run_id).greatest_threadrun_number > before.greatest_threadrun_number
         assert len(describe_run(fetch_run_data(call, run.wf_run_id)).threads) == len(before.thread_runs)

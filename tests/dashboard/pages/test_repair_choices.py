@@ -141,8 +141,9 @@ def test_a_run_shows_its_failed_handlers_and_retries_them(open_page: OpenPage, m
         held.wait_for()
         failures.get_by_text("ZeroDivisionError").wait_for()
         handler_programs.is_down = False
-        failures.get_by_role("button", name="Retry 1 failed call").click()
+        failures.get_by_role("button", name="Retry 2 failed calls").click()
         held.wait_for(state="detached")
+        failures.get_by_role("button", name="Retry 1 failed call").wait_for()  # the bug remains
         failures.get_by_role("button", name="Dismiss").click()
         failures.get_by_role("group").get_by_role("button", name="Dismiss").click()
         failures.wait_for(state="detached")

@@ -23,6 +23,7 @@ from littlehorse.testing import Server
 from tests.durable.activation import masked_programs as programs
 from tests.durable.activation.masked_programs import SECRET
 from tests.durable.background_workers import served
+from tests.durable.paused_handlers import dismiss_when_failed
 from tests.support.driver import eventually
 
 PROGRAMS = [*programs.RELEASED, programs.classes, programs.closures]
@@ -91,6 +92,7 @@ def test_an_exception_is_masked_if_its_line_computes_with_a_masked_value(
 def test_the_log_of_a_worker_has_no_masked_value(client: Client, caplog: pytest.LogCaptureFixture) -> None:
     run = client.start(programs.logging_handler, SECRET, "plain")
     run.send_event("poke")
+    dismiss_when_failed(run)
     assert run.result(timeout=30) == "poked"
     assert "ValueError: *****" in caplog.text
     assert SECRET not in caplog.text

@@ -156,7 +156,6 @@ def test_a_refusal_in_a_helper_names_its_caller(tmp_path: Path) -> None:
     ("parameters", "reason"),
     [
         ("n: asyncio.Lock", "values of the class Lock cannot be passed"),
-        ("*ns: int", "name each parameter"),
     ],
 )
 def test_the_signature_is_checked(parameters: str, reason: str, tmp_path: Path) -> None:

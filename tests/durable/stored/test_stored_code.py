@@ -58,13 +58,14 @@ log = logging.getLogger("billing")
 def fee(cents: int, rate: int) -> int:
     return cents * rate // 100
 
-def at_rate(rate: int):
-    async def total(cents: int) -> int:
-        return fee(cents, rate)
+class Tariff:
+    def __init__(self, rate: int) -> None:
+        self.rate = rate
 
-    return total
+    async def total(self, cents: int) -> int:
+        return fee(cents, self.rate)
 
-total = at_rate(int(os.environ.get("BILLING_RATE", "10")))  # a computed constant, which a closure keeps
+tariff = Tariff(int(os.environ.get("BILLING_RATE", "10")))  # a computed constant, which is stored for its async method
 
 @workflow
 async def bill() -> int:
@@ -72,7 +73,7 @@ async def bill() -> int:
     for _ in range(2):
         cents.append(await receive("paid", int))
         log.info("paid")
-    return await total(sum(cents))
+    return await tariff.total(sum(cents))
 
 @workflow
 async def parent() -> int:
@@ -255,7 +256,7 @@ async def test_a_key_covers_computed_constants(
         monkeypatch.setenv("BILLING_RATE", "10")
         async with Workers([(own := load()).bill]):
             assert "not signed with LHC_CODE_KEY" in await refusal(unsigned)
-        assert await finish(signed, own) == 300
+        assert await finish(signed, own) == 100, "it begins with the rate of its worker (03/E-3312)"
 
 
 def test_a_signature_fits_one_tenant_workflow_and_digest() -> None:
@@ -298,7 +299,8 @@ def test_moved_lines_update_the_code_and_it_ends_with_its_version(load: Load) ->
     deploy((moved := load({"import os": "import os\n\n"})).bill)
     after = Bundle.from_bytes(stored_code().bundle)
     assert (after.header, after.lines == before.lines) == (before.header, False)
-    assert after == Bundle.from_bytes(moved.bill.compile().code.bundle.to_bytes())
+    code = moved.bill.compile().code
+    assert after == Bundle.from_bytes(code.bundle.with_provenance(code.provenance).to_bytes())
     with LHConfig() as config:
         config.stub().DeleteWfSpec(DeleteWfSpecRequest(id=FIRST))
     with pytest.raises(grpc.RpcError, match="Couldn't find code"):
@@ -323,7 +325,7 @@ async def test_an_unfinished_activation_is_handed_back(load: Load) -> None:
     )
     deploy(program.bill)
     workers = Workers([program.bill], drain_seconds=0)
-    assert workers._workers["bill-python-step"]._heartbeat_timeout == 15
+    assert workers._workers["bill-python-step"]._heartbeat_timeout.silence == 15
     program.HOLD.append(lambda: (began.set(), released.wait(DEADLINE_SECONDS)))
     async with AsyncClient() as client:
         run = await client.start("bill")

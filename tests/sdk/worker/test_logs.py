@@ -104,7 +104,7 @@ def test_a_worker_that_cannot_start_says_so(caplog: pytest.LogCaptureFixture) ->
 
 def test_a_blocked_event_loop_is_logged_once(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     """09/PY-38: with the blocking task and the line that it is executing."""
-    monkeypatch.setattr(littlehorse.worker, "BLOCKED_LOOP_SECONDS", 0.01)
+    monkeypatch.setattr(littlehorse.worker, "BLOCKED_LOOP_SECONDS", 0.5)  # longer than opening a channel takes
     reported = threading.Semaphore(0)
     report = blocked_loop._Watchdog._report
 

@@ -148,7 +148,7 @@ def test_a_timed_out_task(client: Client) -> None:
     eventually(lambda: reported, "the late worker returned")
     (task_run,) = client.task_runs(run)
     assert statuses(task_run) == ["TASK_TIMEOUT"]
-    assert task_run.attempts[0].WhichOneof("result") is None
+    assert client.node_runs(run)[-1].status == LHStatus.ERROR, "its late result is only kept for a rescue (04/E-2811)"
 
 
 def test_a_timed_out_task_is_retried(client: Client) -> None:
