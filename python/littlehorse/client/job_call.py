@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, require_valid, spelled_inputs
-from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, Arguments, CallRules, as_omitted
+from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, USUAL_SPELLING, Arguments, CallRules, as_omitted
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.discovery import is_mock, task_below
@@ -171,6 +171,8 @@ class JobCall:
             variable = variables[parameter.name]
             if own or parameter.default is Parameter.empty:
                 inputs[variable.name] = self._omitted(parameter, variable, rules)
+            elif spelling != USUAL_SPELLING:  # it may have this argument, which the server's default would replace
+                inputs[variable.name] = as_omitted(variable.default_value)
         return inputs | {SPELLING: spelling}, options
 
     def _omitted(self, parameter: Parameter, declared: VariableDef, rules: CallRules) -> VariableValue:
