@@ -256,7 +256,7 @@ class _Search:
             if names is not None and not names:
                 return Verdict(early)
             is_stuck = late is not None and missed and _targets(early) != _targets(late)
-            steps = _listed([call.target for call in (*past, *early.omitted)])
+            steps = _listed([call.target for call in past] + [call.target for call in early.omitted])
             doubt = f"The new code differs at {steps}, which the run has passed"
             if is_stuck and late is not None:
                 return Verdict(late, [f"{doubt}, so a fix in that part cannot take effect."])

@@ -152,8 +152,8 @@ class Play(MemoryRun):
         arrivals = (math.inf if reaction is None else reaction.arrival for reaction in reactions)
         self._corrections = deque((index, arrival) for index, arrival in enumerate(arrivals) if arrival > since)
         self._originals = {moment.place: moment for moment in script.original.moments} if script.original else {}
-        for call in held:
-            self._expect(call)
+        for held_call in held:
+            self._expect(held_call)
 
     def _was_waiting(self, event: RecordedCall) -> bool:
         """Returns whether the first state lacks an event whose wait had begun before it."""
@@ -229,8 +229,10 @@ class Play(MemoryRun):
             self.program = script.new
             self.changes = (result.change,)
             self.last_state = self.state
-            for named in (*(call.step for call in self.open.values()), *self.postponed, *self.inbox):
-                named.node_name = result.migration.nodes[named.node_name]
+            for call in self.open.values():
+                call.step.node_name = result.migration.nodes[call.step.node_name]
+            for outcome in (*self.postponed, *self.inbox):
+                outcome.node_name = result.migration.nodes[outcome.node_name]
         self.is_new = True
 
     def _advance(self) -> bool:
@@ -408,14 +410,14 @@ class Play(MemoryRun):
         moment.draws[kind] += 1
         taped = self.script.record.tape.get((moment.place, kind), ())
         if index < len(taped):
-            return cast(Number, taped[index])
+            return cast(Number, taped[index])  # type: ignore[redundant-cast]  # only for float
         if kind == TIME or moment.place == _NOWHERE:
             return fresh
         self.has_invented |= moment.is_past
         invented = self.script.invented.setdefault((moment.place, kind), [])
         if index - len(taped) == len(invented):
             invented.append(fresh)
-        return cast(Number, invented[index - len(taped)])
+        return cast(Number, invented[index - len(taped)])  # type: ignore[redundant-cast]
 
     def on_reacted(self) -> None:
         """See `Player`."""

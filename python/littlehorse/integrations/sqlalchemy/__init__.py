@@ -11,6 +11,8 @@
 | `forms.py` | the results of queries, and mutable containers |
 """
 
+from typing import cast
+
 from littlehorse.integrations.sqlalchemy import callers, forms, held, recorder, state, table  # noqa: F401
 from littlehorse.values.registry.hooks import Hooks
 
@@ -36,8 +38,8 @@ class _SqlAlchemy:
     recorder_for = staticmethod(recorder.Recorder)
 
     @staticmethod
-    def link(entries: list[table.Entry], rows: dict[int, object]) -> None:
-        table.RowLinker(entries, rows).link()
+    def link(entries: object, rows: dict[int, object]) -> None:
+        table.RowLinker(cast(list[table.Entry], entries), rows).link()
 
 
 HOOKS = Hooks(orm=_SqlAlchemy())
