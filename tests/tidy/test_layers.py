@@ -54,7 +54,9 @@ LAYERS: dict[str, Sequence[str]] = {
         "decorated decorator_arguments",
         "declarations task_defaults",
         "options direct policy_settings",
-        "limit schedule values format awaited_calls signatures wrappers written_values debugging policies",
+        "limit schedule values format awaited_calls signatures debugging policies",
+        "wrappers",
+        "written_values",
     ),
     "durable.compiler.": (
         "forms",

@@ -127,25 +127,23 @@ def test_a_rerun_by_task_lists_what_it_would_repeat(open_page: OpenPage, program
 
 @pytest.mark.usefixtures("program")
 def test_a_run_shows_its_failed_handlers_and_retries_them(open_page: OpenPage, monkeypatch: pytest.MonkeyPatch) -> None:
-    """03/E-2320, E-2321: the record of a handler that has ended stays until it is dismissed."""
+    """03/E-2320, E-2321: a failed handler is shown until it is dismissed or retried."""
     account = handler_programs.account
     monkeypatch.setattr(handler_programs, "is_down", True)
     deploy(account)
     with start_blocking_portal() as portal, portal.wrap_async_context_manager(Workers([account])), Client() as client:
         run = client.start(account, [])
-        run.send_event("paid", "plain")
         run.send_event("paid", "by a bug")
         page = open_page(f"run?id={run.id}")
         failures = page.get_by_role("region", name="Failed handlers of events")
-        held = failures.get_by_role("listitem").filter(has_text="the bank is down")
-        held.wait_for()
         failures.get_by_text("ZeroDivisionError").wait_for()
-        handler_programs.is_down = False
-        failures.get_by_role("button", name="Retry 2 failed calls").click()
-        held.wait_for(state="detached")
-        failures.get_by_role("button", name="Retry 1 failed call").wait_for()  # the bug remains
         failures.get_by_role("button", name="Dismiss").click()
         failures.get_by_role("group").get_by_role("button", name="Dismiss").click()
+        failures.wait_for(state="detached")
+        run.send_event("paid", "plain")
+        failures.get_by_role("listitem").filter(has_text="the bank is down").wait_for()
+        handler_programs.is_down = False
+        failures.get_by_role("button", name="Retry 1 failed call").click()
         failures.wait_for(state="detached")
         run.send_event("close", "finish")
         assert run.result(timeout=DEADLINE_SECONDS) == ["book"]

@@ -226,6 +226,7 @@ async def test_a_rescue_waits_for_a_worker(company: Company, monkeypatch: pytest
     for run in runs:
         assert "stays as it is" in await company.lh("runs", "rescue", run.id, "--migrate")
         assert await run.status() == "ERROR"
+    await waiting.rescue(migrate=True)  # the result of this handle then waits for the replay
     await overtaken.rescue()
     await cancelled.cancel()
     async with workers:

@@ -21,6 +21,7 @@ from littlehorse.durable.compiler.freezing.origins import PURE_MODULES, Global, 
 from littlehorse.durable.compiler.freezing.sources import Namespace, Project, attribute, globals_of
 from littlehorse.durable.compiler.syntax.names import NamedFunction, imported_name, own_nodes
 from littlehorse.durable.compiler.syntax.trees import path_of, walk
+from littlehorse.durable.discovery import is_mock
 
 FURTHER_PURE_MODULES = frozenset((
     "base64", "binascii", "bisect", "calendar", "copy", "hashlib", "heapq", "http", "ipaddress", "itertools", "pytz",
@@ -133,7 +134,7 @@ def _has_other_name(variable: Global) -> bool:
         return True
     if type(value) is FunctionType and value.__qualname__ == "<lambda>":
         return True
-    if not callable(value):
+    if not callable(value) or is_mock(value):
         return False
     home = Global(globals_of(str(getattr(value, "__module__", ""))), str(getattr(value, "__qualname__", "")))
     return home.value is value and home.key != variable.key
