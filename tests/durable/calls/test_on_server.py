@@ -237,3 +237,14 @@ def test_the_keywords_of_a_schedule_allow_the_next_deployment(lh_server: Server)
         client.schedule(delete, "0 0 29 2 *", inputs={"user": "a", "tenant": "acme"})
         deploy(collect, delete, check=True)
         assert len(list(client.schedules(collect))) == 1
+
+
+def test_none_replaces_the_default_of_a_worker(lh_server: Server) -> None:
+    """04/E-3301."""
+
+    @task
+    def locate(region: str | None = REGION) -> str:
+        return repr(region)
+
+    with lh_server.workers(locate), Client() as client:
+        assert [client.run_task(locate).result(), client.run_task(locate, None).result()] == ["'north'", "None"]

@@ -124,7 +124,7 @@ def _branch_for(
     `own` and `backoff` have the options of the task.
     """
     null = VariableValue()
-    with_default = [variable.name for variable in variables if variable.default_value != null]
+    with_default = [variable.name for variable in variables if variable.default_value.WhichOneof("value")]
     nulls = tuple(name for name in with_default if job.inputs.get(name) == null)
     retries = own.retries if job.retries is None else job.retries
     branch = _new_branch(retries, job.timeout_seconds or own.timeout_seconds, job.backoff or backoff, nulls)
