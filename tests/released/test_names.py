@@ -19,8 +19,7 @@ def is_compatible(kind: str, now: Any, then: Any) -> bool:
     if kind in ("function", "coroutine"):
         return accepts(now, then)
     if kind == "class":
-        public_bases = {name for name in then["bases"] if not name.startswith("_")}
-        return public_bases <= set(now["bases"]) and set(then["attributes"]) <= set(now["attributes"])
+        return set(then["bases"]) <= set(now["bases"]) and set(then["attributes"]) <= set(now["attributes"])
     if kind in ("flag", "argument"):
         choices = then["choices"] is None or set(then["choices"]) <= set(now["choices"] or then["choices"])
         takes = now["takes"] in (then["takes"], *ALSO_TAKES.get(then["takes"], ()))

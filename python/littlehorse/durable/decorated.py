@@ -48,7 +48,7 @@ def _name_on_server(function: Callable[..., Any], name: str | None, kind: str) -
     return definition_name(given)
 
 
-class DecoratedFunction(NeedsCall):
+class _Definition(NeedsCall):
     """A decorated function with its name on the server."""
 
     __name__: str
@@ -59,7 +59,7 @@ class DecoratedFunction(NeedsCall):
         __sizeof__: None  # type: ignore[assignment]
 
     def __init__(self, function: Callable[..., Any], name: str | None, kind: str, masked: frozenset[str]) -> None:
-        if isinstance(function, DecoratedFunction) or not callable(function):
+        if isinstance(function, _Definition) or not callable(function):
             raise TypeError(f"@{kind} takes a function, not {function!r}. Options have names: @{kind}(name=...)")
         update_wrapper(cast(Any, self), function, updated=())
         self.function = function

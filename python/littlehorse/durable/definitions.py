@@ -30,7 +30,7 @@ from littlehorse.definitions.calls import CallRules
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.awaited_calls import require_await
 from littlehorse.durable.declarations import CallOfTask
-from littlehorse.durable.decorated import DecoratedFunction
+from littlehorse.durable.decorated import _Definition
 from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments, require_known
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
@@ -105,7 +105,7 @@ class _Implementation(partial[Any]):
         return getattr, (self.definition, "implementation")
 
 
-class TaskDefinition(DecoratedFunction, DeclaredTask, Generic[P, R]):
+class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     """A function with the decorator `task` or `external_task`.
 
     In a deployed workflow, awaiting a call is a step that a worker executes. Any other call runs the function as plain
@@ -316,7 +316,7 @@ def _define_task(function: Any, options: TaskArguments, is_external: bool) -> Ta
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 
-class WorkflowDefinition(DecoratedFunction, Generic[P, R]):
+class WorkflowDefinition(_Definition, Generic[P, R]):
     """A function with the decorator `workflow`.
 
     In a deployed workflow, awaiting a call starts a child run. Any other call runs the function as plain Python.
