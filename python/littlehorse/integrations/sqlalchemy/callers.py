@@ -69,8 +69,10 @@ def _update(row: object, entry: Entry, linker: RowLinker, sent: dict[str, object
         if name in columns and name not in unsaved:
             _set_column(row, name, value)
     for name, link in entry.get("related", {}).items():
-        if name in relationships and name not in unsaved:
+        # A new member that the task has removed was never saved, but the caller must not add it again.
+        if name in relationships and (name not in unsaved or unsaved[name] == sent.get(name, state.UNKNOWN)):
             _set_relationship(row, name, linker.follow(link, relationships[name]))
+            state.state_of(row).committed_state.pop(name, None)
     for name in state.expirable_attributes(row).intersection(entry.get("unloaded", ())):
         if name not in unsaved or unsaved[name] == sent.get(name, state.UNKNOWN):
             del vars(row)[name]
