@@ -163,7 +163,7 @@ def deploy_module(
     runs is a warning if the deployment `is_forced`, and otherwise raises CliError. If it `is_dev`, it replaces
     any definition.
     """
-    logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # mistakes that are no errors
+    logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # some mistakes are only warnings
     workflows, decorated = _definitions(source, module, only)
     # Scripts may parse the contract's words for the workflows of the builder.
     with spelled(is_current=is_current() or not workflows):

@@ -70,7 +70,7 @@ class AsyncSchedule:
             declared = await _declared(self._connection, self.workflow, inputs)
             if SPELLING in declared:
                 unnamed = ", ".join(inputs.keys() - declared.keys())
-                raise InvalidRequest(f"{unnamed} is no input: give all keywords to client.schedule(..., update=True)")
+                raise InvalidRequest(f"To change {unnamed}, pass all keywords to client.schedule(..., update=True)")
             request.MergeFrom(ChangeScheduleRequest(inputs={name: declared[name] for name in inputs}))
         return await self._call("ChangeSchedule", request)
 

@@ -73,7 +73,7 @@ class Schedule:
             declared = _declared(self._connection, self.workflow, inputs)
             if SPELLING in declared:
                 unnamed = ", ".join(inputs.keys() - declared.keys())
-                raise InvalidRequest(f"{unnamed} is no input: give all keywords to client.schedule(..., update=True)")
+                raise InvalidRequest(f"To change {unnamed}, pass all keywords to client.schedule(..., update=True)")
             request.MergeFrom(ChangeScheduleRequest(inputs={name: declared[name] for name in inputs}))
         return self._call("ChangeSchedule", request)
 
