@@ -49,7 +49,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "machine",
         "replacements",
         "mock_calls",
-        "discovery",
+        "discovery shells",
         "definitions primitives",
         "decorated decorator_arguments",
         "declarations task_defaults",

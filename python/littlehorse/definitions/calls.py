@@ -20,6 +20,7 @@ import enum
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from inspect import Parameter
+from types import NoneType
 from typing import Any, Final, Generic, NamedTuple, TypedDict, TypeVar, cast
 
 from littlehorse.definitions.spec_extensions import is_resumable
@@ -135,6 +136,10 @@ class CallRules:
     def has_stored_default(self, parameter: Parameter) -> bool:
         """Returns whether an input shows the default of its parameter while the argument is omitted."""
         return parameter.default is not Parameter.empty and parameter.name not in self.worker_defaults
+
+    def passed_result(self, annotation: object) -> object:
+        """Returns the annotation by which a result travels. A decorator may add one to a function that has none."""
+        return Parameter.empty if self.is_wrapped and annotation in (None, NoneType) else annotation
 
     def split(
         self, parameters: Sequence[Parameter], call: Arguments, write: Callable[[Parameter, object], T]
@@ -280,12 +285,20 @@ def rules_by_name(spec: WfSpec) -> CallRules:
     return PLAIN_CALLS
 
 
+def omitted_inputs(spec: WfSpec) -> dict[str, VariableValue]:
+    """Returns the required inputs of a spelled function as omitted, because its decorator may supply any of them."""
+    if not spec.thread_specs or not rules_by_name(spec).is_spelled:
+        return {}
+    variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
+    return {variable.var_def.name: as_omitted() for variable in variables if variable.required}
+
+
 def keywords_as_inputs(keywords: Mapping[str, object], spec: WfSpec) -> dict[str, object]:
     """Returns the inputs of a start by name. If its function is spelled, it may have more or fewer keywords."""
     if not rules_by_name(spec).is_spelled:
         return dict(keywords)
     variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
-    inputs: dict[str, object] = {variable.var_def.name: as_omitted() for variable in variables if variable.required}
+    inputs: dict[str, object] = {**omitted_inputs(spec)}
     declared = {variable.var_def.name for variable in variables if not _is_local(variable, spec)}
     inputs |= {name: value for name, value in keywords.items() if name in declared}
     if further := {name: value for name, value in keywords.items() if name not in declared}:

@@ -326,7 +326,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         masked = name_set(options.get("masked", ()))
         super().__init__(function, options.get("name"), "workflow", masked)
         require_known(options, WorkflowArguments.__annotations__, "workflow")
-        if not inspect.iscoroutinefunction(function):
+        if not inspect.iscoroutinefunction(inspect.unwrap(function, stop=inspect.iscoroutinefunction)):
             raise TypeError(f"{function_name(function)} cannot be a workflow: write `async def`, without yield")
         retention, release = options.get("retention"), options.get("release")
         self.options = WorkflowOptions(

@@ -131,14 +131,15 @@ def setting_defaults(function: Callable[..., object], parameters: list[Parameter
 
 
 def workflow_defaults(function: Callable[..., object], parameters: list[Parameter]) -> tuple[str, ...]:
-    """Returns the `setting_defaults`, and the defaults whose classes a WfSpec could lose for lack of an annotation."""
+    """Returns the `setting_defaults`, sentinels, and the defaults whose classes a WfSpec could lose."""
     settings = setting_defaults(function, parameters)
-    return tuple(parameter.name for parameter in parameters if parameter.name in settings or _needs_notes(parameter))
+    return tuple(parameter.name for parameter in parameters if parameter.name in settings or _is_unstorable(parameter))
 
 
-def _needs_notes(parameter: Parameter) -> bool:
+def _is_unstorable(parameter: Parameter) -> bool:
     is_plain = parameter.default is Parameter.empty or type(parameter.default) in (type(None), bool, int, float, str)
-    return parameter.annotation is AnyArgument and not is_plain
+    is_sentinel = type(parameter.default) is object or parameter.default is ...
+    return is_sentinel or (parameter.annotation is AnyArgument and not is_plain)
 
 
 def _defaults_unless(

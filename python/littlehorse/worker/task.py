@@ -95,7 +95,7 @@ class LHTask:
         self.schemas = None if traits.schemas is None else OwnSchemas(traits.schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
         declared = task_def.return_type.return_type
-        converter = converter_for(signature.return_annotation)
+        converter = converter_for(traits.call_rules.passed_result(signature.return_annotation))
         write = converter.task_result_writer(traits.result_name, declared) if is_decorated else None
         write = write or converter.plain_writer(declared)
         self.write_result: Writer = _without_quoting(write) if declared.masked else write

@@ -42,6 +42,14 @@ adding_keyword = around(lambda args, kwargs: (args, {"session": "opened", **kwar
 adding_first = around(lambda args, kwargs: (("opened", *args), kwargs))
 
 
+def forwarding(function):
+    @functools.wraps(function)
+    def plain(*args, **kwargs):
+        return function(*args, **kwargs)
+
+    return plain
+
+
 def override(table, key, variable):
     table[key] = os.getenv(variable, table[key])
 
@@ -92,6 +100,7 @@ SETTINGS = {
     "enum": (f"class Queue(enum.Enum):\n    MAIN = {_READ}", "Queue.MAIN.value"),
     "helper": (f"def key(value={_READ}):\n    return value", "key()"),
     "closure": (f"def make(value):\n    return lambda: value\nkey = make({_READ})", "key()"),
+    "lambda": (f"key = lambda value={_READ}: value", "key()"),
     "class": (f'class A:\n    key = "a"\nclass B:\n    key = "b"\nRules = A if {_IS_LIVE} else B', "Rules().key"),
     "function": (f'if {_IS_LIVE}:\n    def key(): return "a"\nelse:\n    def key(): return "b"', "key()"),
     "table": (f'def a(): return "a"\ndef b(): return "b"\nKEYS = [a if {_IS_LIVE} else b]', "KEYS[0]()"),
@@ -100,6 +109,23 @@ SETTINGS = {
     "module": (f"from shop import live, trial\nstage = live if {_IS_LIVE} else trial", "stage.LEVEL"),
 }
 """The statements that make a setting, and the expression that reads it."""
+
+_PAY = "    async def pay(self): return await show(self.key)"
+_BANK = f"class Bank:\n    def __init__(self, key): self.key = key\n{_PAY}"
+
+HOLDERS = {
+    "object": (f"{_BANK}\nbank = Bank({_READ})", "await bank.pay() + bank.key"),
+    "record": (f"@dataclass\nclass Bank:\n    key: str\n{_PAY}\nbank = Bank({_READ})", "await bank.pay() + bank.key"),
+    "slots": (f"@dataclass(frozen=True, slots=True)\nclass B:\n    key: str\n{_PAY}\nb = B({_READ})", "await b.pay()"),
+    "inner": (f'{_BANK}\nBANKS = {{"main": [Bank({_READ})]}}', 'await BANKS["main"][0].pay()'),
+    "shared": (f"{_BANK}\nbank = Bank({_READ})\nshop = Bank(bank)", "await shop.key.pay() + str(shop.key is bank)"),
+    "keyword": (f"pay = functools.partial(show, value={_READ})", "await pay()"),
+    "argument": (f"pay = functools.partial(show, {_READ})", "await pay()"),
+    "rebound": (f"async def pay(key): return await show(key)\npay = functools.partial(pay, {_READ})", "await pay()"),
+    "closure": (f"def make(key):\n    return lambda: show(key)\npay = make({_READ})", "await pay()"),
+    "pair": (f"STEP = show, {_READ}", "await STEP[0](STEP[1])"),
+}
+"""The same for settings that hold code which a workflow awaits (03/E-3314)."""
 
 _VALUES = {
     ": int": ("1", "-7"),
@@ -200,10 +226,13 @@ class Program:
         decorators = [name for name in ("watching" if self._chance(0.3) else "", self._change) if name]
         opening = "async def" if self._is_workflow or self._chance(0.5) else "def"
         result = f"repr([{', '.join(names)}])"
+        annotations = ["", " -> str", *([" -> None"] if decorators and not self._is_workflow else [])]  # 03/E-3315
+        if self._chance(0.15):
+            decorators.insert(0, "forwarding")
         return [
             f'@{"workflow" if self._is_workflow else "task"}(name="shop.seed_{self.seed}")',
             *(f"@kit.{name}" for name in decorators),
-            f"{opening} target({', '.join(parameters)}){self._random.choice(('', ' -> str'))}:",
+            f"{opening} target({', '.join(parameters)}){self._random.choice(annotations)}:",
             f"    return await echo({result})" if self._is_workflow else f"    return {result}",
         ]
 
@@ -214,8 +243,12 @@ class Program:
         lines += self._function()
         if self._route != "call":
             return "\n".join([*lines, f"CALL = written({self._arguments()})", ""])
+        holder, awaited = self._random.choice(list(HOLDERS.values())) if self._chance(0.4) else ("", '""')
+        lines += [f'@task(name="show-{self.seed}")', "async def show(value: str) -> str:", "    return value", holder]
         lines += [f'@workflow(name="caller-{self.seed}")', "async def caller() -> str:"]
         lines.append(f"    seen = await target({self._arguments()})")
+        if holder:
+            lines.append(f"    seen += {awaited}")
         lines.append(
             self._random.choice((f"    return seen + {self._setting}", f"    return repr([seen, {self._setting}])"))
         )

@@ -248,3 +248,43 @@ def test_none_replaces_the_default_of_a_worker(lh_server: Server) -> None:
 
     with lh_server.workers(locate), Client() as client:
         assert [client.run_task(locate).result(), client.run_task(locate, None).result()] == ["'north'", "None"]
+
+
+def test_lh_reads_the_constants_of_python_without_an_annotation(lh_server: Server) -> None:
+    @task
+    def wipe(dry, name: str):
+        return repr([dry, name])
+
+    deploy(wipe)
+    with lh_server.workers(wipe), Client() as client:
+        lh("tasks", "start", "wipe", "--id", "job", "--var", "dry=False", "--var", "name=None")
+        assert client.run("job").result() == "[False, 'None']"
+
+
+def test_lh_leaves_a_parameter_to_the_decorator(lh_server: Server) -> None:
+    def greet(session: str, user: str) -> str:
+        return f"{session} {user}"
+
+    @task
+    @functools.wraps(greet)
+    def in_session(**kwargs: str) -> str:
+        return greet("opened", **kwargs)
+
+    deploy(in_session)
+    with lh_server.workers(in_session), Client() as client:
+        lh("tasks", "start", "greet", "--id", "job", "--var", "user=ada")
+        assert client.run("job").result() == "opened ada"
+
+
+NOT_GIVEN: Any = object()
+
+
+@workflow
+async def rename(name: str = NOT_GIVEN) -> bool:
+    await emit("renamed", "")
+    return name is NOT_GIVEN
+
+
+def test_the_default_of_a_workflow_may_be_a_sentinel(lh_server: Server) -> None:
+    with lh_server.workers(rename), Client() as client:
+        assert [client.start(rename).result(), client.start(rename, "ada").result()] == [True, False]

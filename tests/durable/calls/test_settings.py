@@ -1,5 +1,7 @@
 """What happens to versions and to open runs when the environments of the deployer and of the workers differ."""
 
+import pytest
+
 from tests.durable.calls.company import Company
 from tests.durable.calls.generator import SHARED_MODULES
 from tests.support.driver import eventually
@@ -51,6 +53,54 @@ approve = check if os.getenv("STAGE") == "production" else allow
 async def pay() -> str:
     return await approve()
 """
+
+BANK = """
+import os
+
+from littlehorse.durable import emit, receive, task, workflow
+
+
+@task
+def note(text: str) -> str:
+    return text
+
+
+class Bank:
+    def __init__(self, key):
+        self.key = key
+
+    async def pay(self):
+        await emit("begun", await note(self.key))
+        await receive("go")
+        return await note(self.key)
+
+
+bank = Bank(os.getenv("KEY"))
+
+
+@workflow
+async def pay() -> str:
+    return await bank.pay()
+"""
+
+
+def test_an_object_with_an_awaited_method_has_the_data_of_each_release_of_its_worker(company: Company) -> None:
+    """03/E-3314."""
+    company.write({"app": BANK})
+    assert "stores" not in company.deploy(KEY="planted-secret")
+    with company.client() as client:
+        with company.working(KEY="first"):
+            run = client.start("pay")
+            assert run.event("begun") == "first"
+        company.write({"app": BANK.replace("self.key", "self.token")})
+        with pytest.raises(AssertionError, match=r"variable shop\.app\.bank\.key"):
+            company.deploy()
+        company.write({"app": BANK.replace("await bank.pay()", 'await note("no bank")')})
+        company.deploy()
+        with company.working(KEY="second"):
+            run.send_event("go")
+            assert run.result() == "second"
+    assert not company.has_stored("planted-secret")
 
 
 def test_a_run_keeps_the_values_of_its_first_worker(company: Company) -> None:

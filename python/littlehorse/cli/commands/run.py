@@ -28,7 +28,7 @@ from littlehorse.cli.input.start_options import add_key_arguments, read_options
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import SPELLING, omitted_inputs
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -176,7 +176,7 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         revision=arguments.revision,
         id=arguments.id and id_of_key(arguments.id),
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
-        variables=read_inputs(connection, arguments, wf_spec),
+        variables=omitted_inputs(wf_spec) | read_inputs(connection, arguments, wf_spec),
     )
     try:
         if options or arguments.event is not None:

@@ -35,6 +35,7 @@ from littlehorse.connection.admin.schedules import (
     timing_text,
 )
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.definitions.calls import omitted_inputs
 from littlehorse.model import (
     ScheduledWfRun,
     ScheduledWfRunId,
@@ -132,7 +133,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         wf_spec_name=arguments.wf_spec,
         major_version=arguments.major,
         revision=arguments.revision,
-        variables=read_inputs(connection, arguments, wf_spec),
+        variables=omitted_inputs(wf_spec) | read_inputs(connection, arguments, wf_spec),
         parent_wf_run_id=None if arguments.parent is None else parse_wf_run_id(arguments.parent),
         cron_expression=change.cron,
     )

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from littlehorse.client.catalog.workflow import Workflow
 
 _JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
+_PYTHON_CONSTANTS = {"True": "true", "False": "false", "None": "null"}
 
 
 class Parameters:
@@ -74,6 +75,8 @@ class Parameters:
 
             if means_null(text, self.schema["properties"][name], self.schema):
                 return VariableValue()
+        if text in _PYTHON_CONSTANTS and self._takes_anything(name):  # as a text, "False" would be true
+            text = _PYTHON_CONSTANTS[text]
         if is_scalar or not self.is_described(name):
             value = parse_value(text, declared, name, struct_defs=self._connection.struct_def)
             if self._signature and self.is_described(name):
@@ -89,6 +92,11 @@ class Parameters:
         """Converts a value of `--input` that `is_described`. Raises CliError."""
         with self._refusals(name, f"{source} has a wrong value for variable {name!r}"):
             return self._read(name, content)
+
+    def _takes_anything(self, name: str) -> bool:
+        from littlehorse.values.readers.schema_values import json_types  # slow to import
+
+        return "any" in json_types(self.schema["properties"][name], self.schema)
 
     def _read(self, name: str, content: Any) -> VariableValue:
         workflow = self._workflow()

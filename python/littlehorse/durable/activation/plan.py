@@ -167,7 +167,8 @@ class VersionPlan:
         key = definition.kind, definition.name
         known = self._result_readers.get(key)
         if known is None or known[0] is not definition.result:
-            known = definition.result, converter_for(definition.result).read_in_workflow
+            annotation = self._rules.get(call_key(*key), PLAIN_CALLS).passed_result(definition.result)
+            known = definition.result, converter_for(annotation).read_in_workflow
             self._result_readers[key] = known
         return known[1]
 

@@ -33,7 +33,8 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     newest = forms[0]
     has_worker = _has_worker(definition, newest)
     is_spelled = any(callee.call_rules.is_spelled for callee in (definition, *newest.tasks, *newest.children))
-    if is_spelled or (has_worker and (newest.stored_choices or newest.stored_defaults or newest.embeds_mutable)):
+    stores_too_much = newest.stored_choices or newest.stored_defaults or newest.embeds_mutable or newest.shells
+    if is_spelled or (has_worker and stores_too_much):
         choices = FreezingChoices(
             replaces_decorators=bool(newest.replaced_packages), follows_worker=True, may_stand_alone=not has_worker
         )
@@ -48,7 +49,13 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
 def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     """Returns the form that leaves all that it can to the worker."""
     storing = apply_passes(definition, choices)
-    return _with_live_settings(definition, storing, choices) if _has_worker(definition, storing) else storing
+    if not _has_worker(definition, storing):
+        return storing
+    if storing.shells:
+        divided = replace(choices, shells=storing.shells)
+        with contextlib.suppress(CompileError):  # they are then treated like other settings
+            return _with_live_settings(definition, apply_passes(definition, divided), divided)
+    return _with_live_settings(definition, storing, choices)
 
 
 def _earlier_forms(definition: AnyWorkflow) -> list[CompiledWorkflow]:
@@ -74,6 +81,8 @@ def _forms(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWo
     compiled = storing
     if storing.stored_settings and _has_worker(definition, storing):
         compiled = _with_live_settings(definition, storing, choices)
+    if compiled is not storing:
+        compiled = replace(compiled, shells=storing.shells)
     if storing.differs_from_folders:  # the releases that stored settings went by folders
         return [replace(compiled, differs_from_folders=True)]
     return [storing] if compiled is storing else [compiled, storing]

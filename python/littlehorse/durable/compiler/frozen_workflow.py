@@ -39,6 +39,8 @@ class FreezingChoices:
     """Whether calls keep their spelling, and workers supply the settings in defaults and classes (decision 077)."""
     live_choices: frozenset[VariableKey] = frozenset()
     """As `live_settings`, for the variables of `freezing/choices.py`."""
+    shells: frozenset[VariableKey] = frozenset()
+    """The settings that hold code, so that only their other parts can be live."""
     may_stand_alone: bool = True
 
 
@@ -75,6 +77,7 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
             shared_packages=set(shared),
             settings=choices.live_settings,
             choices=choices.live_choices,
+            shells=choices.shells,
             replaces_decorators=choices.replaces_decorators,
         )
         workflow = _freeze_project(definition, project, revisions)

@@ -21,6 +21,7 @@ from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
+from littlehorse.durable.shells import shell_of
 from littlehorse.values.classes import declared_fields, is_installed, is_library_module
 
 
@@ -34,10 +35,17 @@ def provenance_of(freezer: Freezer, in_wf_spec: Set[str]) -> Provenance:
             continue
         is_fixed = module == main_module and name in in_wf_spec
         for attribute, value in _parts(freezer.unit(entry), variable.value):
-            digest = digest_of(value)
+            is_shell = freezer.unit(entry).is_shell
+            digest = digest_of(value, is_shell)
             found.append(
                 FrozenGlobal(
-                    module=module, name=name, attribute=attribute, entry=entry, digest=digest, is_fixed=is_fixed
+                    module=module,
+                    name=name,
+                    attribute=attribute,
+                    entry=entry,
+                    digest=digest,
+                    is_fixed=is_fixed,
+                    is_shell=is_shell,
                 )
             )
     sources = {stable_module_name(name): module.digest for name, module in freezer.project.read_modules.items()}
@@ -57,8 +65,10 @@ def _parts(unit: Unit, value: object) -> Iterator[tuple[str, object]]:
             yield name, vars(value)[name]
 
 
-def digest_of(value: object) -> str:
+def digest_of(value: object, is_shell: bool) -> str:
     """Returns a text that is the same for equal data, and for the same code, in all processes with the same source."""
+    if is_shell:
+        value = shell_of(value, "", lambda name, part: None)
     return hashlib.sha256(ascii(_described(value, frozenset())).encode()).hexdigest()[:16]
 
 

@@ -109,6 +109,8 @@ class FrozenGlobal(TypedDict):
     digest: str
     is_fixed: bool
     """Whether a shortcut contains its value, so that no worker can replace it."""
+    is_shell: NotRequired[bool]
+    """Whether the digest leaves out its parts, which are live."""
 
 
 class Provenance(TypedDict):

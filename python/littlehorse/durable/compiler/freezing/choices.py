@@ -46,7 +46,7 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
             is_choice = origins.is_replaced(variable) or origins.is_selected(variable)
         if not is_choice:
             continue
-        can_be_live = unit is not None and not _needs_machine(unit, table)
+        can_be_live = unit is not None and not needs_machine(unit, table)
         # A call through a table is never a shortcut, so the comparison at the first activation suffices.
         if can_be_live or not is_table(variable.value):
             yield Choice(lasting_key(variable), variable.name, can_be_live)
@@ -65,7 +65,7 @@ def settings_in_definitions(workflow: AnyWorkflow, table: UnitTable, inlines_hel
             yield from (f"{value.__name__}({name})" for name in setting_defaults(value, parameters))
 
 
-def _needs_machine(start: Unit, table: UnitTable) -> bool:
+def needs_machine(start: Unit, table: UnitTable) -> bool:
     """Returns whether an object leads to a task, or to code in which a run can be suspended."""
     units = [start]
     for unit in units:

@@ -268,7 +268,6 @@ class Freezer(UnitTable):
             return self._make_live(unit)
         qualname = re.sub(r"<\w+comp>\.", "", function.__qualname__)  # as from Python 3.12 on
         closure = Cells(f"{qualname} {unit.variable.name if unit.variable else ''}".strip(), function)
-        closure.is_configured = bool(closure) and is_configured(unit, function, self)
         if function in _library_parts:
             tree: ast.AST = _library_parts[function].tree
         else:
@@ -279,6 +278,7 @@ class Freezer(UnitTable):
                 name_defaults(definition, function, closure)
             elif function is self._below_decorators and isinstance(definition, ast.AsyncFunctionDef):
                 renew_defaults(definition, function, closure)
+        closure.is_configured = bool(closure) and is_configured(unit, function, self)
         unit.origin = min(self._origin(unit), Origin.COMPUTED) if closure else Origin.COMPUTED
         self._locate(unit, source.module, function.__globals__, closure)
         unit.stored = stored = FunctionUnit(
@@ -382,10 +382,12 @@ class Freezer(UnitTable):
         unit.origin = min(origin, Origin.COMPUTED)
         if is_type and source and self._freeze_assignment(unit, source):
             return unit
-        rows = ConstantTable(self, unit, source).rows(value)
+        table = ConstantTable(self, unit, source)
+        unit.is_shell = source is not None and source.key in self.revisions.shells
+        rows = table.shell_rows(source) if source and unit.is_shell else table.rows(value)
         if rows is None:
             return self._make_live(unit)
-        if origin is Origin.LITERAL or is_code:
+        if origin is Origin.LITERAL or is_code or unit.is_shell:
             unit.stored = ValueUnit(kind="value", rows=rows)
         else:
             unit.data = rows

@@ -182,7 +182,10 @@ class Lookup(ScopedTransformer):
             return False
         if outer.variable is None or self._table.origins.of(outer.variable) is not Origin.COMPUTED:
             return False
-        is_live = self._table.origins.defining(outer.variable).key in self._table.revisions.settings
+        key = self._table.origins.defining(outer.variable).key
+        if key in self._table.revisions.shells:
+            return False
+        is_live = key in self._table.revisions.settings
         return not is_live or holds_coroutines(outer.value)
 
     def _execute_imports(self, function: NamedFunction) -> None:

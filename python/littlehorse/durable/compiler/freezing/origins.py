@@ -21,6 +21,7 @@ from typing import NamedTuple
 from littlehorse.durable.compiler.freezing.sources import Namespace, Path, Project, globals_of
 from littlehorse.durable.compiler.syntax.names import Function
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
+from littlehorse.values.schemas.settings import stores_settings
 
 PURE_MODULES = frozenset((
     "abc", "annotated_types", "attr", "attrs", "builtins", "collections", "dataclasses", "datetime", "decimal", "enum",
@@ -132,6 +133,8 @@ class Origins:
     def __init__(self, project: Project, pure_modules: frozenset[str] = PURE_MODULES) -> None:
         self._project = project
         self._pure_modules = pure_modules
+        self._sees_rebinding = not stores_settings.get()
+        """Whether `pay = partial(pay, key=KEY)` counts after `def pay`. The forms of earlier releases ignore it."""
         self._visited: set[tuple[VariableKey, bool]] = set()
 
     def statements(self, variable: Global) -> list[ast.stmt]:
@@ -198,7 +201,9 @@ class Origins:
             return is_pure or (callable(variable.value) and not is_evaluated)
         is_code = type(variable.value) is ModuleType or self._is_definition(variable)
         if is_code and not is_evaluated:
-            return True
+            assignments = [node for node in self.statements(variable) if isinstance(node, ast.Assign)]
+            rebinding = [node for node in assignments if self._sees_rebinding and isinstance(node.targets[0], ast.Name)]
+            return all(self._is_literal(node, variable.namespace, False) for node in rebinding)
         if not is_code and self.changers(variable):
             return False
         statements = self.statements(variable)

@@ -36,6 +36,8 @@ class Revisions:
     """The computed variables that stay live although a coroutine reads them."""
     choices: frozenset[VariableKey] = frozenset()
     """The variables that stay live whatever they hold, by their `lasting_key`."""
+    shells: frozenset[VariableKey] = frozenset()
+    """The settings of which only the shells are frozen."""
     replaces_decorators: bool = True
     """As in `FreezingChoices`."""
 

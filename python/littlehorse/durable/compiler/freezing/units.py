@@ -34,6 +34,8 @@ class Unit:
     """Its form in the bundle. That of a definition gets its tree last."""
     data: ConstantRows | None = None
     """The rows of a computed constant, which are no part of the code."""
+    is_shell: bool = False
+    """Whether it is a setting whose parts are live (`durable/shells.py`)."""
     uses: set[Entry] = field(default_factory=set)
 
     # How the workflow has reached it
@@ -72,6 +74,7 @@ class Cells(dict[str, object]):
 
     def __init__(self, label: str, *functions: FunctionType) -> None:
         self.label = label
+        self.functions = functions
         self.is_configured = False
         """Whether the statement that has made its function reads a setting."""
         self.cells: dict[str, CellType] = {
@@ -93,6 +96,8 @@ def lasting_key(variable: Global) -> VariableKey:
     """Identifies a variable in all compilations, each of which makes its own Cells."""
     if isinstance(variable.namespace, Cells) and variable.name in variable.namespace.cells:
         return id(variable.namespace.cells[variable.name]), variable.name
+    if isinstance(variable.namespace, Cells) and variable.namespace.functions:  # a default
+        return id(variable.namespace.functions[0]), variable.name
     return variable.key
 
 

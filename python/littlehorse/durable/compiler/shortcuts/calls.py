@@ -101,7 +101,8 @@ def _is_always_readable(form: Annotation) -> bool:
 def result_annotation(step: Step) -> Annotation:
     """Returns the annotation of what awaiting a step gives."""
     if step.kind in (TASK, CHILD):
-        return NoneType if is_void(step.definition) else step.definition.result_type
+        is_none = is_void(step.definition) and not call_rules(step.definition).is_wrapped
+        return NoneType if is_none else step.definition.result_type
     if step.kind == ASK:
         return step.target
     place = step.place

@@ -23,6 +23,7 @@ from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, RELIED_ON, Bundle, ReliedOn
 from littlehorse.durable.format.units import LiveUnit, unit_entry
+from littlehorse.durable.shells import namespace_with
 from littlehorse.values.classes import former_names
 from littlehorse.worker.calling.exception_data import attributes_of, is_record
 
@@ -215,7 +216,7 @@ class ProgramNames:
 
     def _has_variable(self, module: str, name: str) -> bool:
         """Returns False only if it is known to be missing. A worker may import a module that a deployment does not."""
-        namespaces = _namespaces(module)
+        namespaces = [namespace_with(name, variables) for variables in _namespaces(module)]
         return (module, name) in self._live or not namespaces or any(name in namespace for namespace in namespaces)
 
     def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
