@@ -102,7 +102,9 @@ class Delivery:
                 break
             scope.outcome = outcome
             self._deliver(outcome)
-            self._resume()
+            self._loop.run()
+            if self._loop.main is not None and self._loop.main.state != PENDING:
+                self._wind_down(self._loop.main)
             scope.is_run_cancelled = False
         main = self._loop.main
         is_winding_down = main is not None and main.state != PENDING and self._loop.tasks
@@ -148,18 +150,21 @@ class Delivery:
             result.unread_events.extend(name for name, key, *_ in self._loop.unread if key is None)
 
     def _resume(self) -> None:
-        """Runs until every branch waits. Branches that remain after the workflow function clean up."""
+        """Runs until every branch waits."""
         loop = self._loop
         loop.run()
-        if loop.main is None or loop.main.state == PENDING:
-            return
+        if loop.main is not None and loop.main.state != PENDING:
+            self._wind_down(loop.main)
+
+    def _wind_down(self, main: Task) -> None:
+        """Lets the branches clean up that remain after the workflow function, unless a rescue may continue them."""
         error = self.error
         if error is not None and not self._request.cleans_up and is_rescuable(failures.failure_data(error)[0]):
             self.halting_error = error
         else:
-            if scope.paused and not may_hold(loop.main):
+            if scope.paused and not may_hold(main):
                 cancel_paused(self._state)
-            loop.wind_down(spares_work=error is None)
+            self._loop.wind_down(spares_work=error is None)
 
     def start(self) -> None:
         """Calls the workflow function."""
