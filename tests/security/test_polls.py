@@ -8,22 +8,27 @@ from collections.abc import Iterator
 
 import grpc
 import pytest
+from pydantic import SecretStr
 
 from littlehorse.connection.admin.admin_pb2 import ReportProgressRequest, TaskProgress, WatchTaskAttemptRequest
 from littlehorse.model import (
+    CheckpointId,
     PutCheckpointRequest,
+    PutTaskDefRequest,
     PutTenantRequest,
     RegisterTaskWorkerRequest,
+    ReportTaskRun,
     TaskDefId,
     TaskRun,
     TaskStatus,
     VariableValue,
 )
 from littlehorse.runs.story import fetch_run_data
+from littlehorse.values.passing.sending import send_content
 from tests.sdk.worker.session.by_hand import session, success
 from tests.security.callers import ADMIN, ALL_PERMISSIONS, Callers, acls
 from tests.security.provider import HOUR, Provider
-from tests.security.runs import PollStream, completed, deploy_task, start
+from tests.security.runs import PollStream, completed, deploy, deploy_task, start
 from tests.support.driver import ServerProcess, eventually
 
 REFUSED = "PERMISSION_DENIED"
@@ -82,6 +87,37 @@ def test_a_worker_for_one_task(callers: Callers) -> None:
         assert callers.code("charger", rpc, request=request) == "OK", rpc
     done: TaskRun = callers.call(ADMIN, "GetTaskRun", task.task_run_id)
     assert done.status == TaskStatus.TASK_SUCCESS
+
+
+@pytest.mark.parametrize("task_def", ["noted", "masked-field", "masked-output"])
+def test_only_workers_get_the_secret_of_a_checkpoint(callers: Callers, task_def: str) -> None:
+    """09/E-3102: while the retry is running, which needs the secret."""
+    secret = VariableValue(str="hush")
+    stored = {
+        "noted": send_content(SecretStr("hush")),
+        "masked-field": VariableValue(struct={"struct": {"fields": {"pin": {"value": secret, "masked": True}}}}),
+        "masked-output": secret,
+    }[task_def]
+    returns = {"return_type": {"primitive_type": "STR", "masked": task_def == "masked-output"}}
+    callers.call(ADMIN, "PutTaskDef", PutTaskDefRequest(name=task_def, return_type=returns))
+    deploy(callers, task_def, lambda thread: thread.execute(task_def, retries=1) and None)
+    for caller, runs in (("reader", None), ("other-worker", "other"), ("own-worker", task_def)):
+        rights = acls(("ACL_ALL_RESOURCES", "READ"))
+        if runs is not None:
+            rights.MergeFrom(acls(("ACL_TASK", "RUN"), name=runs))
+        callers.put(ADMIN, caller, rights)
+    start(callers, task_def)
+    with PollStream(callers, "own-worker", task_def) as polls:
+        id = polls.take().task_run_id
+        callers.call("own-worker", "PutCheckpoint", PutCheckpointRequest(task_run_id=id, value=stored))
+        failure = ReportTaskRun(task_run_id=id, status=TaskStatus.TASK_FAILED, error={"message": "down"})
+        callers.call("own-worker", "ReportTask", failure)
+        polls.poll()
+        assert polls.take().total_observed_checkpoints == 1
+        for caller in ("own-worker", ADMIN):
+            assert callers.call(caller, "GetCheckpoint", CheckpointId(task_run=id)).value == stored
+        for caller in ("reader", "other-worker"):
+            assert b"hush" not in callers.call(caller, "GetCheckpoint", CheckpointId(task_run=id)).SerializeToString()
 
 
 def test_polls_end_with_their_token(callers: Callers, provider: Provider) -> None:

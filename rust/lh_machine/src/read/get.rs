@@ -208,8 +208,8 @@ fn retries(node: &internal::NodeRecord, id: &pb::TaskRunId) -> bool {
 }
 
 /// Returns whether the value of a checkpoint is hidden. For a task with a masked output, it is hidden once the task has
-/// ended, unless the task of a rescue is open in its place. Until then, the next attempt reads its checkpoints by the
-/// same RPC as all other clients (04/TW-61, TW-68, E-1802).
+/// ended, unless the task of a rescue is open in its place. Until then, the next attempt reads its checkpoints, and the
+/// frontend hides them from other clients (04/TW-61, TW-68, E-1802).
 fn hides_checkpoints(
     state: &State,
     tenant: &str,

@@ -17,7 +17,7 @@ use crate::frontend::{
 };
 
 /// Grant that a worker needs for its task.
-const TASK_RUN: (AclResource, AclAction) = (AclResource::AclTask, AclAction::Run);
+pub const TASK_RUN: (AclResource, AclAction) = (AclResource::AclTask, AclAction::Run);
 
 /// Beginning of the name in an ACL that grants an inbox. No definition has a name with a slash (08/A-11).
 const INBOX_NAME: &str = "inbox/";
@@ -85,7 +85,7 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
         needed = TASK_RUN;
         names = allowed_names(principal, tenant, needed);
     }
-    if route.handler == Handler::Hot(HotRpc::GetTaskWorkerGroup) && may_run_steps(principal, tenant) {
+    if route.handler == Handler::Hot(HotRpc::GetTaskWorkerGroup) && may_run_task(principal, tenant, COMPUTING_TASK) {
         // A worker must see which child workflows have workers of their own (04/TW-82).
         let step_groups = ResourceFilter::Prefix(step_queues::of_workflow(""));
         match &mut names {
@@ -106,10 +106,10 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
     }
 }
 
-/// Returns whether a principal may poll the built-in steps of Python workflows.
-fn may_run_steps(principal: &Principal, tenant: &str) -> bool {
-    let steps = RequestedName::Exact(COMPUTING_TASK.to_owned());
-    allowed_names(principal, tenant, TASK_RUN).is_ok_and(|names| names.check(&steps).is_ok())
+/// Returns whether a principal may be a worker of a TaskDef.
+pub fn may_run_task(principal: &Principal, tenant: &str, task_def: &str) -> bool {
+    let name = RequestedName::Exact(task_def.to_owned());
+    allowed_names(principal, tenant, TASK_RUN).is_ok_and(|names| names.check(&name).is_ok())
 }
 
 /// Checks whether a caller may change user tasks in the name of other users, which needs the right to assign the tasks

@@ -2,12 +2,13 @@
 //! (08/E-4), bad limits and bookmarks (07/S-2, S-3); `NOT_FOUND`.
 
 use bytes::Bytes;
-use lh_machine::{Read, pb};
+use lh_machine::{Read, pb, value::mask};
 use prost::Message;
 use tonic::Status;
 
 use crate::frontend::{
-    Caller, Frontend,
+    Caller, Frontend, ShardHandle,
+    caller::authorization::{TASK_RUN, has_grant_for_all_names, may_run_task},
     connection::frames::EncodedFrames,
     ids::{required_text, required_wf_run_id},
     nesting, placement, status,
@@ -43,10 +44,36 @@ pub async fn handle(
 ) -> Result<EncodedFrames, Status> {
     let (id, read) = parse_read(rpc, request)?;
     let shard = frontend.shard_of_tree(&caller.tenant, placement::root_id(&id));
-    if let Read::Checkpoint(id) = &read {
-        frontend.check_task_def_of(shard, caller, id.task_run.as_ref()).await?;
+    let response = match read {
+        Read::Checkpoint(id) => Box::pin(read_checkpoint(frontend, shard, caller, id)).await?,
+        other => frontend.read(shard, caller, other).await?,
+    };
+    Ok(EncodedFrames::from_serialized(&response))
+}
+
+/// Returns a serialized checkpoint. The shard includes the secrets that a retry needs, which only a caller with the
+/// right to run the task may get (09/E-3102).
+async fn read_checkpoint(
+    frontend: &Frontend,
+    shard: &ShardHandle,
+    caller: &Caller,
+    id: pb::CheckpointId,
+) -> Result<Vec<u8>, Status> {
+    let task_run_id = id.task_run.clone().unwrap_or_default();
+    frontend.check_task_def_of(shard, caller, Some(&task_run_id)).await?;
+    let whole = frontend.read(shard, caller, Read::Checkpoint(id)).await?;
+    if has_grant_for_all_names(&caller.principal, &caller.tenant, TASK_RUN) {
+        return Ok(whole);
     }
-    Ok(EncodedFrames::from_serialized(&frontend.read(shard, caller, read).await?))
+    let task_run = frontend.read(shard, caller, Read::TaskRun(task_run_id)).await?;
+    let task_run = pb::TaskRun::decode(&*task_run).map_err(|_| status::unexpected_reply())?;
+    if may_run_task(&caller.principal, &caller.tenant, &task_run.task_def_id.unwrap_or_default().name) {
+        return Ok(whole);
+    }
+    let mut checkpoint = pb::Checkpoint::decode(&*whole).map_err(|_| status::unexpected_reply())?;
+    let has_masked_output = task_run.attempts.iter().any(|attempt| attempt.masked_value);
+    checkpoint.value.iter_mut().for_each(|value| mask::apply(value, has_masked_output));
+    Ok(checkpoint.encode_to_vec())
 }
 
 /// Returns the run that a request refers to, and the read for its shard.

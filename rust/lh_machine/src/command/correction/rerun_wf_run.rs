@@ -260,6 +260,7 @@ fn restore(
         takes_events: spares_work && has_failed(run),
         failed_thread: failed.map(|at| at.thread),
         retries_errors: failing.is_some(),
+        marks_split_decision: version.marks_split_decisions(),
     };
     let moment = moment::restore(run, nodes.clone(), first, &state.definitions, rules);
     let mut moment = moment.map_err(|reason| refused(run, &reason))?;

@@ -151,6 +151,8 @@ pub struct RerunRules {
     pub failed_thread: Option<i32>,
     /// The step is a [`failing_activation`], whose fatal errors are retried instead of being delivered.
     pub retries_errors: bool,
+    /// The new run records that it has begun among the steps of a decision.
+    pub marks_split_decision: bool,
 }
 
 /// What a rerun does with the node at which a branch was.
@@ -181,6 +183,8 @@ struct Past<'a> {
     step: NodeRunRef,
     arrival: u64,
     decision: Decision,
+    /// Operations of the decision that an earlier rerun has left to a worker, such as timers.
+    outdated: Vec<PendingOutcome>,
     /// Number of the outcomes that count whatever they are, because the step may depend on them.
     known_outcomes: u64,
     rules: RerunRules,
@@ -202,9 +206,7 @@ pub fn restore(
         return Err("The step is unknown.".to_owned());
     };
     let arrival = history::arrival(step, record);
-    let earlier = run.nodes.values().flat_map(|record| decisions(record));
-    let earlier = earlier.filter(|it| it.left.is_some() && it.arrivals_before < arrival);
-    let decision = earlier.max_by_key(|it| (it.arrivals_before, it.arrivals_after)).cloned().unwrap_or_default();
+    let (decision, outdated) = decision_before(run, arrival);
     if decision.is_partial {
         return Err("Too many results were waiting for the workflow at that time. Choose an earlier step.".to_owned());
     }
@@ -213,7 +215,7 @@ pub fn restore(
     }
     let own = record.activation.as_ref().map(|_| decisions(record).next());
     let known_outcomes = own.map_or(decision.outcomes, |own| own.map_or(now.outcomes, |own| own.outcomes));
-    let mut restored = Past { run, definitions, step, arrival, decision, known_outcomes, rules }.build(open);
+    let mut restored = Past { run, definitions, step, arrival, decision, outdated, known_outcomes, rules }.build(open);
     restored.activations.outcomes = now.outcomes;
     restored.activations.pauses_handlers = now.pauses_handlers;
     restored.activations.has_dismissed_handlers = now.has_dismissed_handlers;
@@ -236,6 +238,36 @@ pub fn restore(
         activations.retries_first = failure.has_rivals.then(Default::default);
     }
     Ok(restored)
+}
+
+/// Returns the latest decision before an arrival, with the steps that reruns have split off from it. Those that have no
+/// NodeRun are returned as outdated outcomes.
+fn decision_before(run: &Run, arrival: u64) -> (Decision, Vec<PendingOutcome>) {
+    let mut committed: Vec<_> = run.nodes.values().flat_map(|record| decisions(record)).collect();
+    committed.retain(|it| it.left.is_some());
+    committed.sort_by_key(|it| (it.arrivals_before, it.arrivals_after));
+    let (earlier, later) = committed.split_at(committed.partition_point(|it| it.arrivals_before < arrival));
+    let Some(&first) = earlier.last() else { return Default::default() };
+    let mut last = first;
+    for &next in later {
+        if !last.is_split || next.arrivals_before != last.arrivals_after {
+            break;
+        }
+        last = next;
+    }
+    let begun = run.nodes.iter().filter(|(at, record)| history::arrival(**at, record) <= last.arrivals_after);
+    let mut known: BTreeSet<u64> = begun.filter_map(|(_, record)| Some(record.operation.as_ref()?.number)).collect();
+    known.extend(outdated_outcomes(first).map(|outcome| outcome.operation));
+    let unknown = outdated_outcomes(last).filter(|outcome| !known.contains(&outcome.operation));
+    let outdated = unknown.map(|outcome| PendingOutcome { outcome: Some(outcome.clone()), retry: None }).collect();
+    let is_partial = first.is_partial || last.is_partial;
+    (Decision { arrivals_after: last.arrivals_after, is_partial, ..first.clone() }, outdated)
+}
+
+/// Yields the operations that a decision has left for a worker to start again.
+fn outdated_outcomes(decision: &Decision) -> impl Iterator<Item = &OperationOutcome> {
+    let inbox = decision.left.iter().flat_map(|left| &left.inbox);
+    inbox.flat_map(|pending| &pending.outcome).filter(|outcome| outcome.kind() == Kind::Outdated)
 }
 
 impl Past<'_> {
@@ -300,7 +332,12 @@ impl Past<'_> {
             outcome: Some(outcomes::outcome(self.run, at, Kind::Outdated)),
             retry: (!self.is_timer(at)).then(|| outcomes::retry_step(self.run, at)),
         };
-        chosen.into_iter().map(pending).collect()
+        chosen.into_iter().map(pending).chain(self.outdated.iter().cloned()).collect()
+    }
+
+    /// Returns whether an earlier rerun has already left an operation to a worker.
+    fn is_outdated(&self, operation: u64) -> bool {
+        self.rules.marks_split_decision && outdated_outcomes(&self.decision).any(|it| it.operation == operation)
     }
 
     fn is_timer(&self, node_ref: NodeRunRef) -> bool {
@@ -345,6 +382,7 @@ impl Past<'_> {
             _ if (1..=self.known_outcomes).contains(&operation.outcome_order) => Some(Continuation::Closed),
             Some(NodeType::WaitForThreads(_)) => None,
             _ if !is_awaited(run, at) => None,
+            _ if self.is_outdated(operation.number) => Some(Continuation::Closed),
             _ if self.is_timer(at) => closed_as(Kind::Outdated),
             _ if has_succeeded && kind.is_none() && self.rules.spares_work => {
                 unfinished.inbox.extend(self.outcome_of(at));
@@ -443,10 +481,13 @@ impl Past<'_> {
 }
 
 /// Removes from the copy of a NodeRun what was decided from the step on, which has this place among all NodeRuns.
-pub fn forget_later_decisions(record: &mut NodeRecord, arrival: u64) {
+pub fn forget_later_decisions(record: &mut NodeRecord, arrival: u64, rules: RerunRules) {
     let Some(operation) = record.operation.as_deref_mut() else { return };
     operation.decisions.retain(|decision| decision.arrivals_before < arrival);
-    operation.decisions.iter_mut().for_each(|it| it.arrivals_after = it.arrivals_after.min(arrival - 1));
+    for decision in operation.decisions.iter_mut().filter(|decision| decision.arrivals_after >= arrival) {
+        decision.arrivals_after = arrival - 1;
+        decision.is_split = rules.marks_split_decision;
+    }
 }
 
 /// Ends the copy of a NodeRun that is [`Continuation::Closed`], if it is still open in the old run.

@@ -293,10 +293,10 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the NodeRuns of the new run, the events that they have given back, and those that begin again.
-    fn take_nodes(&mut self, mut current: BTreeMap<NodeRunRef, Continuation>) -> KeptNodes {
+    fn take_nodes(&mut self, mut current: BTreeMap<NodeRunRef, Continuation>, rules: rerun::RerunRules) -> KeptNodes {
         let (mut nodes, mut reopened, mut restarted) = KeptNodes::default();
         for (node_ref, mut record) in std::mem::take(&mut self.nodes) {
-            rerun::forget_later_decisions(&mut record, self.arrival);
+            rerun::forget_later_decisions(&mut record, self.arrival, rules);
             let has_ended = |thread: i32| self.threads.get(&thread).map(|(_, has_ended)| *has_ended);
             let continued = match current.remove(&node_ref) {
                 _ if !self.is_kept(node_ref) => continue,
@@ -341,7 +341,7 @@ impl<'a> Builder<'a> {
         let wf_run = self.wf_run();
         let archived = self.run.archived_threads.values().filter(|thread| self.has_ended(thread.number));
         let archived = archived.map(|thread| self.thread_run(thread)).collect();
-        let (nodes, reopened, restarted) = self.take_nodes(current);
+        let (nodes, reopened, restarted) = self.take_nodes(current, rules);
         let (is_chosen, steps) = (steps.is_some(), steps.unwrap_or_default());
         let start = RerunStart { restarted, is_chosen, steps, kept_keys: Vec::new() };
         let (external_events, workflow_events) =
