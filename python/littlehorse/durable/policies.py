@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, TypeGuard
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.integrations import LIBRARIES, RETRY_ENGINE
-from littlehorse.values.registry.hooks import UnsupportedLibrary, load_library
+from littlehorse.values.registry.hooks import UnsupportedLibrary, blaming_version, load_library, version_problem
 
 if TYPE_CHECKING:
     from loguru import Logger
@@ -125,8 +125,13 @@ def policy_of_wrapper(wrapper: object) -> Policy | None:
         return None
     if type(wrapper) is not FunctionType or not inspect.iscoroutinefunction(wrapper):
         return None
-    read = load_library(package_of(wrapper)).wrapper_policy
-    return None if read is None else read(closure_of(wrapper))
+    package = package_of(wrapper)
+    read = load_library(package).wrapper_policy
+    with blaming_version(package):
+        policy = None if read is None else read(closure_of(wrapper))
+    if policy is None and library.retry_factories and (problem := version_problem(package)):
+        raise UnsupportedLibrary(problem)
+    return policy
 
 
 def policy_of_decorator(decorator: Callable[..., object]) -> Policy:
@@ -145,7 +150,8 @@ def policy_of_loop(loop: object) -> Policy:
     """Returns the policy of tenacity's `AsyncRetrying` or of stamina's `retry_context`."""
     read = load_library(package_of(loop)).loop_policy or load_library(RETRY_ENGINE).loop_policy
     assert read is not None
-    return read(loop)
+    with blaming_version(package_of(loop)):
+        return read(loop)
 
 
 def _storable_option(value: object) -> object:

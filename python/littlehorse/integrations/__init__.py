@@ -23,7 +23,7 @@ class Library(NamedTuple):
     """Its name for pip; empty if there is no version to check."""
     oldest: str = ""
     below: str = ""
-    """The first version that is refused. Only a module that depends on private names has such a limit."""
+    """The first version that is not supported. Only a module that depends on private names has such a limit."""
     module: str = ""
     """Our module, if it has another name than the package."""
     has_contexts: bool = False

@@ -129,6 +129,32 @@ def test_a_mask_that_cannot_be_applied_is_refused(lh_server: Server) -> None:
         deploy(external_task(masked="return")(issue))
 
 
+@external_task(name="verify", masked="pin")
+async def verify_far(pin: str) -> int:
+    raise NotImplementedError
+
+
+@workflow(masked="pin")
+async def verifying(pin: str) -> int:
+    return await verify_far(pin)
+
+
+def test_a_workflow_can_mask_the_argument_of_an_external_task(
+    lh_server: Server, caplog: pytest.LogCaptureFixture
+) -> None:
+    """02/E-3321."""
+
+    @task
+    def verify(pin: str) -> int:
+        return len(pin)
+
+    with lh_server.workers(verify), lh_server.workers(verifying), Client() as client:
+        run = client.start(verifying, "hunter2")
+        assert run.result() == 7
+        assert "hunter2" not in repr(run.story())
+    assert "cannot mask pin" in caplog.text
+
+
 def test_an_earlier_worker_gets_only_the_calls_that_it_reads(lh_server: Server) -> None:
     """04/E-3303."""
     with Client() as client:

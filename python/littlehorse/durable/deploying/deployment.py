@@ -308,8 +308,12 @@ def _check_external(call: Call, task: AnyTask) -> None:
         raise DeploymentError(f"The external task {task.name} differs from its TaskDef. {error}") from error
     types = dict(zip(task.signature.parameters, (input.type_def for input in task_def.input_vars), strict=False))
     types[RESULT] = task_def.return_type.return_type
-    if readable := sorted(name for name in task.options.masked & types.keys() if not types[name].masked):
-        raise DeploymentError(
-            f"The external task {task.name} cannot mask {', '.join(readable)}, because its TaskDef does not: "
-            "add the mask in the program that executes it"
-        )
+    readable = sorted(name for name in task.options.masked & types.keys() if not types[name].masked)
+    problem = (
+        f"The external task {task.name} cannot mask {', '.join(readable)}, because its TaskDef does not: "
+        "add the mask in the program that executes it"
+    )
+    if RESULT in readable:
+        raise DeploymentError(problem)
+    if readable:
+        _log.warning("%s. Until then, an argument is only hidden if the workflow masks it", problem)

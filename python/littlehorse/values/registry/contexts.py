@@ -8,7 +8,7 @@ from contextvars import ContextVar
 from typing import Any, NamedTuple
 
 from littlehorse.integrations import LIBRARIES
-from littlehorse.values.registry.hooks import load_library
+from littlehorse.values.registry.hooks import UnsupportedLibrary, load_library
 
 _BUILT_IN_PACKAGES = frozenset(package for package, library in LIBRARIES.items() if library.has_contexts)
 
@@ -49,7 +49,8 @@ def load_context_variables(packages: Collection[str]) -> bool:
     """Registers the variables of the packages that a workflow uses. Returns whether these have any."""
     built_in = _BUILT_IN_PACKAGES.intersection(packages)
     for package in built_in:
-        with contextlib.suppress(ImportError):  # the workflow cannot set the variables of a missing package
+        # A workflow cannot set the variables of a missing package, and an unsupported version has been logged.
+        with contextlib.suppress(ImportError, UnsupportedLibrary):
             if before_workflow := load_library(package).before_workflow:
                 before_workflow()
     return bool(built_in) or any(name.partition(".")[0] in packages for name in list(_variables))

@@ -5,16 +5,18 @@ These hooks are private to the package.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from littlehorse.integrations import LIBRARIES, ORM, Library
+from littlehorse.logs import Log
 from littlehorse.values.converter import UnsupportedAnnotation
 
 UNCHECKED_SETTING = "LH_UNCHECKED_LIBRARIES"
@@ -31,7 +33,7 @@ Updates = dict[int, Any]
 
 
 class UnsupportedLibrary(UnsupportedAnnotation):
-    """A library whose version is outside the range of its integration (03/E-3105)."""
+    """An integration has failed with a version of its library that is outside its range (03/E-3105)."""
 
 
 class RowRecorder(Protocol):
@@ -127,15 +129,28 @@ class Hooks:
 
 
 _NO_HOOKS = Hooks()
+_log = Log("integrations")
 
 
 def load_library(package: str) -> Hooks:
     """Registers the types of a package, and returns its `HOOKS`. Raises ImportError or UnsupportedLibrary."""
     if package not in LIBRARIES:
         return _NO_HOOKS
-    _require_supported(LIBRARIES[package])
-    module = importlib.import_module(f"littlehorse.integrations.{LIBRARIES[package].module or package}")
+    with blaming_version(package):
+        module = importlib.import_module(f"littlehorse.integrations.{LIBRARIES[package].module or package}")
     return getattr(module, "HOOKS", _NO_HOOKS)
+
+
+@contextlib.contextmanager
+def blaming_version(package: str) -> Iterator[None]:
+    """Turns an error of the block into UnsupportedLibrary if the version of a package is outside its range."""
+    problem = version_problem(package)
+    try:
+        yield
+    except Exception as error:
+        if problem is None:
+            raise
+        raise UnsupportedLibrary(problem) from error
 
 
 def _release_of(version: str) -> tuple[int, ...]:
@@ -144,21 +159,23 @@ def _release_of(version: str) -> tuple[int, ...]:
 
 
 @functools.cache
-def _require_supported(library: Library) -> None:
+def version_problem(package: str) -> str | None:
+    """Says that the version of a package is outside its range, if it is, and logs that once."""
+    library = LIBRARIES.get(package, Library())
     if not library.distribution or library.distribution in os.environ.get(UNCHECKED_SETTING, "").split(","):
-        return
+        return None
     from importlib import metadata  # it is slow to import
 
     try:
         version = metadata.version(library.distribution)
     except metadata.PackageNotFoundError:  # a bundled program has no metadata, and the import reports a missing package
-        return
+        return None
     release = _release_of(version)
-    if release < _release_of(library.oldest) or (library.below and release >= _release_of(library.below)):
-        raise UnsupportedLibrary(
-            f"{library.distribution} {version} is not supported: install '{library.requirement}', "
-            f"or set {UNCHECKED_SETTING}={library.distribution} to use it at your own risk"
-        )
+    if release >= _release_of(library.oldest) and not (library.below and release >= _release_of(library.below)):
+        return None
+    problem = f"{library.distribution} {version} is not supported: install '{library.requirement}'"
+    _log.warning("%s. It is used anyway; %s=%s hides this warning", problem, UNCHECKED_SETTING, library.distribution)
+    return problem
 
 
 @functools.cache
