@@ -85,7 +85,7 @@ LAYERS: dict[str, Sequence[str]] = {
     ),
     "runs.": ("display failed_handlers replays versions titles", "calls", "story", "arguments fallback"),
     "values.": (
-        "compat",
+        "compat raised",
         "compiled",
         "readers",
         "schemas",

@@ -52,3 +52,11 @@ def test_the_core_names_no_library() -> None:
 @pytest.mark.parametrize("source", ["import requests", "'django.db' in modules", "row._sa_state", "is_stripe = 1"])
 def test_a_library_is_found(source: str) -> None:
     assert list(libraries_in(source))
+
+
+def test_only_one_module_of_values_reads_the_fields_of_a_class() -> None:
+    tables = re.compile(
+        r"model_fields\b|_pydantic_fields__|_attrs_attrs__|_field_defaults|_required_keys__|dataclasses\.fields\("
+    )
+    paths = [path for path in tracked(".py") if relative(path).startswith((f"{FOLDER}values/", f"{FOLDER}worker/"))]
+    assert [relative(path) for path in paths if tables.search(text(path))] == [f"{FOLDER}values/classes.py"]

@@ -100,6 +100,8 @@ MOVED = {
     "values.passing.row_updates": "integrations.sqlalchemy.recorder",
     "values.registry.responses": "values.notes.responses",
     "values.registry.libraries": "integrations",
+    "worker.calling.exception_data": "values.raised.writer",
+    "worker.calling.exception_libraries": "values.raised.library_objects",
     "values.passing.direct_calls": "values.compiled.direct_calls",
     # `from littlehorse.dashboard import address` looks for the module under the present path of its package.
     "web.api.webhooks.definitions": "web_settings.webhooks",

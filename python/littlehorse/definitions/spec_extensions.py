@@ -5,13 +5,14 @@ The contract has no fields for it. Each name has an `@`, which the names of publ
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import FailureHandlerDef, WfSpec
 from littlehorse.text.class_names import FROZEN_MODULE as FROZEN_MODULE
 from littlehorse.text.class_names import class_name as class_name
+from littlehorse.text.class_names import class_names as class_names
+from littlehorse.text.class_names import other_class_names as other_class_names
 from littlehorse.text.class_names import stable_module_name as stable_module_name
 
 COMPUTING_TASK = "python-step"
@@ -175,17 +176,6 @@ def stored_variable(handler: FailureHandlerDef) -> str | None:
 def cancel_by(variable: str) -> str:
     """Returns the `specific_failure` of a handler whose node is cancelled by a variable: a BOOL or a time."""
     return _CANCEL + variable
-
-
-def other_class_names(cls: type) -> list[str]:
-    """Returns the further names that a class has in its module, such as its former one: `Refused = Declined`."""
-    namespace, module = getattr(sys.modules.get(cls.__module__), "__dict__", {}), stable_module_name(cls.__module__)
-    return [f"{module}.{name}" for name, each in list(namespace.items()) if each is cls and name != cls.__name__]
-
-
-def class_names(cls: type) -> list[str]:
-    """Returns the names of an exception class and of its base classes, in the order of method resolution."""
-    return [class_name(each) for each in cls.__mro__ if issubclass(each, BaseException)]
 
 
 def new_failure(cls: type, text: str = "", name: str = "TASK_FAILURE") -> dict[str, Any]:

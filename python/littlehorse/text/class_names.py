@@ -97,3 +97,14 @@ def has_library_folder(cls: type) -> bool:
 def is_frozen(cls: type) -> bool:
     """Returns whether a class is the copy that the stored code of a version has made."""
     return hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE)
+
+
+def other_class_names(cls: type) -> list[str]:
+    """Returns the further names that a class has in its module, such as its former one: `Refused = Declined`."""
+    namespace, module = getattr(sys.modules.get(cls.__module__), "__dict__", {}), stable_module_name(cls.__module__)
+    return [f"{module}.{name}" for name, each in list(namespace.items()) if each is cls and name != cls.__name__]
+
+
+def class_names(cls: type) -> list[str]:
+    """Returns the names of an exception class and of its base classes, in the order of method resolution."""
+    return [class_name(each) for each in cls.__mro__ if issubclass(each, BaseException)]

@@ -17,7 +17,8 @@ Results, events, checkpoints and progress take the same way.
 |---|---|
 | `borders.py` | how the borders differ |
 | `classes.py` | whose class something is, and which fields it has |
-| `errors.py` | rebuilds exceptions |
+| `errors.py` | takes exceptions apart, and rebuilds them |
+| `raised/` | writes them into the report of a failure |
 | `schemas/` | describes values for the server and for forms |
 | `readers/` | parses the text that people type |
 | `compat/` | reads what is no longer written |

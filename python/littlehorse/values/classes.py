@@ -1,6 +1,7 @@
 """Answers two questions about any class: whose is it, and which fields does it declare?
 
-Dataclasses, Pydantic and attrs each describe their fields in their own way. `declared_fields` gives one description.
+Dataclasses, named tuples, Pydantic and attrs each describe their fields in their own way. `Field` is the one
+description from which codecs, schemas, notes and checks are built.
 """
 
 from __future__ import annotations
@@ -11,11 +12,17 @@ import sys
 import types
 from abc import ABC
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Generic, Protocol
+from inspect import Parameter
+from typing import TYPE_CHECKING, Any, Generic, NotRequired, Protocol, Required, get_origin
 
 from littlehorse.integrations import LIBRARIES, ORM
 from littlehorse.text.class_names import cached_by_class
 from littlehorse.text.installed import installed_with, is_in_library_folder
+
+if TYPE_CHECKING:
+    from pydantic.fields import FieldInfo
+
+NO_DEFAULT = Parameter.empty
 
 NEUTRAL_BASES = (object, ABC, Generic, Protocol)
 """The base classes that add neither state nor behaviour."""
@@ -108,85 +115,156 @@ def has_declared_fields(cls: type) -> bool:
     return is_pydantic_model(cls) or is_dataclass or is_attrs_class(cls)
 
 
+def is_record_type(cls: type) -> bool:
+    """Returns whether a class is a dataclass, a model or a named tuple. Stored digests depend on the answer."""
+    return dataclasses.is_dataclass(cls) or any(hasattr(cls, it) for it in ("_fields", "__pydantic_fields_set__"))
+
+
+def is_validated(cls: type) -> bool:
+    """Returns whether a class is a model or a dataclass of Pydantic."""
+    return hasattr(cls, "__pydantic_fields__")
+
+
 # ---- Fields
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Field:
-    """A field of a dataclass, a model or an attrs class."""
+    """A field of a record."""
 
     name: str
     annotation: object
-    """As its library has it, which may be a text."""
+    """As its library has it, which may be a text. `converter/reflection.py` resolves annotations."""
     parameter: str | None
     """Its name in the constructor; None if the constructor does not take it."""
-    default_for: Callable[[object], object] | None
-    """Returns its default, given the record; None if the field is required."""
-    factory: object = None
-    """The function that computes its default, if there is one."""
+    default: object = NO_DEFAULT
+    """Its default, unless a `factory` computes that."""
+    factory: Callable[..., object] | None = None
+    factory_takes_record: bool = False
     other_names: tuple[str, ...] = ()
     """The further names under which it is read."""
     alias: str | None = None
     """The name under which programs in other languages get it, if that differs."""
+    metadata: Mapping[str, object] = dataclasses.field(default_factory=dict)
+    """That of a dataclass's field, such as its label."""
+
+    @property
+    def is_required(self) -> bool:
+        """Whether it has no default."""
+        return self.default is NO_DEFAULT and self.factory is None
+
+    def default_for(self, record: object) -> object:
+        """Returns its default in a record, unless it `is_required`."""
+        if self.factory is None:
+            return self.default
+        return self.factory(record) if self.factory_takes_record else self.factory()
 
 
-@cached_by_class
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ValidatedField(Field):
+    """A field as Pydantic validates it."""
+
+    info: FieldInfo
+    """Its bounds, validators and texts."""
+    paths: tuple[list[str | int], ...]
+    """The places in JSON that its aliases name."""
+    is_excluded: bool
+    """Whether the JSON of its model lacks it."""
+
+    def default_for(self, record: object) -> object:
+        return self.info.get_default(call_default_factory=True, validated_data=vars(record))
+
+
+def record_fields(cls: type) -> Mapping[str, Field]:
+    """Returns the fields of a dataclass, a model, an attrs class or a named tuple by name; else nothing."""
+    return _record_fields(cls, getattr(cls, "__pydantic_complete__", None) is True)
+
+
 def declared_fields(cls: type) -> Mapping[str, Field]:
-    """Returns the fields of a class by name; nothing unless it `has_declared_fields`."""
-    if not has_declared_fields(cls):
-        return {}
-    describe = _model_fields if is_pydantic_model(cls) else _attrs_fields if is_attrs_class(cls) else _dataclass_fields
-    return {field.name: field for field in describe(cls)}
+    """Returns the `record_fields` of a class that `has_declared_fields`; else nothing."""
+    return record_fields(cls) if has_declared_fields(cls) else {}
 
 
-def _model_fields(model: Any) -> Iterator[Field]:
-    for name, info in model.__pydantic_fields__.items():
-        default_for = None if info.is_required() else functools.partial(_model_default, info)
-        other_names = tuple(aliases_in(info))
-        yield Field(name, info.annotation, name, default_for, info.default_factory, other_names, _alias_of(name, info))
+def validated_fields(cls: type) -> Mapping[str, ValidatedField]:
+    """Returns the fields of a class that `is_validated`, including the `InitVar`s of a dataclass; else nothing."""
+    return _validated_fields(cls, getattr(cls, "__pydantic_complete__", None) is True)
 
 
-def _model_default(info: Any, model: object) -> object:
-    return info.get_default(call_default_factory=True, validated_data=vars(model))
+def required_keys(typed_dict: type, hints: Mapping[str, object]) -> list[str]:
+    """Returns those of a TypedDict. The class itself misses the qualifiers in annotations that are texts."""
+    listed = vars(typed_dict)["__required_keys__"]
+    qualifiers = {name: get_origin(hint) for name, hint in hints.items()}
+    return [name for name, it in qualifiers.items() if it is Required or (name in listed and it is not NotRequired)]
 
 
-def _alias_of(name: str, info: object) -> str | None:
-    alias: str | None = getattr(info, "serialization_alias", None)
-    return None if alias == name else alias
+@functools.lru_cache(maxsize=4096)
+def _record_fields(cls: type, _is_complete: bool) -> Mapping[str, Field]:
+    """Pydantic replaces the fields of a class when it has resolved their annotations, so that is part of the key."""
+    if is_pydantic_model(cls):
+        return validated_fields(cls)
+    if is_attrs_class(cls):
+        return {field.name: field for field in _attrs_fields(cls)}
+    if dataclasses.is_dataclass(cls):
+        return {field.name: field for field in _dataclass_fields(cls)}
+    return {field.name: field for field in _tuple_fields(cls)} if is_named_tuple(cls) else {}
+
+
+@functools.lru_cache(maxsize=4096)
+def _validated_fields(cls: type, _is_complete: bool) -> Mapping[str, ValidatedField]:
+    return {name: _validated_field(name, info) for name, info in getattr(cls, "__pydantic_fields__", {}).items()}
+
+
+def _validated_field(name: str, info: FieldInfo) -> ValidatedField:
+    read_as = info.validation_alias
+    choices: list[Any] = [] if read_as is None else getattr(read_as, "choices", [read_as])
+    return ValidatedField(
+        name=name,
+        annotation=info.annotation,
+        parameter=name,
+        default=NO_DEFAULT if info.is_required() or info.default_factory is not None else info.default,
+        factory=info.default_factory,
+        other_names=tuple(aliases_in(info)),
+        alias=None if info.serialization_alias == name else info.serialization_alias,
+        info=info,
+        paths=tuple([choice] if isinstance(choice, str) else list(choice.path) for choice in choices),
+        is_excluded=bool(info.exclude),
+    )
 
 
 def _dataclass_fields(cls: type) -> Iterator[Field]:
+    by_pydantic = validated_fields(cls)
     for field in dataclasses.fields(cls):
-        info = getattr(cls, "__pydantic_fields__", {}).get(field.name)
-        factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
-        has_default = factory is not None or field.default is not dataclasses.MISSING
+        validated = by_pydantic.get(field.name)
         yield Field(
-            field.name,
-            field.type,
+            name=field.name,
+            annotation=field.type,
             parameter=field.name if field.init else None,
-            default_for=functools.partial(_dataclass_default, field) if has_default else None,
-            factory=factory,
-            other_names=(*aliases_of(field), *aliases_in(info)),
-            alias=_alias_of(field.name, info),
+            default=NO_DEFAULT if field.default is dataclasses.MISSING else field.default,
+            factory=None if field.default_factory is dataclasses.MISSING else field.default_factory,
+            other_names=(*aliases_of(field), *(validated.other_names if validated else ())),
+            alias=validated.alias if validated else None,
+            metadata=field.metadata,
         )
 
 
-def _dataclass_default(field: dataclasses.Field[object], _record: object) -> object:
-    return field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+def _attrs_fields(cls: type) -> Iterator[Field]:
+    for field in getattr(cls, "__attrs_attrs__", ()):
+        has_factory = hasattr(field.default, "takes_self")
+        yield Field(
+            name=field.name,
+            annotation=field.type or Any,
+            parameter=(getattr(field, "alias", None) or field.name) if field.init else None,
+            default=NO_DEFAULT if has_factory or type(field.default).__name__ == "_Nothing" else field.default,
+            factory=field.default.factory if has_factory else None,
+            factory_takes_record=has_factory and field.default.takes_self,
+        )
 
 
-def _attrs_fields(cls: Any) -> Iterator[Field]:
-    for field in cls.__attrs_attrs__:
-        parameter = (getattr(field, "alias", None) or field.name) if field.init else None
-        is_required = type(field.default).__name__ == "_Nothing"
-        default_for = None if is_required else functools.partial(_attrs_default, field.default)
-        yield Field(field.name, field.type or Any, parameter, default_for, getattr(field.default, "factory", None))
-
-
-def _attrs_default(default: Any, record: object) -> object:
-    if not hasattr(default, "takes_self"):
-        return default
-    return default.factory(record) if default.takes_self else default.factory()
+def _tuple_fields(cls: type) -> Iterator[Field]:
+    defaults = getattr(cls, "_field_defaults", {})
+    names = getattr(cls, "_fields", ())
+    for name in names if isinstance(names, (tuple, list)) else ():  # a property has the names of one instance
+        yield Field(name=name, annotation=Any, parameter=name, default=defaults.get(name, NO_DEFAULT))
 
 
 def aliases_in(*metadata: object) -> list[str]:

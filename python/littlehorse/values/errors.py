@@ -1,16 +1,19 @@
-"""Rebuilds an exception without its constructor, and raises the error for a part of a value that has not arrived.
+"""Takes an exception apart, rebuilds it without its constructor, and refuses the use of a part that has not arrived.
 
-A raised exception (`durable/activation/exceptions.py`) and one that is passed as a value (`notes/exceptions.py`) have
-different stored forms. Both are built here.
+A raised exception (`raised/writer.py`) and one that is passed as a value (`notes/exceptions.py`) have different stored
+forms. Both get their classes, their text and their attributes here, and both are rebuilt here.
 """
 
 from __future__ import annotations
 
 import builtins
 import contextlib
+import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MemberDescriptorType
 from typing import NoReturn
+
+from littlehorse.text.class_names import class_names
 
 RECEIVED = "_lh_received"
 """Attribute of what has been rebuilt without its class: the JSON text of what it passes on about it."""
@@ -37,6 +40,34 @@ def refuse_use(reason: str) -> NoReturn:
     for end_run in run_enders:
         end_run(reason)
     raise MissingPart(reason)
+
+
+def original_classes(error: BaseException) -> list[str]:
+    """Returns the names of the class that an exception had when it was first raised, and of its bases."""
+    received = vars(error).get(RECEIVED)
+    return list(json.loads(received)[0]) if received else class_names(type(error))
+
+
+def shown_text(error: BaseException, show: Callable[[object], str] = str) -> str:
+    """Returns the text of an exception."""
+    try:
+        return show(error)
+    except Exception:  # `__str__` is code of the task's author; tracebacks have the same text then
+        return "<exception str() failed>"
+
+
+def state_of(value: object) -> dict[str, object]:
+    """Returns the attributes of an exception or of an object in it, including those of built-in classes."""
+    found = dict(vars(value)) if type(value).__dictoffset__ else {}
+    for cls in type(value).__mro__:
+        for name, slot in vars(cls).items():
+            if type(slot) is MemberDescriptorType and hasattr(value, name):
+                content = slot.__get__(value)
+                is_unset = cls.__module__ == "builtins" and (content is None or content is False)
+                found |= {} if is_unset else {name: content}
+    if isinstance(value, AttributeError):
+        found.pop("obj", None)  # Python attaches the whole object, which may have secrets
+    return {name: content for name, content in found.items() if isinstance(name, str) and name.isidentifier()}
 
 
 def stand_in_class(name: str, bases: tuple[type, ...], replaced: Iterable[str]) -> type:
@@ -75,7 +106,4 @@ def set_attributes(error: BaseException, attributes: Mapping[str, object]) -> No
 
 def has_text(error: BaseException, text: str) -> bool:
     """Returns whether a rebuilt exception has the text of the original."""
-    try:
-        return str(error) == text
-    except Exception:  # its `__str__` needs an attribute that has stayed behind
-        return False
+    return shown_text(error) == text

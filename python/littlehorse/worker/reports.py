@@ -17,6 +17,7 @@ from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskSt
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskError
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.text.truncation import truncate_text as truncate_text
 
 if TYPE_CHECKING:
     from littlehorse.worker.attempt import RunningAttempt
@@ -54,22 +55,6 @@ def is_refused_for_its_size(size: int, error: Exception) -> bool:
         return True
     code = getattr(error, "code", None)
     return callable(code) and code() is grpc.StatusCode.RESOURCE_EXHAUSTED and size > _REFUSED_BYTES_MIN
-
-
-def truncate_text(text: str, most_bytes: int) -> str:
-    """Truncates a text in the middle, and inserts a note with the number of omitted bytes."""
-    if len(text) * 4 <= most_bytes:  # UTF-8 has at most four bytes per character
-        return text
-    return truncate_bytes(text.encode(), most_bytes)
-
-
-def truncate_bytes(data: bytes | bytearray, most_bytes: int, omitted: int = 0) -> str:
-    """Does the same for UTF-8, of whose middle `omitted` bytes have been dropped before."""
-    if (size := len(data) + omitted) <= most_bytes:
-        return data.decode()
-    half = most_bytes // 2
-    note = f"\n[... {size - 2 * half:,} of {size:,} bytes are left out here ...]\n"
-    return data[:half].decode(errors="ignore") + note + data[-half:].decode(errors="ignore")
 
 
 def text_limit(most_bytes: int, attempt_number: int) -> int:

@@ -12,7 +12,7 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.machine.starts import FailedCall, is_library
 from littlehorse.durable.state import tracebacks
-from littlehorse.worker.calling.exception_data import text_of
+from littlehorse.values.raised.writer import text_of
 
 _FAILED_CALLS_MAX = 500
 """Number of failed calls that one activation reports. With their texts, they fit into the trace that is stored."""

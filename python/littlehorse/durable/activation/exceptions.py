@@ -38,16 +38,22 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.integrations import LIBRARIES
 from littlehorse.model import VariableValue
 from littlehorse.text.class_names import loaded_class
-from littlehorse.values.classes import former_names, is_installed, is_library_module
+from littlehorse.values.classes import (
+    former_names,
+    is_installed,
+    is_library_module,
+    is_record_type,
+    record_fields,
+)
 from littlehorse.values.compat.contents import caught_content
-from littlehorse.values.errors import LINKS, TEXT, has_text, new_exception, run_enders, set_attributes
+from littlehorse.values.errors import LINKS, RECEIVED, TEXT, has_text, new_exception, run_enders, set_attributes
 from littlehorse.values.notes.exceptions import exception_builders
 from littlehorse.values.notes.responses import WITHHELD_PATH, url_text
 from littlehorse.values.notes.stand_ins import BASES, stand_in
+from littlehorse.values.raised.library_objects import RESPONSE_MARK
+from littlehorse.values.raised.writer import CONTAINERS, MISSING, SELF, TEXT_FORMS
 from littlehorse.values.registry import form_named
 from littlehorse.values.registry.hooks import UnsupportedLibrary, load_library
-from littlehorse.worker.calling.exception_data import CONTAINERS, MISSING, RECEIVED, SELF, TEXT_FORMS, is_record
-from littlehorse.worker.calling.exception_libraries import RESPONSE_MARK
 
 _ALWAYS_KNOWN = {
     class_name(cls): cls for cls in (*vars(builtins).values(), LHTaskException, CancelledError) if isinstance(cls, type)
@@ -137,7 +143,7 @@ def _own_fields(cls: type, attributes: dict[str, object]) -> dict[str, object]:
     found |= {name: value for name, value in attributes.items() if name not in renamed}
     if cls.__dictoffset__ and not hasattr(cls, "__pydantic_fields_set__"):
         return found
-    model_fields = getattr(cls, "model_fields", ())
+    model_fields = record_fields(cls)
     return {name: value for name, value in found.items() if hasattr(cls, name) or name in model_fields}
 
 
@@ -147,7 +153,7 @@ def _most_specific(classes: list[type]) -> tuple[type, ...]:
 
 
 class ExceptionReader:
-    """Reads the forms of `exception_data.py`. No constructor runs."""
+    """Reads the forms of `values/raised/writer.py`. No constructor runs."""
 
     def __init__(self, program: Program) -> None:
         self._program = program
@@ -298,9 +304,13 @@ class ExceptionReader:
         return _copy(MISSING, what)
 
     def _object(self, cls: Any, attributes: dict[str, object], part: object, what: str) -> object:
-        if cls is not None and issubclass(cls, tuple) and is_record(cls):
-            return tuple.__new__(cls, map(attributes.__getitem__, cls._fields))
-        if cls is None or (is_installed(cls) and not is_record(cls)) or self._program.shape_of(cls) is not INSTANCE:
+        if cls is not None and issubclass(cls, tuple) and is_record_type(cls):
+            return tuple.__new__(cls, map(attributes.__getitem__, record_fields(cls)))
+        if (
+            cls is None
+            or (is_installed(cls) and not is_record_type(cls))
+            or self._program.shape_of(cls) is not INSTANCE
+        ):
             copy = _copy(part, what, **{name: value for name, value in attributes.items() if not name.startswith("_")})
             return response_copy(vars(copy)) if RESPONSE_MARK in attributes else copy
         assert INSTANCE.fill is not None

@@ -22,7 +22,7 @@ from littlehorse.durable.machine.futures import Task
 from littlehorse.durable.machine.operations import CHILD, TASK
 from littlehorse.durable.machine.scope import scope
 from littlehorse.utils import sendable
-from littlehorse.worker.calling.exception_data import text_of
+from littlehorse.values.raised.writer import text_of
 
 Holds = Mapping[int, HandlerFailure]
 """The failures that an activation must hold, by the numbers of their operations or paused branches."""

@@ -18,13 +18,13 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.placeholders import Lost
 from littlehorse.model import VariableValue
-from littlehorse.values.classes import is_installed
+from littlehorse.values.classes import is_installed, is_record_type
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.messages import passed_form
 from littlehorse.values.notes.records import is_record_class
 from littlehorse.values.notes.stand_ins import StandIn, base_value, object_stand_in
-from littlehorse.worker.calling.exception_data import is_record, text_of
+from littlehorse.values.raised.writer import text_of
 
 _DEPTH_MAX = 32
 _COLLECTIONS = (list, tuple, collections.deque, set, frozenset)
@@ -107,9 +107,9 @@ class _Rendering:
             if is_installed(cls) and not is_record_class(cls) and data is getattr(value, "__dict__", None):
                 return object_stand_in(value)
         except Exception as error:  # it has no attributes, or the serializer of a model has failed
-            _log_description(cls.__name__, type(error).__name__, is_record(cls))
+            _log_description(cls.__name__, type(error).__name__, is_record_type(cls))
             return f"<{cls.__name__}>"
-        is_plain = isinstance(data, dict) and not is_record(cls)
+        is_plain = isinstance(data, dict) and not is_record_type(cls)
         return {name: each for name, each in data.items() if not name.startswith("_")} if is_plain else data
 
 

@@ -12,7 +12,7 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.utils import sendable
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.values.passing.sending import send_for_display
-from littlehorse.worker.calling.exception_data import classes_of, text_of
+from littlehorse.values.raised.writer import classes_of, text_of
 
 UNREADABLE = "_lh_unreadable"
 """Attribute of an exception from reading an event or a result: the number of its operation (03/E-1352, E-1373)."""

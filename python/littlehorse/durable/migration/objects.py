@@ -27,8 +27,8 @@ from littlehorse.durable.migration.versions import Version
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.durable.state.shapes import flat, pairs
 from littlehorse.values.classes import aliases_of
+from littlehorse.values.errors import RECEIVED
 from littlehorse.values.schemas.comparison import reused_names
-from littlehorse.worker.calling.exception_data import RECEIVED
 
 _CONSTRUCTORS = ("__init__", "__post_init__", "model_post_init")
 _GIVEN = "__pydantic_fields_set__"

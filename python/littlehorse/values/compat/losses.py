@@ -12,6 +12,7 @@ from decimal import Decimal
 from enum import Enum
 from typing import Any, Literal, get_args, get_origin
 
+from littlehorse.values.classes import validated_fields
 from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS
 from littlehorse.values.converter.json_values import is_pydantic_model, is_record
 from littlehorse.values.converter.reflection import (
@@ -106,7 +107,7 @@ def _annotations_of_part(members: Sequence[Any], step: Step) -> list[Any]:
         if is_typeddict(member):
             found.append(str if key is MEMBER else hints_of(member).get(key, Any))
         elif is_named_tuple(member) and isinstance(key, int):
-            found.append(row_of(member)[member._fields[key]])
+            found.append(list(row_of(member).values())[key])
         elif isinstance(owner, Mapping):
             found += arguments[:1] if key is MEMBER else arguments[1:]
         elif (container := container_of(member)) and container.is_row and isinstance(key, int):
@@ -194,11 +195,11 @@ def _unwritten(step: Step) -> str | None:
         return None
     if step.key in cls.__private_attributes__:
         return "private attributes are not written: use an ordinary field"
-    if (field := cls.model_fields.get(step.key)) is None:
+    if (field := validated_fields(cls).get(str(step.key))) is None:
         return None
-    if field.exclude:
+    if field.is_excluded:
         return "excluded fields are not written: use an ordinary field"
-    is_renamed = field.serialization_alias not in (None, step.key, field.validation_alias)
+    is_renamed = field.alias not in (None, field.info.validation_alias)
     if is_renamed and cls.model_config.get("serialize_by_alias"):
         return "it writes the field by an alias that it cannot read: use `alias` for both"
     return None
@@ -210,7 +211,7 @@ def _own_code(step: Step) -> str | None:
     again = "a valid value again: convert in a function or a class method"
     if not is_pydantic_model(cls):
         return f"its constructor changes {again}" if has_own_constructor(cls) else None
-    own, marks = cls.__pydantic_decorators__, repr(cls.model_fields.get(step.key))
+    own, marks = cls.__pydantic_decorators__, repr(validated_fields(cls).get(str(step.key)))
     serializers = [each for each in own.field_serializers.values() if {step.key, "*"} & set(each.info.fields)]
     validators = [each for each in own.field_validators.values() if {step.key, "*"} & set(each.info.fields)]
     causes = []

@@ -18,6 +18,7 @@ from typing import Any, Literal, get_args, get_origin
 from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.classes import record_fields
 from littlehorse.values.compiled.source import Source
 from littlehorse.values.compiled.unset_fields import items_note, record_note
 from littlehorse.values.converter.json_values import is_pydantic_model
@@ -123,7 +124,7 @@ def _is_plain_dataclass(cls: object) -> bool:
         return False
     if "__init__" not in vars(cls) or has_validators(cls) or has_own_methods(cls):
         return False
-    fields = dataclasses.fields(cls)
+    fields = record_fields(cls).values()
     for base in cls.__mro__[:-1]:
         is_frozen = getattr(vars(base).get("__dataclass_params__"), "frozen", False)
         if "__setattr__" in vars(base) and not is_frozen:
@@ -131,7 +132,7 @@ def _is_plain_dataclass(cls: object) -> bool:
         members = [type(vars(base).get(field.name)) for field in fields]
         if any(hasattr(member, "__get__") and member is not MemberDescriptorType for member in members):
             return False
-    return all(field.init and not field.metadata and field.name in field_annotations(cls) for field in fields)
+    return all(field.parameter and not field.metadata and field.name in field_annotations(cls) for field in fields)
 
 
 def choices_of(annotation: object) -> list[Any]:
@@ -274,7 +275,7 @@ class Checks:
         source = self._source
         if not self._enter_record(cls, name):
             return None
-        fields = dataclasses.fields(cls)
+        fields = record_fields(cls).values()
         if cls.__dictoffset__:
             source.require(f"len({name}.__dict__) == {len(fields)}")
         notes = {}
@@ -359,7 +360,7 @@ class Checks:
         for field_name, field in inner["fields"].items():
             notes[field_name] = self._schema(field, source.assign(f"{fields}[{field_name!r}]"))
         self._enclosing.pop()
-        optional = [field_name for field_name, field in cls.__pydantic_fields__.items() if not field.is_required()]
+        optional = [declared.name for declared in record_fields(cls).values() if not declared.is_required]
         return record_note(source, name, optional, notes)
 
     def _union(self, schema: CoreSchema, name: str) -> NoteVariable:

@@ -15,7 +15,14 @@ from typing import Any, TypeVar, get_args, get_origin
 from littlehorse.lh_struct import fields_of, is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
-from littlehorse.values.classes import aliases_in, aliases_of
+from littlehorse.values.classes import (
+    Field,
+    aliases_in,
+    is_validated,
+    record_fields,
+    required_keys,
+    validated_fields,
+)
 from littlehorse.values.converter.codec import (
     TEXTS,
     BytesCodec,
@@ -151,7 +158,7 @@ class CodecBuilder:
 
     def _named_tuple(self, kind: Any) -> TypeCodec:
         """Returns the codec of a NamedTuple, which is represented by an array, as in other JSON libraries."""
-        required = len(kind._fields) - len(kind._field_defaults)
+        required = sum(field.is_required for field in record_fields(kind).values())
         codec = self._classes[kind] = TupleCodec(kind, [], required)
         codec.elements += [self._field(name, each) for name, each in row_of(kind).items()]
         return codec
@@ -159,7 +166,10 @@ class CodecBuilder:
     def _with_fields(self, plain: object, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
         """Adds the fields of a class after registering its codec, because fields may refer to the class itself."""
         self._classes[plain] = codec
-        for name, annotation in self._field_annotations(codec.kind).items():
+        hints = self._field_annotations(codec.kind)
+        if is_typeddict(codec.kind):
+            codec.required = frozenset(required_keys(codec.kind, hints))
+        for name, annotation in hints.items():
             codec.fields[name] = self._record_field(codec, name, substitute(annotation, type_arguments))
         return codec
 
@@ -172,11 +182,7 @@ class CodecBuilder:
         """Returns the names of the fields that are converted, in order."""
         if is_lh_struct(kind):
             return [field.python_name for field in fields_of(kind)]
-        if is_pydantic_model(kind):
-            return list(kind.model_fields)
-        if is_typeddict(kind):
-            return list(hints)
-        return [field.name for field in dataclasses.fields(kind)]
+        return list(hints if is_typeddict(kind) else record_fields(kind))
 
     def _record_field(self, codec: ObjectCodec, name: str, annotation: object) -> TypeCodec:
         has_own_rules = isinstance(codec, (PydanticCodec, StructCodec))
@@ -236,17 +242,16 @@ def substitute(annotation: Any, known: dict[Any, Any]) -> Any:
 def _record(kind: Any) -> RecordCodec:
     """Returns the codec of a dataclass or a TypedDict, without its fields."""
     if is_typeddict(kind):
-        record = RecordCodec(kind, dict, keeps_unknown=True)
-        record.required = kind.__required_keys__
-        return record
-    fields = dataclasses.fields(kind)
-    init_fields = [field.name for field in fields if field.init]
-    computed = [field.name for field in fields if not field.init]
+        return RecordCodec(kind, dict, keeps_unknown=True)
+    fields = record_fields(kind).values()
+    init_fields = [field.name for field in fields if field.parameter]
+    computed = [field.name for field in fields if not field.parameter]
     parameters = inspect.signature(kind).parameters.values()
     needed = frozenset(each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC)
-    validated = getattr(kind, "__pydantic_fields__", None)
-    if validated is not None:  # its signature has the aliases
-        needed = frozenset(name for name in init_fields if name in validated and validated[name].is_required())
+    if has_validator := is_validated(kind):  # its signature has the aliases
+        needed = frozenset(
+            name for name, it in validated_fields(kind).items() if it.is_required and name in init_fields
+        )
     if unknown := needed - set(init_fields):
         raise UnsupportedAnnotation(
             f"Type {kind} not supported: its constructor needs {sorted(unknown)}, which is not a field"
@@ -257,7 +262,7 @@ def _record(kind: Any) -> RecordCodec:
 
     def make(values: dict[str, Any]) -> Any:
         arguments = nulls | {name: values[name] for name in init_fields if name in values}
-        instance = kind(**arguments) if validated is None else _validated_by_names(kind, arguments)
+        instance = _validated_by_names(kind, arguments) if has_validator else kind(**arguments)
         for name in computed:
             if name in values:
                 object.__setattr__(instance, name, values[name])  # works for frozen dataclasses, too
@@ -277,10 +282,10 @@ def _validated_by_names(kind: Any, arguments: dict[str, Any]) -> Any:
     return kind.__pydantic_validator__.validate_python(given, self_instance=instance, by_alias=False, by_name=True)
 
 
-def all_aliases_of(kind: object, field: dataclasses.Field[Any]) -> list[str]:
+def all_aliases_of(kind: object, field: Field) -> list[str]:
     """Returns the former names of a field of a dataclass, and those from Pydantic's `Field`."""
     metadata = getattr(field_annotations(kind).get(field.name), "__metadata__", ())
-    return [*aliases_of(field), *aliases_in(getattr(kind, "__pydantic_fields__", {}).get(field.name), *metadata)]
+    return [*field.other_names, *aliases_in(*metadata)]
 
 
 def _is_optional(annotation: object) -> bool:

@@ -19,6 +19,7 @@ from google.protobuf.json_format import MessageToDict
 
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.values.classes import is_pydantic_model as is_pydantic_model
+from littlehorse.values.classes import record_fields
 
 _DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 _LONG_NUMBER = b"0" * 19
@@ -130,7 +131,7 @@ def _step_of(cls: type) -> Callable[[Any], Any]:
     if is_pydantic_model(cls):
         return lambda value: value.model_dump(mode="json", round_trip=True)
     if dataclasses.is_dataclass(cls):
-        names = [field.name for field in dataclasses.fields(cls)]
+        names = list(record_fields(cls))
         return lambda value: {name: getattr(value, name) for name in names}
     return _attributes
 

@@ -14,7 +14,7 @@ from littlehorse.lh_struct import deserialize_struct, get_struct_def_name
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import StructDefId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.values.classes import aliases_in
+from littlehorse.values.classes import record_fields
 from littlehorse.values.converter.codec import (
     ChoiceCodec,
     TypeCodec,
@@ -121,8 +121,9 @@ class PydanticCodec(ObjectCodec):
         super().__init__(kind)
         self.definition = definition
         self._read = kind.model_validate_json
-        self.required = frozenset(name for name, field in kind.model_fields.items() if field.is_required())
-        self.aliases = {alias: name for name, field in kind.model_fields.items() for alias in aliases_in(field)}
+        fields = record_fields(kind).values()
+        self.required = frozenset(field.name for field in fields if field.is_required)
+        self.aliases = {alias: field.name for field in fields for alias in field.other_names}
 
     def read(self, value: VariableValue) -> Any:
         text = value.json_obj
@@ -166,7 +167,7 @@ def _checked_schema(kind: Any) -> dict[str, Any]:
     try:
         schema = schema_of(kind)
     except PydanticUserError as error:
-        for name, field in kind.model_fields.items():
+        for name, field in record_fields(kind).items():
             try:
                 schema_of(field.annotation)
             except PydanticUserError:

@@ -13,6 +13,7 @@ from littlehorse.integrations import FAKE_DATES_MODULE
 from littlehorse.utils import unwrap_annotation
 from littlehorse.values.classes import is_named_tuple as is_named_tuple
 from littlehorse.values.classes import is_typeddict as is_typeddict
+from littlehorse.values.classes import record_fields
 from littlehorse.values.converter.codec import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import is_pydantic_model
 
@@ -99,17 +100,17 @@ def hints_of(kind: type) -> dict[str, Any]:
         ) from error
 
 
-def row_of(named_tuple: Any) -> dict[str, Any]:
+def row_of(named_tuple: type) -> dict[str, Any]:
     """Returns the annotations of all fields of a named tuple. Raises as `hints_of`."""
     hints = hints_of(named_tuple)
-    return {name: hints.get(name, Any) for name in named_tuple._fields}
+    return {name: hints.get(name, Any) for name in record_fields(named_tuple)}
 
 
 @functools.lru_cache(maxsize=1024)
 def field_annotations(cls: Any) -> dict[str, Any]:
     """Returns the annotations of the fields of a record; none if it is no record, or if they cannot be resolved."""
     if is_pydantic_model(cls):
-        return {name: field.annotation for name, field in cls.model_fields.items()}
+        return {name: field.annotation for name, field in record_fields(cls).items()}
     try:
         return hints_of(cls) if isinstance(cls, type) and dataclasses.is_dataclass(cls) else {}
     except UnsupportedAnnotation:  # the converter reports it, unless the dataclass is a part of a model

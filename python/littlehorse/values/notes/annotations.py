@@ -32,6 +32,7 @@ from littlehorse.values.classes import (
     is_base_model,
     is_declarative_class,
     is_root_model,
+    validated_fields,
 )
 from littlehorse.values.converter.codec import TypeCodec, UnsupportedAnnotation, ValueMismatch
 from littlehorse.values.converter.codec_builder import ANYTHING, CodecBuilder, substitute, type_arguments_of
@@ -274,11 +275,11 @@ class _Builder(CodecBuilder):
             written_as = schema_annotation(kind, dict)
             codec.definition = self.codec(written_as).definition
             codec.stands_alone = written_as is not Any
-        for name, field in kind.model_fields.items():
+        for name, field in validated_fields(kind).items():
             try:
-                codec.fields[name] = self._field(name, field.rebuild_annotation())
+                codec.fields[name] = self._field(name, field.info.rebuild_annotation())
             except UnsupportedAnnotation:
-                if field.is_required() and schema_annotation(kind, None) is None:
+                if field.is_required and schema_annotation(kind, None) is None:
                     raise
                 codec.fields[name] = ANYTHING
         return codec

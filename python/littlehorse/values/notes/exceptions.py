@@ -14,7 +14,7 @@ from enum import Enum
 from types import NoneType
 from typing import Any
 
-from littlehorse.text.class_names import class_name, loaded_class
+from littlehorse.text.class_names import loaded_class
 from littlehorse.values import errors
 from littlehorse.values.classes import (
     has_declared_fields,
@@ -27,7 +27,6 @@ from littlehorse.values.registry.forms import TypeForm, add_form, form_of
 exception_builders: list[Callable[[list[str], str, dict[str, Any]], BaseException | None]] = []
 """Functions that take precedence over `_rebuild`, such as one with the classes of the version that is executed."""
 
-_OS_ATTRIBUTES = ("errno", "strerror", "filename", "filename2")
 _DEPTH_MAX = 8
 """Nesting from which an attribute stays behind. It also ends the walk through one that contains itself."""
 
@@ -48,26 +47,18 @@ def _is_data(value: Any, depth: int = 0) -> bool:
     return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)
 
 
-def _class_names(error: BaseException) -> list[str]:
-    if RECEIVED in vars(error):
-        return list(json.loads(vars(error)[RECEIVED])[0])
-    return [class_name(cls) for cls in type(error).__mro__ if issubclass(cls, BaseException)]
-
-
 def _data(error: BaseException) -> dict[str, Any]:
-    return {"type": _class_names(error)[0], "message": str(error)}
+    return {"type": errors.original_classes(error)[0], "message": errors.shown_text(error)}
 
 
 def _details(error: BaseException) -> list[Any]:
-    own = dict(vars(error))
-    if isinstance(error, OSError):
-        own |= {name: getattr(error, name) for name in _OS_ATTRIBUTES if getattr(error, name) is not None}
+    own = errors.state_of(error)
     attributes = {name: value for name, value in own.items() if not name.startswith("_") and _is_data(value)}
     if isinstance(error, BaseExceptionGroup):
         attributes |= {"message": error.message, "exceptions": list(error.exceptions)}
     else:
-        attributes["args"] = error.args if _is_data(error.args) else (str(error),)
-    return [_class_names(error)[1:], attributes]
+        attributes["args"] = error.args if _is_data(error.args) else (errors.shown_text(error),)
+    return [errors.original_classes(error)[1:], attributes]
 
 
 _stand_in_class = functools.lru_cache(maxsize=1024)(errors.stand_in_class)

@@ -179,7 +179,7 @@ def add_missing_defaults(record: object) -> None:
         has_value = name in record.__dict__ if is_model else hasattr(record, name)
         if has_value or (is_row_class(cls) and name in orm().expired_columns(record)):
             continue
-        if field.default_for is not None:
+        if not field.is_required:
             set_field(record, name, field.default_for(record))
 
 
@@ -218,7 +218,7 @@ def require_valid(record: Any, unchecked: Collection[str]) -> None:
 
 def _is_unset_default(model: Any, name: str) -> bool:
     field = declared_fields(type(model)).get(name)
-    if field is None or field.default_for is None or name in model.__pydantic_fields_set__:
+    if field is None or field.is_required or name in model.__pydantic_fields_set__:
         return False
     default = field.default_for(model)
     return type(default) is type(model.__dict__[name]) and default == model.__dict__[name]

@@ -21,6 +21,7 @@ from littlehorse.values.classes import (
     is_root_model,
     is_row_class,
     origin_of,
+    record_fields,
 )
 from littlehorse.values.converter import TypeCodec, ValueMismatch
 from littlehorse.values.converter.codec_builder import ANYTHING
@@ -262,8 +263,10 @@ class _Restorer:
         items = [self._part(inner_note, inner, index) for index, (inner_note, inner) in enumerate(parts)]
         if not is_named_tuple(cls):
             return cls(items)
-        defaults = [cls._field_defaults[name] for name in cls._fields[count:]]
-        return tuple.__new__(cls, [*items, *defaults][: len(cls._fields)])
+        fields = list(record_fields(cls).values())
+        if missing := [field.name for field in fields[count:] if field.is_required]:
+            raise ValueMismatch(f"{cls.__qualname__} needs {', '.join(missing)}, which the data does not have")
+        return tuple.__new__(cls, [*items[: len(fields)], *(field.default for field in fields[count:])])
 
     def _mapping(self, cls: object, note: dict[str, Any], part: Part) -> Any:
         key_codec = part.key_codec()

@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Any, get_args, get_origin
 
 from littlehorse.lh_struct import is_lh_struct
+from littlehorse.values.classes import is_root_model, record_fields, validated_fields
 from littlehorse.values.converter import UnsupportedAnnotation, codec_for
 from littlehorse.values.converter.json_values import TEXT_WRITERS, is_pydantic_model
 from littlehorse.values.converter.reflection import (
@@ -122,7 +123,7 @@ def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
         return Type(Kind.ROW, tuple(type_of(each, (*enclosing, cls)) for each in row_of(cls).values()), cls)
     if is_lh_struct(cls):
         return Type(Kind.ANY, cls=cls)
-    if getattr(cls, "__pydantic_root_model__", False):
+    if is_root_model(cls):
         codec_for(cls)  # refuses one that is neither a list nor an object
         return Type(Kind.ANY, cls=cls)
     if is_pydantic_model(cls) or dataclasses.is_dataclass(cls):
@@ -143,13 +144,13 @@ def fields_of(cls: Any) -> dict[str, Type]:
     codec_for(cls)
     hints = hints_of(cls)
     if not is_pydantic_model(cls):
-        return {field.name: type_of(hints[field.name]) for field in dataclasses.fields(cls)}
+        return {name: type_of(hints[name]) for name in record_fields(cls)}
     decorators, config = cls.__pydantic_decorators__, cls.model_config
     options = ("serialize_by_alias", "use_enum_values", "json_encoders", "ser_json_timedelta", "ser_json_temporal")
     has_own_form = decorators.field_serializers or decorators.model_serializers or any(map(config.get, options))
     return {
-        name: ANY if has_own_form or field.exclude else _model_field(hints[name])
-        for name, field in cls.model_fields.items()
+        name: ANY if has_own_form or field.is_excluded else _model_field(hints[name])
+        for name, field in validated_fields(cls).items()
     }
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.values.classes import is_named_tuple
 from littlehorse.values.converter import TypeCodec, UnsupportedAnnotation, codec_for
 from littlehorse.values.converter.codec import JsonCodec
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
@@ -55,7 +56,7 @@ def _with_numbers(value: object, codec: TypeCodec | None) -> Any:
         return value if all(entries[key] is it for key, it in value.items()) else entries
     if not isinstance(value, (list, tuple, set, frozenset)):
         return value
-    members = [_codec(type(value))] if hasattr(value, "_fields") else members
+    members = [_codec(type(value))] if is_named_tuple(type(value)) else members
     row = next((it for it in members if isinstance(it, (ListCodec, TupleCodec))), None)
     codecs, item = dict(enumerate(getattr(row, "elements", ()))), getattr(row, "element", None)
     items = [_with_numbers(it, codecs.get(position, item)) for position, it in enumerate(value)]

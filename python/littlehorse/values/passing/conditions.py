@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from inspect import Parameter
 from typing import Any, get_args, get_origin
 
+from littlehorse.values.classes import NO_DEFAULT, record_fields
 from littlehorse.values.converter import UnsupportedAnnotation, ValueMismatch
 from littlehorse.values.converter.reflection import (
     container_of,
@@ -189,9 +190,9 @@ def _check_fields(checks: dict[Any, Check], value: object) -> None:
             _check_part(check, part, name)
 
 
-def _default_of(record: object, name: object) -> Any:
-    field = getattr(record, "__dataclass_fields__", {}).get(name)
-    return getattr(record, "_field_defaults", {}).get(name) if field is None else field.default
+def _default_of(record: object, name: object) -> object:
+    field = record_fields(type(record)).get(str(name))
+    return NO_DEFAULT if field is None else field.default
 
 
 def _is_default(value: object, default: object) -> bool:

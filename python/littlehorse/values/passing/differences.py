@@ -11,7 +11,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from littlehorse.lh_struct import is_lh_struct
-from littlehorse.values.classes import origin_of
+from littlehorse.values.classes import origin_of, record_fields
 from littlehorse.values.converter.json_values import is_pydantic_model
 
 SEQUENCES = (list, tuple, deque)
@@ -96,10 +96,8 @@ def _zone(value: datetime | time) -> object:
 @functools.lru_cache(maxsize=1024)
 def field_names(cls: Any) -> tuple[str, ...] | None:
     """Returns the fields of a dataclass or a pydantic model; None for any other class."""
-    if is_pydantic_model(cls):
-        return tuple(cls.model_fields)
     is_dataclass = dataclasses.is_dataclass(cls) and not is_lh_struct(cls)
-    return tuple(field.name for field in dataclasses.fields(cls)) if is_dataclass else None
+    return tuple(record_fields(cls)) if is_dataclass or is_pydantic_model(cls) else None
 
 
 def _attributes(before: object, after: object, names: Iterable[str]) -> Iterator[tuple[str, Any, Any]]:

@@ -52,5 +52,5 @@ def _omitted(data: dict[str, Any], record: object) -> Iterator[tuple[str, object
     """Yields the fields that a factory has filled, with the result of another call."""
     given = {*data, *getattr(record, "__pydantic_fields_set__", ())}
     for name, field in declared_fields(type(record)).items():
-        if field.factory and field.default_for and field.parameter and name not in given:
+        if field.factory and field.parameter and name not in given:
             yield name, field.default_for(record)

@@ -11,7 +11,7 @@ from inspect import Signature
 from typing import Any
 
 from littlehorse.lh_struct import is_lh_struct
-from littlehorse.values.classes import declared_fields, is_root_model
+from littlehorse.values.classes import declared_fields, is_root_model, validated_fields
 from littlehorse.values.converter import TypeCodec
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.records import ObjectCodec
@@ -99,8 +99,7 @@ def _has_fixed_places(cls: type) -> bool:
     if (decorators := getattr(cls, "__pydantic_decorators__", None)) is None:
         return not is_lh_struct(cls)
     validators = (*decorators.model_validators.values(), *decorators.root_validators.values())
-    aliases = (field.validation_alias for field in vars(cls).get("__pydantic_fields__", {}).values())
-    has_alias_path = any(hasattr(choice, "path") for alias in aliases for choice in getattr(alias, "choices", [alias]))
+    has_alias_path = any(len(field.paths) > len(field.other_names) for field in validated_fields(cls).values())
     has_own_shape = decorators.model_serializers or any(validator.info.mode != "after" for validator in validators)
     return not (
         has_own_shape or has_alias_path or is_root_model(cls) or getattr(cls, "__pydantic_custom_init__", False)

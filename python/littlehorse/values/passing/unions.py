@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Any, get_args, get_origin
 
+from littlehorse.values.classes import validated_fields
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.codec_builder import SEPARATE_MEMBERS
 from littlehorse.values.converter.json_values import is_pydantic_model
@@ -99,5 +100,5 @@ def _form(cls: Any) -> object:
     if not is_pydantic_model(cls):
         return field_annotations(cls) or None
     return cls.model_config, {
-        name: (field.annotation, field.metadata, field.validation_alias) for name, field in cls.model_fields.items()
+        name: (field.annotation, field.info.metadata, field.paths) for name, field in validated_fields(cls).items()
     }

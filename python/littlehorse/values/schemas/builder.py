@@ -16,12 +16,23 @@ import typing
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import STRICT, Enum, Flag
-from inspect import Parameter
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
 from littlehorse.lh_struct import is_lh_struct
-from littlehorse.values.classes import is_base_model, is_declarative_class
+from littlehorse.values.classes import (
+    NO_DEFAULT,
+    Field,
+    ValidatedField,
+    is_attrs_class,
+    is_base_model,
+    is_declarative_class,
+    is_root_model,
+    is_validated,
+    record_fields,
+    required_keys,
+    validated_fields,
+)
 from littlehorse.values.converter import UnsupportedAnnotation, json_text
 from littlehorse.values.converter.codec_builder import all_aliases_of
 from littlehorse.values.converter.json_schema import (
@@ -83,7 +94,6 @@ _PYDANTIC_TYPES: dict[str, Schema] = {
     **dict.fromkeys(("AnyHttpUrl", "AnyUrl", "EmailStr", "HttpUrl"), _SINGLE[str]),
 }
 _EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
-_NO_DEFAULT = Parameter.empty
 
 
 class SchemaBuilder:
@@ -130,7 +140,7 @@ class SchemaBuilder:
         schema = self._annotated(annotation, metadata)
         if default is None and not self._config and not _allows_null(schema):
             schema = {"anyOf": [schema, {"type": "null"}]}
-        if default is _NO_DEFAULT or not self._has_defaults:
+        if default is NO_DEFAULT or not self._has_defaults:
             return schema
         try:
             return schema | {"default": json.loads(json_text(default))}
@@ -200,7 +210,7 @@ class SchemaBuilder:
             return {}
         if cls not in self._names:
             try:
-                hints = {} if hasattr(cls, "__pydantic_fields__") else hints_of(cls)
+                hints = {} if is_validated(cls) else hints_of(cls)
             except UnsupportedAnnotation:  # only the model around it can resolve them
                 return {}
             name = re.sub("[^A-Za-z0-9_]", "_", cls.__name__)
@@ -210,7 +220,7 @@ class SchemaBuilder:
         return {"$ref": f"#/$defs/{self._names[cls]}"}
 
     def _definition(self, cls: Any, hints: dict[str, Any]) -> Schema:
-        if hasattr(cls, "__pydantic_fields__"):
+        if is_validated(cls):
             outer = self._config
             self._config = {"title": "", **getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))}
             try:
@@ -219,40 +229,33 @@ class SchemaBuilder:
                 self._config = outer
         if is_named_tuple(cls):
             row = row_of(cls)
-            return self._row(list(row.values()), len(row) - len(cls._field_defaults)) | {FIELDS: list(row)}
+            required = sum(field.is_required for field in record_fields(cls).values())
+            return self._row(list(row.values()), required) | {FIELDS: list(row)}
         return self._typed_dict(cls, hints) if is_typeddict(cls) else self._dataclass(cls, hints)
 
     def _typed_dict(self, cls: Any, hints: dict[str, Any]) -> Schema:
-        # `__required_keys__` misses qualifiers in annotations that are strings.
-        required = [
-            name
-            for name, hint in hints.items()
-            if get_origin(hint) is typing.Required
-            or (name in cls.__required_keys__ and get_origin(hint) is not typing.NotRequired)
-        ]
+        required = required_keys(cls, hints)
         schema = _record({name: self.schema(each) for name, each in hints.items()}, required)
         return schema | ({PARTIAL: True} if len(required) < len(hints) else {})
 
-    def _dataclass(self, cls: Any, hints: dict[str, Any]) -> Schema:
+    def _dataclass(self, cls: type, hints: dict[str, object]) -> Schema:
         properties, required = dict[str, Schema](), []
-        for each in dataclasses.fields(cls):
-            has_value, factory = each.default is not dataclasses.MISSING, each.default_factory
-            default = _default(each.default if has_value else _NO_DEFAULT, factory)
-            default = _NO_DEFAULT if each.name in settings_in(cls) else default
-            texts = notes(*(each.metadata.get(name) for name in ("label", "description", "multiline")))
+        for name, field in record_fields(cls).items():
+            default = NO_DEFAULT if name in settings_in(cls) else _fixed_default(field)
+            texts = notes(*(field.metadata.get(key) for key in ("label", "description", "multiline")))
             if is_field_info(default):  # only a model around the class reads it
-                properties[each.name] = {}
+                properties[name] = {}
                 continue
-            schema = self.field(hints[each.name], default) | texts
-            properties[each.name] = {key: it for key, it in schema.items() if each.init or key != "default"}
-            aliases = [[it] for it in all_aliases_of(cls, each)]
-            properties[each.name] |= {ALIASES: aliases} if aliases else {}
-            properties[each.name] |= {} if each.init else {"readOnly": True}
-            required += [each.name] if each.init and not has_value and factory is dataclasses.MISSING else []
+            schema = self.field(hints[name], default) | texts
+            properties[name] = {key: it for key, it in schema.items() if field.parameter or key != "default"}
+            aliases = [[it] for it in all_aliases_of(cls, field)]
+            properties[name] |= {ALIASES: aliases} if aliases else {}
+            properties[name] |= {} if field.parameter else {"readOnly": True}
+            required += [name] if field.parameter and field.is_required else []
         return _record(properties, required)
 
     def _model(self, cls: Any) -> Schema:
-        fields, decorators = cls.__pydantic_fields__, cls.__pydantic_decorators__
+        fields, decorators = validated_fields(cls), cls.__pydantic_decorators__
         converted = {
             name
             for each in (*decorators.field_validators.values(), *decorators.validators.values())
@@ -261,14 +264,14 @@ class SchemaBuilder:
         }
         properties, required = {}, []
         for name, field in fields.items():
-            stored, aliases = self._names_of(name, field)
-            has_value = not field.is_required() and field.default_factory is None and name not in settings_in(cls)
-            default = _default(field.default if has_value else _NO_DEFAULT, field.default_factory)
-            schema = self.field(field.annotation, _NO_DEFAULT if field.exclude else default, [field])
+            stored, aliases = self._names_of(field)
+            is_setting = field.default is not NO_DEFAULT and name in settings_in(cls)
+            default = NO_DEFAULT if is_setting or field.is_excluded else _fixed_default(field)
+            schema = self.field(field.annotation, default, [field.info])
             properties[stored] = schema | ({ALIASES: aliases} if aliases else {})
             properties[stored] |= {UNCHECKED: True} if name in converted else {}
-            required += [stored] if field.is_required() else []
-        schema = properties["root"] if getattr(cls, "__pydantic_root_model__", False) else _record(properties, required)
+            required += [stored] if field.is_required else []
+        schema = properties["root"] if is_root_model(cls) else _record(properties, required)
         whole = (*decorators.model_validators.values(), *decorators.root_validators.values())
         has_own_form = getattr(cls, "__pydantic_custom_init__", False) or any(it.info.mode != "after" for it in whole)
         # Pydantic would read such a field under its alias again, after the server has renamed it.
@@ -280,14 +283,13 @@ class SchemaBuilder:
         schema = schema | {"additionalProperties": {}} if self._config.get("extra") == "allow" else schema
         return schema | closed | {LAX: not self._config.get("strict")} | {key: True for key, it in marks.items() if it}
 
-    def _names_of(self, name: str, field: Any) -> tuple[str, list[list[str | int]]]:
+    def _names_of(self, field: ValidatedField) -> tuple[str, list[list[str | int]]]:
         """Returns the name under which a model writes a field, and the other paths at which it reads it."""
-        alias = field.validation_alias
-        choices = [] if alias is None else getattr(alias, "choices", [alias])
-        paths: list[list[str | int]] = [[each] if isinstance(each, str) else list(each.path) for each in choices]
-        if self._config.get("serialize_by_alias") and [field.serialization_alias] in paths:
-            return field.serialization_alias, [*paths, [name]]
-        return name, [] if paths == [[name]] else paths
+        paths = list(field.paths)
+        written_as = field.info.serialization_alias
+        if self._config.get("serialize_by_alias") and written_as is not None and [written_as] in paths:
+            return written_as, [*paths, [field.name]]
+        return field.name, [] if paths == [[field.name]] else paths
 
 
 def _container_in_model(annotation: Any) -> Container | None:
@@ -346,11 +348,9 @@ def is_completed_by_reader(annotation: Any) -> bool:
             seen.add(cls)
             if settings_in(cls):
                 return True
-            fields = getattr(cls, "__pydantic_fields__", None) or getattr(cls, "__dataclass_fields__", {})
-            known = None, dataclasses.MISSING, *_EMPTY_FACTORIES
-            if any(each.default_factory not in known for each in fields.values()) or (
-                issubclass(cls, Enum) and _has_own_lookup(cls)
-            ):
+            fields = {} if is_attrs_class(cls) else validated_fields(cls) or record_fields(cls)  # attrs has no schema
+            has_factory = any(field.factory not in (None, *_EMPTY_FACTORIES) for field in fields.values())
+            if has_factory or (issubclass(cls, Enum) and _has_own_lookup(cls)):
                 return True
             with contextlib.suppress(UnsupportedAnnotation):  # the converter reports it
                 pending += (
@@ -365,6 +365,6 @@ def _allows_null(schema: Schema) -> bool:
     return schema.get("type", "null") == "null" and None in schema.get("enum", [None]) and "$ref" not in schema
 
 
-def _default(value: Any, factory: Any) -> Any:
+def _fixed_default(field: Field) -> object:
     """Returns the default of a field, unless each instance may have another one."""
-    return factory() if factory in _EMPTY_FACTORIES else value
+    return field.factory() if field.factory is not None and field.factory in _EMPTY_FACTORIES else field.default

@@ -6,7 +6,7 @@
 * `traits.py` has what the decorators of `littlehorse.durable` say about a function.
 * `event_loop.py` protects the loop from the libraries of tasks.
 * `hooks.py` runs the application's hooks around a function.
-* `exception_details.py` and `exception_data.py` describe an exception, so that a workflow can catch it.
+* `exception_details.py` describes an exception, so that a workflow can catch it.
 * `processes.py` is the pool of processes, and `pool_process.py` runs in each of them.
 * `forks.py` separates the processes that a function forks from the worker.
 """

@@ -27,6 +27,7 @@ from uuid import UUID
 from littlehorse.model.task_run_pb2 import Checkpoint
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.text.keys import Key, key_text
+from littlehorse.values.classes import is_validated
 from littlehorse.worker.attempt import current_attempt
 from littlehorse.worker.calling.checkpoint_values import Label
 
@@ -217,7 +218,7 @@ def _digests(function: Any) -> tuple[str, str, list[Any]]:
 def _is_data(value: object) -> bool:
     """Returns False for lists and sets, which often collect results, and for objects such as clients."""
     is_plain = isinstance(value, str | bytes | int | float | Decimal | UUID | date | PurePath | tuple | dict)
-    return is_plain or is_dataclass(value) or hasattr(type(value), "__pydantic_fields__")
+    return is_plain or is_dataclass(value) or is_validated(type(value))
 
 
 def _digest(value: object) -> str:

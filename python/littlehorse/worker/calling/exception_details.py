@@ -15,7 +15,7 @@ from littlehorse.utils import sendable
 from littlehorse.values.compiled.checks import is_plain_json
 from littlehorse.values.notes.stand_ins import original_of
 from littlehorse.values.passing.saved_rows import current_rows
-from littlehorse.worker.calling.exception_data import MISSING, classes_of, exception_data, text_of
+from littlehorse.values.raised.writer import MISSING, classes_of, exception_data, text_of
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
 from littlehorse.worker.calling.retry_advice import advice_for
 from littlehorse.worker.reports import truncate_text

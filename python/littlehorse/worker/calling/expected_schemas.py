@@ -14,10 +14,10 @@ from littlehorse.text.class_names import loaded_class
 from littlehorse.utils import extract_value
 from littlehorse.values.classes import former_names
 from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.raised.writer import attributes_of
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
 from littlehorse.worker.calling.activations import CannotExecute
-from littlehorse.worker.calling.exception_data import attributes_of
 
 _CALLERS_MAX = 64
 """Number of the other schemas for which a worker keeps its decision."""

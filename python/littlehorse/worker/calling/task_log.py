@@ -14,9 +14,9 @@ from typing import Any, Protocol
 
 import littlehorse.worker.settings as settings
 from littlehorse.model import VarNameAndVal
+from littlehorse.text.truncation import truncate_bytes
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.masked_texts import MaskedTexts
-from littlehorse.worker.reports import truncate_bytes
 
 current_log: ContextVar[TaskLog | None] = ContextVar("littlehorse_current_log", default=None)
 """The log that gets the records of the running code."""

@@ -35,7 +35,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.converter import json_text
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.values.notes.secrets import parts_at, secret_contents, with_masked_paths, with_stars
-from littlehorse.worker.calling.exception_data import text_of
+from littlehorse.values.raised.writer import text_of
 from littlehorse.worker.calling.masked_texts import MASK
 
 MASKED_FAILURE = "_lh_is_masked"

@@ -41,7 +41,7 @@ from littlehorse.durable.compiler.syntax.trees import last_name
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition
 from littlehorse.durable.format.flows import Source
 from littlehorse.durable.format.units import UNIT_PREFIX
-from littlehorse.worker.calling.exception_data import is_record
+from littlehorse.values.classes import is_record_type
 
 _CHAIN_START = 2
 """Number of the first calls of a chain that keep the variables of a function apart."""
@@ -146,7 +146,7 @@ class Calls(Values):
         if isinstance(function.node, ast.AsyncFunctionDef):
             return set(call.result)
         # A plain function counts as one computation, so its conditions matter too.
-        records = {datum for datum in function.receiver if datum.cls is None or is_record(datum.cls)}
+        records = {datum for datum in function.receiver if datum.cls is None or is_record_type(datum.cls)}
         return call.result | {self._datum((at, "plain"), (records, *_values_of(arguments)))}
 
     def _note_retry_callbacks(self, arguments: Arguments) -> None:
@@ -212,7 +212,7 @@ class Calls(Values):
         instance = {datum}
         constructors = self._bound(at, instance, "__init__")
         self._apply(at, constructors, arguments)
-        if not constructors or is_record(cls) or issubclass(cls, BaseException):
+        if not constructors or is_record_type(cls) or issubclass(cls, BaseException):
             self._store(instance, union(_values_of(arguments)))
         for name in list(self._methods):
             if name.startswith("__") and name not in ("__init__", "__call__"):  # Python calls these by itself

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.names import Function
 from littlehorse.durable.format.flows import Source
-from littlehorse.worker.calling.exception_data import is_record
+from littlehorse.values.classes import is_record_type
 
 ANY = "*"
 """The key of an argument whose position is unknown, and of the parts that any attribute may give."""
@@ -162,7 +162,7 @@ class Values:
     def _store(self, value: Value, stored: Value, key: Iterable[Datum] = (), name: str = ANY) -> None:
         """Makes a value an item under a key, or an attribute with a name. Only plain objects keep attributes apart."""
         for datum in value:
-            is_plain = datum.cls is not None and not is_record(datum.cls)
+            is_plain = datum.cls is not None and not is_record_type(datum.cls)
             self._add(datum.parts[name if is_plain else ANY], stored)
             self._add(datum.inputs, set(key))
 

@@ -24,8 +24,8 @@ from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, RELIED_ON, Bundle, ReliedOn
 from littlehorse.durable.format.units import LiveUnit, unit_entry
 from littlehorse.durable.shells import namespace_with
-from littlehorse.values.classes import former_names
-from littlehorse.worker.calling.exception_data import attributes_of, is_record
+from littlehorse.values.classes import former_names, is_record_type
+from littlehorse.values.raised.writer import attributes_of
 
 _words_of_library: dict[tuple[str, str], set[str]] = {}
 """The names in the definitions of `library/`, by their modules and qualified names."""
@@ -164,7 +164,7 @@ def _class_problems(name: str, cls: type, relied_on: ReliedOn, defaulted: Mappin
     for attribute in relied_on["attributes"]:
         if attribute not in present:
             yield Problem(subject, f"it no longer has the attribute {attribute}, which the run may read", advice)
-    if not is_exception and is_record(cls):  # a run would drop its new fields when it passes it on (03/E-1540)
+    if not is_exception and is_record_type(cls):  # a run would drop its new fields when it passes it on (03/E-1540)
         for field in sorted((attributes_of(cls) & defaulted.keys()) - set(relied_on["attributes"])):
             text = f"{field} is unknown to the run, so {defaulted[field]} would get its default instead"
             yield Problem(subject, text, OF_LOST_FIELD)

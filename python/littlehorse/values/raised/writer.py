@@ -18,7 +18,6 @@ A *part* is a JSON scalar or a list that begins with a tag:
 
 from __future__ import annotations
 
-import dataclasses
 import datetime as dt
 import dis
 import enum
@@ -37,16 +36,23 @@ from zoneinfo import ZoneInfo
 
 from google.protobuf.json_format import MessageToDict
 
-from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names
 from littlehorse.model import VariableValue
+from littlehorse.text.class_names import class_name, other_class_names
+from littlehorse.text.truncation import truncate_text
 from littlehorse.utils import sendable
-from littlehorse.values.classes import declared_fields, former_names, is_installed
+from littlehorse.values.classes import (
+    declared_fields,
+    former_names,
+    is_installed,
+    is_named_tuple,
+    is_record_type,
+    record_fields,
+)
 from littlehorse.values.compiled.checks import is_plain_json
-from littlehorse.values.errors import RECEIVED as RECEIVED
+from littlehorse.values.errors import RECEIVED, original_classes, shown_text, state_of
 from littlehorse.values.notes.stand_ins import BASES, StandIn, base_value, original_of
+from littlehorse.values.raised.library_objects import library_attributes
 from littlehorse.values.registry import form_of
-from littlehorse.worker.calling.exception_libraries import library_attributes
-from littlehorse.worker.reports import truncate_text
 
 MISSING = ["missing"]
 
@@ -103,47 +109,25 @@ class _TooLarge(Exception):
 
 def text_of(error: BaseException, show: Callable[[Any], str] = str) -> str:
     """Returns the text of an exception, as far as it can be sent."""
-    try:
-        text = show(error)
-    except Exception:  # `__str__` is code of the task's author; tracebacks have the same text then
-        text = "<exception str() failed>"
-    return truncate_text(sendable(text), TEXT_BYTES_MAX)
+    return truncate_text(sendable(shown_text(error, show)), TEXT_BYTES_MAX)
 
 
 def classes_of(error: BaseException) -> list[str]:
     """Returns the names of the classes that an exception had when it was first raised, and then their aliases."""
-    received = vars(error).get(RECEIVED)
-    if received:
-        return list(json.loads(received)[0])
+    if RECEIVED in vars(error):
+        return original_classes(error)
     own = (cls for cls in type(error).__mro__ if issubclass(cls, BaseException) and not is_installed(cls))
-    return list(map(sendable, [*class_names(type(error)), *(name for cls in own for name in other_class_names(cls))]))
-
-
-def is_record(cls: type) -> bool:
-    """Returns whether the instances of a class are nothing but their fields."""
-    return dataclasses.is_dataclass(cls) or any(hasattr(cls, it) for it in ("_fields", "__pydantic_fields_set__"))
+    return list(map(sendable, [*original_classes(error), *(name for cls in own for name in other_class_names(cls))]))
 
 
 def attributes_of(cls: type) -> set[str]:
     """Returns the fields of a class, and the attributes that its methods assign."""
-    found = {*declared_fields(cls), *getattr(cls, "_fields", ())}
+    found = set(record_fields(cls) if is_named_tuple(cls) else declared_fields(cls))
     methods = (it for each in cls.__mro__ if not is_installed(each) for it in vars(each).values())
     steps = (
         step for each in filter(inspect.isfunction, methods) for step in dis.get_instructions(inspect.unwrap(each))
     )
     return found | {step.argval for step in steps if step.opname == "STORE_ATTR"}
-
-
-def _attributes(value: Any) -> dict[str, Any]:
-    """Returns the attributes in the `__dict__` and the slots of an object."""
-    found = dict(vars(value)) if type(value).__dictoffset__ else {}
-    for cls in type(value).__mro__:
-        for name, slot in vars(cls).items():
-            if type(slot) is types.MemberDescriptorType and hasattr(value, name):
-                each = slot.__get__(value)
-                is_unset = cls.__module__ == "builtins" and (each is None or each is False)
-                found |= {} if is_unset else {name: each}
-    return {name: each for name, each in found.items() if isinstance(name, str) and name.isidentifier()}
 
 
 def _is_private(name: str) -> bool:
@@ -191,15 +175,13 @@ class _Writer:
             self._errors.pop()
 
     def _data(self, error: BaseException, sent: Collection[str]) -> dict[str, Any]:
-        own, received = _public(_attributes(error)), vars(error).get(RECEIVED)
+        own, received = _public(state_of(error)), vars(error).get(RECEIVED)
         skipped = {*sent, *(vars(type(error)) if received else ())}
         is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error) != ""
         attributes: dict[str, Any] = {} if is_text else {"args": error.args}
         if isinstance(error, BaseExceptionGroup):
             attributes, skipped = {"message": error.message}, skipped | {"split", "subgroup"}
             own["exceptions"] = None if "split" in own else error.exceptions
-        if isinstance(error, AttributeError):
-            own.pop("obj", None)
         attributes |= {name: it for name, it in own.items() if name not in skipped and not name.startswith("_lh_")}
         if type(error).__module__.startswith("pydantic_core") and not received and hasattr(error, "errors"):
             attributes = {"__errors__": self._validation_errors(error)}
@@ -290,8 +272,8 @@ class _Writer:
         for tag, (base, write, _) in TEXT_FORMS.items():
             if isinstance(value, base):
                 return self._spend([tag, write(value)])
-        form = None if is_record(cls) else form_of(cls)
-        is_object = is_record(cls) or (form is not None and not form.serves_exceptions)  # even if it is a dict
+        form = None if is_record_type(cls) else form_of(cls)
+        is_object = is_record_type(cls) or (form is not None and not form.serves_exceptions)  # even if it is a dict
         for tag, base in () if is_object else CONTAINERS.items():
             if isinstance(value, base):
                 items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
@@ -315,12 +297,12 @@ class _Writer:
 def _sent_attributes(value: Any, error_text: str) -> dict[str, Any]:
     """Returns the attributes of an object, as far as they may leave the task."""
     cls = type(value)
-    if is_record(cls) and isinstance(value, tuple):
-        return dict(zip(cls._fields, value, strict=True))
-    if is_record(cls) or not is_installed(cls):
-        found = _public(_attributes(value))
+    if is_record_type(cls) and isinstance(value, tuple):
+        return dict(zip(record_fields(cls), value, strict=True))
+    if is_record_type(cls) or not is_installed(cls):
+        found = _public(state_of(value))
         return found | {old: found[name] for old, name in former_names(cls).items() if name in found}
-    return library_attributes(value, _attributes(value), error_text)
+    return library_attributes(value, state_of(value), error_text)
 
 
 def exception_data(error: BaseException, sent: Collection[str], bytes_max: int, has_causes: bool) -> dict[str, Any]:

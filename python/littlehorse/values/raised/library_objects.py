@@ -9,6 +9,7 @@ import enum
 from collections.abc import Mapping
 from typing import Any
 
+from littlehorse.text.truncation import truncate_text
 from littlehorse.utils import sendable
 from littlehorse.values.notes.credentials import SECRET_HEADERS, suggests_secret
 from littlehorse.values.notes.responses import (
@@ -17,7 +18,6 @@ from littlehorse.values.notes.responses import (
 )
 from littlehorse.values.registry import form_of
 from littlehorse.values.registry.hooks import load_library
-from littlehorse.worker.reports import truncate_text
 
 RESPONSE_MARK = "lh_is_response"
 """Is among the attributes of an HTTP response, so that the workflow's copy gets `json()` and `content`."""
