@@ -44,7 +44,7 @@ class Library(NamedTuple):
 
 LIBRARIES = {
     "backoff": Library("backoff", "2.2.1", "3", has_decorators=True, retry_factories=("on_exception", "on_predicate")),
-    "dateutil": Library("python-dateutil", "2.8.2", "3"),
+    "dateutil": Library("python-dateutil", "2.8.2", "5"),
     "django": Library("django", "4.2", "7", has_contexts=True, lazy_module="django.db.models.query"),
     "httpx": Library("httpx", "0.25.2", "1", has_url_objects=True),
     "httpx2": Library("httpx2", "2.12.0", "3", has_url_objects=True),

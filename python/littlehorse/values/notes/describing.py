@@ -45,7 +45,7 @@ from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import RowNumbers, UnpassableRow
 from littlehorse.values.notes.stand_ins import accepts_objects, original_of
 from littlehorse.values.registry import TypeForm, form_named
-from littlehorse.values.registry.standard import is_plain_zone
+from littlehorse.values.registry.standard import DICT_SUBCLASSES, is_plain_zone, loses_factory
 
 _SCALARS = (NoneType, bool, int, float, str)
 _JSON_CLASSES = (bool, int, float, str, list, dict)
@@ -107,6 +107,11 @@ def _shortest(note: dict[str, Any]) -> Note:
     return filled["type"] if filled.keys() == {"type"} else filled or None
 
 
+def _spelled_out(note: Note) -> dict[str, object]:
+    """Reverses `_shortest`."""
+    return {"type": note} if isinstance(note, str) else dict(note or {})
+
+
 def _of_items(notes: list[Note]) -> dict[str, Any]:
     """Returns the keys `each` and `at` for the notes of items."""
     if not any(notes):
@@ -162,7 +167,7 @@ class Describer:
         if cls not in _JSON_CLASSES and not part.form_codec(class_name(cls)) and (original := original_of(value)):
             return self._subclass(value, original, part)
         if (form := passed_form(cls)) is not None:
-            return self._registered(form, value, part)
+            return (self._dict_subclass if cls in DICT_SUBCLASSES else self._registered)(form, value, part)
         if is_lh_struct(cls):
             return self._struct(value, part)
         if cls in (WfRunId, VariableValue):  # the contract decides what is kept of them
@@ -199,7 +204,7 @@ class Describer:
         if not (part.is_any or (matters and type(part.current) is type(plain))):  # it is converted to its annotation
             return inner
         self._depends(Kind.OPTIONAL)
-        note: dict[str, object] = {"type": inner} if isinstance(inner, str) else dict(inner or {})
+        note = _spelled_out(inner)
         note["original"] = original
         if is_own:
             name_of_class(cls)
@@ -278,6 +283,27 @@ class Describer:
         if form.is_secret:
             self._depends(Kind.SECRET)
         return note
+
+    def _dict_subclass(self, form: TypeForm, value: object, part: Part) -> Note:
+        """Describes one of `DICT_SUBCLASSES`. Earlier releases ignore the keys that this adds."""
+        arrived = part.current
+        added: dict[str, object] = {}
+        is_declared = part.is_any or type(value) in part.codec.classes()
+        if is_declared or type(arrived) not in (dict, type(value)):
+            note = self._registered(form, value, part)
+        else:  # the annotation reads its items
+            note = self.describe(simpler_value(form, value), part._replace(current=dict(arrived)))
+            if type(arrived) is dict:
+                added["as"] = [form.name, form.details(value)]
+        is_rebuilt = bool(note or added)
+        if loses_factory(value) and (is_rebuilt or getattr(arrived, "default_factory", MISSING) is None):
+            added["factory"] = "lost"
+        if not added:
+            return note
+        if part.data is MISSING:
+            raise _NotInJson
+        self._depends(Kind.OPTIONAL)
+        return _spelled_out(note) | added
 
     def _in_form(self, form: TypeForm, value: object, part: Part) -> Note:
         simpler = simpler_value(form, value)

@@ -17,6 +17,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `rows`, `row` | in a whole note, the embedded table of `rows.py`; in that of a record, its number there |
 | `saved` | in the whole note of a task's result, the embedded receipt of `passing/saved_rows.py` |
 | `original`, `state` | the class and the refused members for `stand_ins.py`, and the attributes of an own subclass |
+| `as`, `factory` | the type and details of a subclass that is read as a `dict`; a `defaultdict` has lost its factory |
 | `times` | the zones of the times in a Struct, by attribute |
 | `masked` | in a line of its own, the paths of the fields that clients must not see (`secrets.py`) |
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from collections import abc, defaultdict
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, Flag
@@ -44,6 +45,7 @@ from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import Table, earlier_rows, received_tickets
 from littlehorse.values.registry import TypeForm, form_named
 from littlehorse.values.registry.hooks import orm
+from littlehorse.values.registry.standard import DICT_SUBCLASSES
 
 _EMBEDDED_BYTES_MAX = 64 << 20
 """Size of all embedded values of one value. A note for each of many items could otherwise multiply its own."""
@@ -129,6 +131,8 @@ class _Restorer:
         note = {"type": note} if isinstance(note, str) else note
         if "original" in note:
             return self._subclass(note, part)
+        if "as" in note or "factory" in note:
+            return self._dict_subclass(note, part)
         if "times" in note:
             return self._struct(note["times"], _as_read(part))
         try:
@@ -163,6 +167,18 @@ class _Restorer:
                 return instance
         return stand_ins.stand_in(value, *original)
 
+    def _dict_subclass(self, note: dict[str, Any], part: Part) -> object:
+        """Returns one of `DICT_SUBCLASSES`."""
+        inner = {key: content for key, content in note.items() if key not in ("as", "factory")}
+        value = self.restore(inner or None, part)
+        if "as" in note and type(value) is dict:
+            name, details = note["as"]
+            if (form := form_named(name)).cls in DICT_SUBCLASSES:
+                value = form.build(value, details)
+        if "factory" in note and type(value) is defaultdict and value.default_factory is None:
+            value.default_factory = stand_ins.missing_function("custom factory of a defaultdict")
+        return value
+
     def _struct(self, times: dict[str, Any], struct: object) -> object:
         """Gives the times in a Struct their zones."""
         fields = attributes_of(struct) if is_lh_struct(type(struct)) else {}
@@ -194,7 +210,7 @@ class _Restorer:
         cls = _class_of(target, part.data)
         if part.is_any or part.names(cls) or isinstance(part.current, cls):
             return target
-        if self._rules.prefers_annotation:
+        if self._rules.prefers_annotation and not _is_misread(cls, part.current):
             return None
         if part.current is not part.data:  # otherwise the record around it is checked
             self._require_unchecked(part, cls)
@@ -359,6 +375,13 @@ def _current_name(cls: type, codec: TypeCodec, written_name: str) -> str:
         return written_name
     former_names: dict[str, str] = getattr(codec, "aliases", {})
     return former_names.get(written_name, written_name)
+
+
+def _is_misread(cls: type, read: object) -> bool:
+    """Returns whether the container that was read from the JSON of another one would give other answers."""
+    if cls is range:  # its JSON has only its ends
+        return type(read) in (list, tuple, set, frozenset)
+    return type(read) is dict and issubclass(cls, abc.Mapping) and not issubclass(cls, dict)
 
 
 def _keys_of(data: object) -> list[str]:

@@ -238,6 +238,13 @@ def stand_in(value: object, name: str, refused: Iterable[str]) -> object:
     return _stand_in_class(cls, Original(name, tuple(refused)))(value)
 
 
+def missing_function(what: str) -> Callable[..., object]:
+    """Returns the stand-in for a function, which refuses to be called."""
+    function = stand_in(what, what, ("__call__",))
+    assert callable(function)
+    return function
+
+
 def withheld(what: str, shown: str | None = None) -> Any:
     """Returns the stand-in for a possible credential. With a text that is `shown` instead, it can be printed."""
     return stand_in({}, what, (_OBJECT, _WITHHELD)) if shown is None else stand_in(shown, what, (_WITHHELD,))

@@ -22,6 +22,9 @@ from zoneinfo import ZoneInfo
 from littlehorse.values.converter.json_values import base64_text, duration_of, duration_text
 from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
 
+DICT_SUBCLASSES = (collections.Counter, collections.defaultdict, collections.OrderedDict)
+"""They look up or compare in their own way, so they keep their class where a `dict` is declared."""
+
 _FACTORIES: dict[str, type] = {
     cls.__name__: cls for cls in (list, set, dict, int, float, str, bool, tuple, Decimal, collections.Counter)
 }
@@ -132,6 +135,11 @@ add_form(
 
 def _factory_name(mapping: collections.defaultdict[Any, Any]) -> str | None:
     return next((name for name, cls in _FACTORIES.items() if cls is mapping.default_factory), None)
+
+
+def loses_factory(value: object) -> bool:
+    """Returns whether a value is a `defaultdict` whose factory cannot be passed."""
+    return type(value) is collections.defaultdict and value.default_factory is not None and not _factory_name(value)
 
 
 def _defaultdict(items: dict[Any, Any], factory: str | None = None) -> collections.defaultdict[Any, Any]:
