@@ -2,8 +2,6 @@
 
 import asyncio
 import os
-import re
-from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -14,13 +12,12 @@ from littlehorse.client import AsyncRun, Conflict
 from littlehorse.client.repairs import preview_rescue
 from littlehorse.runs.story.run_data import fetch_history
 from tests.durable.changes.company import Company, result_of
-from tests.durable.changes.planted_bugs import LEDGER, SECRET, PlantedBug, generate
+from tests.durable.planted.programs import INPUTS, LEDGER, SECRET, PlantedBug, check_effects, generate
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = pytest.mark.anyio
 
 SEEDS = range(*map(int, os.environ.get("LH_BUG_SEEDS", "0:4").split(":")))
-INPUTS = (1, 2, 3, 5, 8)
 
 
 async def start(company: Company, program: PlantedBug, name: str, seed: int, bonus: int = 0) -> AsyncRun[Any]:
@@ -41,13 +38,8 @@ async def needs_rescue(company: Company, run: AsyncRun[Any]) -> bool:
     return status != "COMPLETED"
 
 
-def effects(name: str) -> Counter[tuple[str, int]]:
-    return Counter((label.rstrip("!"), value) for label, value, _ in LEDGER[name])
-
-
 async def check_rescue(company: Company, program: PlantedBug, run: AsyncRun[Any], seed: int) -> str:
     """Rescues a run, compares it with a fresh one, and says whether that has taken force."""
-    name = f"rescued{seed}"
     bonus = 4 if program.takes_correction and seed % 2 else 0
     if bonus:
         await run.set_variable("bonus", bonus)
@@ -62,16 +54,7 @@ async def check_rescue(company: Company, program: PlantedBug, run: AsyncRun[Any]
         await run.rescue(migrate=True, force=True)
     fresh = await start(company, program, f"fresh{seed}", seed, bonus)
     assert await result_of(run) == await result_of(fresh), refusal
-    assert not effects(f"fresh{seed}") - effects(name)
-    repeated = [label for label, _ in effects(name) - effects(f"fresh{seed}")]
-    assert refusal or not repeated
-    assert len({token for _, value, token in LEDGER[name] if value}) == 1
-    if not refusal:
-        return "rescued"
-    # The only other reason is a child run whose arguments the fix has changed.
-    assert re.search("has begun (or cancelled )?(note|part)", refusal), refusal
-    assert "has begun part" in refusal or all(label.startswith("cleanup") for label in repeated)
-    return "forced after a cleanup" if any(label.startswith("cleanup") for label in repeated) else "forced"
+    return check_effects(seed, refusal)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -6,7 +6,7 @@ refuses, or raises a KeyError. Which items it hits depends on the input, so the 
 
 import random
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from textwrap import indent
 
@@ -15,12 +15,14 @@ LEDGER: defaultdict[str, list[tuple[str, int, str]]] = defaultdict(list)
 
 SECRET = "a-secret-of-some-length"
 
+INPUTS = (1, 2, 3, 5, 8)
+
 _HEAD = """
 import random
 import uuid
 from datetime import datetime
 from littlehorse.durable import each, finish_handlers
-from tests.durable.changes.planted_bugs import LEDGER
+from tests.durable.planted.programs import LEDGER
 
 SIGNS = {0: 1, 1: 1«|, 2: 1»}
 
@@ -133,3 +135,22 @@ def _body(dice: random.Random, n: int, value: str) -> str:
     lines = dice.choice(([], [f"value = {value}"], [earlier, f"value = {value}"], [f"value = {value}", earlier]))
     call = f'total += await book_N(run, f"part{n}-{{number}}", {"value" if lines else value}, token)'
     return "\n".join([*lines, call])
+
+
+def effects(name: str) -> Counter[tuple[str, int]]:
+    return Counter((label.rstrip("!"), value) for label, value, _ in LEDGER[name])
+
+
+def check_effects(seed: int, refusal: str) -> str:
+    """Compares the rescued and the fresh run of an input, and says whether the rescue has taken force."""
+    name = f"rescued{seed}"
+    assert not effects(f"fresh{seed}") - effects(name)
+    repeated = [label for label, _ in effects(name) - effects(f"fresh{seed}")]
+    assert refusal or not repeated
+    assert len({token for _, value, token in LEDGER[name] if value}) == 1
+    if not refusal:
+        return "rescued"
+    # The only other reason is a child run whose arguments the fix has changed.
+    assert re.search("has begun (or cancelled )?(note|part)", refusal), refusal
+    assert "has begun part" in refusal or all(label.startswith("cleanup") for label in repeated)
+    return "forced after a cleanup" if any(label.startswith("cleanup") for label in repeated) else "forced"
