@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from tests.durable.changes.company import Company, result_of
+from tests.durable.changes.company import WORLD, Company, result_of
+from tests.durable.changes.test_replays import write
 
 pytestmark = pytest.mark.anyio
 
@@ -46,3 +47,19 @@ async def test_a_rescue_with_a_fix_keeps_the_failed_item_and_shows_the_migration
     assert sorted(re.findall(r"─ (each|migration|rescue|raise)", printed)) == ["each", "each", "migration", "rescue"]
     assert re.findall(r"each 2 × import_row(, 1 failed)?", printed) == [", 1 failed", ""]  # one row for each version
     assert "migration from version 0.0 to 0.1" in printed
+
+
+async def test_a_step_after_a_fix_is_not_shown_as_the_retry_of_another(company: Company) -> None:
+    """The replay gives the number of the failed operation to the new one."""
+    write(company, "return await settle()")
+    company.program += "\nasync def settle() -> int:\n    return await pay_N(int(str(RATE)))\n"
+    WORLD.down.add("bank")
+    async with await company.release():
+        run = await company.failed_run()
+    fix = {"return await settle()": 'await mail_N("free")\n    return 0'}
+    async with await company.release(fix):
+        await run.rescue(migrate=True)
+        await result_of(run)
+    line = company.file(fix).read_text().partition('("free")')[0].count("\n") + 1
+    [row] = [row for row in await company.lh_lines("runs", "describe", run.id) if 'text="free"' in row]
+    assert row.endswith(f"line {line}")
