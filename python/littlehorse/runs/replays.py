@@ -25,6 +25,12 @@ _FORCE = (
     "executed again."
 )
 
+_CONSEQUENCES = {
+    RecordedStep.TASK: ", so it has a new idempotency key",
+    RecordedStep.CHILD: ", so it is a new child run, which repeats the steps that the failed one has finished",
+}
+"""What other arguments mean for the retry of a failed call."""
+
 _NEXT = (ReplayedCall.NEW, ReplayedCall.RETRIED, ReplayedCall.CHANGED)
 
 
@@ -75,8 +81,7 @@ def _sentence(call: ReplayedCall) -> str:
             kept = ", with the same idempotency key" if call.kind == RecordedStep.TASK else ""
             return f"Next: {new}, as before{kept}"
         case ReplayedCall.CHANGED:
-            key = ", so it has a new idempotency key" if call.kind == RecordedStep.TASK else ""
-            return f"Next: {new}. The failed call had {_changes(call)}{key}"
+            return f"Next: {new}. The failed call had {_changes(call)}{_CONSEQUENCES.get(call.kind, '')}"
         case ReplayedCall.ADOPTED:
             return f"Still open: {new}"
         case ReplayedCall.UNMATCHED if call.arguments:

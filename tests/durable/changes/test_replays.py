@@ -14,6 +14,7 @@ from tests.support.driver import DEADLINE_SECONDS
 pytestmark = pytest.mark.anyio
 
 TASKS = """
+import os
 import secrets
 import uuid
 from littlehorse.durable import each, finish_handlers
@@ -241,7 +242,7 @@ async def test_a_long_record_is_read_in_pages(company: Company, count: int) -> N
     [run] = await failed_runs(company, body)
     async with await company.release(FIX):
         await run.rescue(migrate=True)
-        assert await run.result() == 119
+        assert await result_of(run) == 119
     assert len(WORLD.subjects("mail")) == count
 
 

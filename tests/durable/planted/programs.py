@@ -99,7 +99,9 @@ class PlantedBug:
     text: str
     has_handler: bool
     takes_correction: bool
-    """Whether the failed call is the first that reads `bonus`, so that a correction equals another input."""
+    """Whether only the wrong value reads `bonus`, in the workflow function itself."""
+    ignores_correction: bool
+    """Whether a failed run has computed that value before an earlier step. Otherwise a correction equals an input."""
 
     def source(self, is_fixed: bool) -> str:
         return re.sub(r"«(.*?)\|(.*?)»", lambda marked: marked[1 + is_fixed], self.text)
@@ -126,7 +128,9 @@ def generate(seed: int) -> PlantedBug:
     main.append('return await book_N(run, "last", total, token)')
     head = '@workflow(masked="secret")\nasync def main_N(run: str, seed: int, bonus: int, secret: str) -> int:\n'
     definitions.append(head + indent("\n".join(main), "    "))
-    return PlantedBug("\n".join(definitions) + "\n", "handler" in forms, forms[wrong] == "inline")
+    text = "\n".join(definitions) + "\n"
+    is_computed_early = "SIGNS" not in bug and re.search(rf'value = .*\n.*"before{wrong}', text) is not None
+    return PlantedBug(text, "handler" in forms, forms[wrong] == "inline", is_computed_early)
 
 
 def _body(dice: random.Random, n: int, value: str) -> str:

@@ -68,7 +68,8 @@ def check_seed(seed: int, program: PlantedBug, wrong: Release, fixed: Release) -
     if refusal:
         assert not "".join(report.refusal for report in run.rescue(fixed, is_forced=True))
     run.proceed()
-    assert run.result == asyncio.run(plain_result(fixed.workflow, number, bonus)), refusal
+    expected = asyncio.run(plain_result(fixed.workflow, number, 0 if program.ignores_correction else bonus))
+    assert run.result == expected, refusal
     return check_effects(number, refusal)
 
 

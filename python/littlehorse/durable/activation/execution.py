@@ -48,6 +48,7 @@ from littlehorse.durable.machine.operations import CHILD, Operation
 from littlehorse.durable.machine.recorder import mark_changed, set_recording
 from littlehorse.durable.machine.scope import Fault, empty_members, scope
 from littlehorse.durable.machine.statements import leave_contexts
+from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
 from littlehorse.logs import fields_of, log_failure
@@ -299,7 +300,7 @@ class _Activation:
             result.has_timed_out = True
         self._shortcuts.allow(result, self._entered)
         state.add_change(result)
-        if len(self._loop.operations) >= JOINED_OPERATIONS_MIN:
+        if len(self._loop.operations) >= JOINED_OPERATIONS_MIN and playing.player is None:  # a replay has no joins
             add_joins(result, self._request, self.host)
 
     def _report_deadlock(self, main: Task) -> None:

@@ -48,7 +48,8 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
         catch_up(state, request)
         if has_parent:
             require_same_result(state.program, program)
-        _require_readable_outcomes(state, program, request.migration.retried)
+        if not request.migration.HasField("replay"):  # which gives recorded results to the new code in any case
+            _require_readable_outcomes(state, program, request.migration.retried)
         outdated = [number for number in request.migration.retried if _is_outdated(state, request, number, pairs)]
         translation = Translation(state, program, pairs)
         moved = _translated(state, program, translation)

@@ -1,17 +1,19 @@
 """Chooses where the new code begins, and whether the operator must confirm what follows (03/E-3003, E-3004).
 
 1. The *old* code is played from the input, or else from the earliest stored state from which it makes the recorded
-   calls again. That proves that the record explains the run, and shows which moment has gone wrong.
+   calls again and arrives at the stored values. That proves that the record explains the run, and shows which moment
+   has gone wrong.
 2. The *early* play executes the new code from there, so a fix takes effect wherever it is.
 3. If that changes the past, the *late* play switches to the new code only after the changed steps. If both
    arrive at the same values, the edit is unrelated to what remains. Otherwise only the operator can decide.
+4. If these plays have begun with a stored state, further ones from the input show whether the fix lies before it.
 """
 
 from __future__ import annotations
 
 import bisect
 import contextlib
-import gc
+import itertools
 import json
 import math
 from collections import Counter
@@ -20,16 +22,18 @@ from dataclasses import dataclass, field, replace
 
 from littlehorse.connection.admin.workflow_activation_pb2 import RecordedStep, StateChange
 from littlehorse.durable.activation.failures import failure_data
-from littlehorse.durable.activation.rendering import rendered
-from littlehorse.durable.activation.steps import frames_of
+from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.nodes import DEADLINE, HANDLE
+from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.durable.migration.objects import CannotMove
-from littlehorse.durable.migration.versions import Version, is_hidden
 from littlehorse.durable.replay.matching import PlayedCall
 from littlehorse.durable.replay.play import Moment, MustBackdate, Play, Script, can_adopt
 from littlehorse.durable.replay.record import WORK, Place, RecordedCall
+from littlehorse.durable.replay.values import differing_names, values_of_play, values_of_state
+from littlehorse.durable.state.loading import DamagedRows
 from littlehorse.model import Node
+from littlehorse.worker.calling.activations import CannotExecute
 
 _REPLAYED_NODE_RUNS_MAX = 20_000
 """How far a play begins before the failure, if a stored state allows that. All plays share one activation's time."""
@@ -54,7 +58,7 @@ def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateCh
     verdict = None
     for search in _searches(common, read_state):
         try:
-            verdict = search.verdict()
+            verdict = _with_earlier_fix(search, common, read_state)
             break
         except CannotMove as refusal:
             refusals.append(refusal)
@@ -69,18 +73,36 @@ def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateCh
     return verdict
 
 
+def _with_earlier_fix(
+    search: _Search, common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]
+) -> Verdict:
+    """Returns the verdict of a search, or one from the input if the fix changes its first state (03/E-3008)."""
+    verdict = search.verdict()
+    start = search.script.start
+    if start is None or start.arrival > _REPLAYED_NODE_RUNS_MAX or None not in _starts(common):
+        return verdict
+    try:
+        return _Search(replace(common, is_lenient=True), None, read_state).revised(verdict)
+    except CannotMove:  # the verdict has a note about the values that stay
+        return verdict
+
+
 def _searches(common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> Iterator[_Search]:
     """Yields the beginnings from which the old code repeats the record, and then the others, the latest first."""
     others = []
-    for start in _starts(common):
+    starts = _starts(common)
+    for start in starts:
         try:
             search = _Search(common, start, read_state)
         except CannotMove:  # the record cannot be played from this state, and the next one may do
             continue
-        if search.is_faithful:
+        missed = search.missed_state() if search.is_faithful else None
+        if search.is_faithful and missed is None:
             yield search
-        else:
-            others.append(search)
+            continue
+        others.append(search)
+        if missed is not None and missed not in starts:
+            starts.append(missed)
     yield from sorted(others, key=lambda search: -search.script.start.arrival if search.script.start else 0)
 
 
@@ -88,7 +110,7 @@ def _starts(common: Script) -> list[RecordedStep | None]:
     """Returns the input and some stored states, the earliest first. The states are denser towards the failure."""
     record = common.record
     restorable_from = common.request.migration.replay.restorable_from
-    moved_at = max((step.arrival for step in record.activations if step.is_migration), default=0)
+    moved_at = record.moved_at
     end = max((step.arrival + 1 for step in record.activations), default=0)
     failed_at = min((call.first.arrival for call in record.causes), default=end)
     states = [step for step in record.activations if max(moved_at, restorable_from) <= step.arrival < failed_at]
@@ -115,6 +137,7 @@ class _Search:
         changes = () if start is None else read_state(start)
         self.script = replace(common, start=start, changes=changes, withheld=set(), skipped=set(), invented={})
         self._record = common.record
+        self._read_state = read_state
         self._replay = common.request.migration.replay
         original = self._original = self._play_old_code()
         self.script.original = original
@@ -124,12 +147,52 @@ class _Search:
         if self._wrong < 0:
             raise CannotMove("It has no stored state from before the failed call")
         unexplained = [call for call in original.matcher.unused if call.has_effect or call in self._record.causes]
-        self.is_faithful = not (unexplained or original.has_invented)
+        has_other_arguments = any(call.differs and call.kind in WORK for call in original.calls.values())
+        self.is_faithful = not (unexplained or original.has_invented or has_other_arguments)
         settled = original.moments[: self._wrong]
         self.script.settled = {moment.place for moment in settled}
         self._settled_calls = {call.recorded for moment in settled for call in moment.calls}
         self._settled_calls |= {moment.recorded for moment in original.moments[: self._wrong + 1]}
         self._settled_calls.discard(None)
+
+    def missed_state(self) -> RecordedStep | None:
+        """Returns the last activation before the wrong moment if the old code arrives at other values (03/E-3007)."""
+        original = self._original
+        since = max(self._record.moved_at, self.script.start.arrival if self.script.start else 0)
+        for moment, following in reversed(list(itertools.pairwise(original.moments[: self._wrong + 1]))):
+            activation = moment.reaction
+            if activation and activation.state and activation.arrival > since and activation is not following.reaction:
+                try:
+                    stored = RunState.load(self.script.old, self._read_state(activation))
+                    played = original.state_before(following)
+                except (CannotExecute, DamagedRows, Fault):  # only the input can rescue a run without a readable state
+                    return None
+                return None if values_of_state(stored) == values_of_state(played) else activation
+        return None
+
+    def revised(self, later: Verdict) -> Verdict:
+        """Returns a verdict from a later beginning, or the own one if the fix changes a value before that."""
+        places = [moment.place for moment in self._original.moments]
+        begun = next((moment.place for moment in later.play.moments if moment.recorded), None)
+        if begun not in places:
+            return later
+        verdict = self.verdict()
+        fixed = values_of_play(verdict.play)
+        kept = values_of_play(later.play)
+        if fixed == kept:
+            return later
+        # What varies between two equal plays is not due to the fix.
+        plays = (self._play_new_code(places.index(begun)) for _ in range(2))
+        unfixed, repeated = map(values_of_play, plays)
+        changed = sorted({name for name, _ in (unfixed & repeated) - fixed})
+        if not changed:
+            return later
+        if unrecorded := differing_names(unfixed, kept):
+            verdict.doubts.append(
+                f"The fix changes {_listed(changed)}, but takes effect only if the run also gets other values for "
+                f"{_listed(unrecorded)}, which depend on a setting, a random value or an earlier version."
+            )
+        return verdict
 
     def _played(self, switch: float) -> Play:
         backdated: dict[int, Moment] = {}
@@ -223,7 +286,7 @@ class _Search:
             if (late := self._play_late(first + 1)) is None:
                 raise
             verdict = Verdict(late, notes=[f"The new code cannot be executed from the beginning. {refusal}."])
-        moved_at = max((step.arrival for step in self._record.activations if step.is_migration), default=0)
+        moved_at = self._record.moved_at
         is_unknown = self.script.start is None and any(it.last.arrival < moved_at for it in self._handled_events())
         if given_up > self._wrong or (is_unknown and self._replay.has_given_up_handlers):
             verdict.doubts.append("The new code may handle an event whose failed handler had been given up.")
@@ -241,9 +304,10 @@ class _Search:
 
     def _with_past_checked(self, early: Play) -> Verdict:
         """Accepts a play that changes the past only if that changes nothing of what remains."""
-        changed = [call.recorded for call in early.calls.values() if call.differs]
+        changed = [call.recorded for call in early.calls.values() if call.differs and call.recorded]
+        changed = [call for call in changed if call.has_effect]
         missed = [call for call in (*early.matcher.unused, *early.unread) if call.has_answer or call.has_effect]
-        past = [call for call in (*changed, *missed) if call is not None and call in self._settled_calls]
+        past = [call for call in (*changed, *missed) if call in self._settled_calls]
         events = set(self._handled_events())
         settled = (moment for moment in early.moments if moment.place in self.script.settled)
         accumulated = {name for moment in settled if moment.recorded in events for name in moment.written}
@@ -251,7 +315,7 @@ class _Search:
             return Verdict(early)
         places = {early.moments[call.moment].place for call in early.omitted}
         late = self._play_late(self._moment_after({*past, *(events if accumulated else ())}, places))
-        names = None if late is None else _differing_values(early, late)
+        names = None if late is None else differing_names(values_of_play(early), values_of_play(late))
         if past or early.omitted:
             if names is not None and not names:
                 return Verdict(early)
@@ -359,27 +423,3 @@ def _listed(names: Sequence[str] | None) -> str:
 def _before(play: Play) -> str:
     first = next((moment.recorded for moment in play.moments[int(play.switch) :] if moment.recorded), None)
     return "so far" if first is None else f"before the end of {first.target}"
-
-
-def _differing_values(early: Play, late: Play) -> list[str]:
-    """Names the variables and the next calls in which two plays differ."""
-    version = Version(early.program.bundle)
-    one, other = (Counter(_values(play, version)) for play in (early, late))
-    return sorted({name for name, _ in (one - other) + (other - one)})
-
-
-def _values(play: Play, version: Version) -> Iterator[tuple[str, bytes]]:
-    """Yields what decides the future of a run: its next calls, and the variables that its code may still read."""
-    if play.last_step is not None:
-        yield "the result", play.last_step.arguments
-    for call in play.live:
-        yield f"the call of {call.target}", call.digest if call.kind in WORK and not call.keeps_work else b""
-    for task in play.last_state.loop.tasks.values():
-        for frame in filter(play.program.is_in_own_code, frames_of(task)):
-            site = version.functions[play.program.code_number(frame.step.__code__) or 0].site_at(frame.pc)
-            for name, cell in frame.cells().items():
-                if site is not None and name in site.readable:
-                    yield (
-                        "an expression" if is_hidden(name) else name,
-                        rendered(gc.get_referents(cell)).SerializeToString(),
-                    )

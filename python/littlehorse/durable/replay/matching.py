@@ -62,6 +62,7 @@ class Matcher:
         self._queues: defaultdict[Hashable, deque[RecordedCall]] = defaultdict(deque)
         for call in sorted(self.unused, key=withheld.__contains__):
             self._queues[call.kind, call.target, call.digest].append(call)
+            self._queues[call.kind, call.target].append(call)
 
     def match(self, calls: Sequence[PlayedCall], originals: Sequence[PlayedCall], nodes: Mapping[str, str]) -> None:
         """Sets what is `recorded` for the calls of one reaction.
@@ -83,6 +84,13 @@ class Matcher:
                     if _is_same_place(call, original, nodes):
                         call.differs = not _omits_only_defaults(call, original)
                         self._take(call, original.recorded)
+
+    def match_by_target(self, calls: Iterable[PlayedCall]) -> None:
+        """Gives each call without a match the oldest recorded one of its target as its counterpart."""
+        for call in calls:
+            if call.recorded is None:
+                self._take(call, self._first(self._queues[call.kind, call.target]))
+                call.differs = call.recorded is not None
 
     def _first(self, queue: deque[RecordedCall]) -> RecordedCall | None:
         while queue and queue[0] not in self.unused:

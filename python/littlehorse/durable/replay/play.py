@@ -28,6 +28,7 @@ from littlehorse.durable.activation.failed_handlers import NO_HOLDS, MustHold
 from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.repairs import is_in_handler
+from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH, OPERATIONS_MAX
 from littlehorse.durable.format.nodes import HANDLE
 from littlehorse.durable.machine.futures import FINISHED, Task
@@ -75,6 +76,8 @@ class Script:
     """The play of the old code."""
     settled: set[Place] = field(default_factory=set)
     """The moments before the one that has gone wrong."""
+    is_lenient: bool = False
+    """Whether the calls of the old code get recorded outcomes even if they have other arguments now."""
 
 
 @dataclass
@@ -83,14 +86,21 @@ class Moment:
 
     place: Place
     recorded: RecordedCall | None
-    is_past: bool
-    """Whether the run has kept its own reaction. One that has failed the run has had no effect."""
+    reaction: RecordedStep | None
+    """The activation or the shortcut with which the run itself has reacted."""
+    earlier_changes: int
+    """The number of the changes that lead to the state before it, in the play of the old code."""
     calls: list[PlayedCall] = field(default_factory=list)
     draws: Counter[str] = field(default_factory=Counter)
     assignments: dict[str, int] | None = None
     """How often the workflow function has assigned each variable; None unless it has run."""
     written: set[str] = field(default_factory=set)
     """The Variables that have changed."""
+
+    @property
+    def is_past(self) -> bool:
+        """Whether the run has kept its own reaction. One that has failed the run has had no effect."""
+        return self.reaction is not None
 
 
 class MustBackdate(Exception):
@@ -123,6 +133,7 @@ class Play(MemoryRun):
         """The corrected variables that the repetition of their moments has changed again."""
         self.last_state = self.state
         self._backdated = backdated
+        self._all_changes = list(script.changes)
         self._withheld = script.withheld if script.original else set()
         self._raised: dict[int, tuple[int, BaseException]] = {}
         self._begun: list[OpenCall] = []
@@ -220,6 +231,7 @@ class Play(MemoryRun):
         script = self.script
         request = ActivationRequest(run_id=self.id, now_ms=script.request.now_ms)
         request.migration.nodes.update(script.request.migration.nodes)
+        request.migration.replay.SetInParent()
         if script.new is not script.old:
             if self.has_ended:
                 raise CannotMove("Its old code has ended")
@@ -361,7 +373,7 @@ class Play(MemoryRun):
         request = self.script.request
         if not (is_immediate and self.moments):
             self._now_ms = max(self._now_ms, request.now_ms if reaction is None else reaction.began_ms)
-            self.moments.append(Moment(place, recorded, is_past=reaction is not None))
+            self.moments.append(Moment(place, recorded, reaction, len(self._all_changes)))
         moment = self.moments[-1]
         fields: dict[str, Any] = {"key": request.key, "pausable": OPERATIONS_MAX if self.is_new else 0}
         fields["scheduled"] = request.scheduled if request.HasField("scheduled") else None
@@ -381,7 +393,15 @@ class Play(MemoryRun):
         if self.is_new:
             self.results.append(ActivationResult(tape=result.tape, call_trace=result.call_trace))
             self.paused_messages |= {failure.event: failure.message for failure in result.handler_failures}
+        elif self.script.original is None and result.HasField("change"):
+            self._all_changes.append(copy.copy(result.change))  # a part would keep its whole message alive
         self._match(moment)
+
+    def state_before(self, moment: Moment) -> RunState:
+        """Returns an earlier state of the play of the old code. Raises DamagedRows."""
+        changes = self._all_changes[: moment.earlier_changes]
+        whole = max(index for index, change in enumerate(changes) if not change.base)
+        return RunState.load(self.program, changes[whole:])
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
         """See `MemoryRun`. It keeps the state of a workflow that has ended, and rewinds the tape for a repetition."""
@@ -451,6 +471,8 @@ class Play(MemoryRun):
         original = self._originals.get(moment.place) if self.is_new else None
         matchable = [call for call in calls if call.kind != RecordedStep.EVENT]
         self.matcher.match(matchable, original.calls if original else (), self.script.request.migration.nodes)
+        if self.script.is_lenient and not self.is_new:
+            self.matcher.match_by_target(matchable)
         is_settled = self.is_new and moment.place in self.script.settled
         # The old code has begun and cancelled these within one activation, so that the server has never seen them.
         unrecorded = {(call.target, call.digest) for call in original.calls if not call.recorded} if original else ()

@@ -107,6 +107,8 @@ class Record:
         self.inputs = [variable for step in given for variable in step.inputs] if given else None
         self.corrections = [step for step in steps if step.kind == RecordedStep.CORRECTION]
         self.activations = [step for step in steps if step.kind == RecordedStep.ACTIVATION]
+        self.moved_at = max((step.arrival for step in self.activations if step.is_migration), default=0)
+        """The arrival of the latest migration."""
         self.calls = _joined(step for step in steps if step.kind in _CALLS)
         tasks = {step.target: step for step in steps if step.kind == RecordedStep.TASK}
         self.input_names = {

@@ -69,6 +69,8 @@ def _entries(play: Play, operations: Sequence[ReplayedOperation]) -> Iterator[_E
         else:
             yield ReplayedCall.CHANGED if call.differs else ReplayedCall.RETRIED, call, call.recorded
     for recorded, instead in unmatched_work(play):
+        if instead is not None and recorded.kind == RecordedStep.CHILD and recorded in play.script.withheld:
+            continue  # the next calls show it
         yield ReplayedCall.UNMATCHED if recorded.has_ended or instead else ReplayedCall.ABANDONED, instead, recorded
     for call in play.omitted:
         yield ReplayedCall.OMITTED, call, None

@@ -1,0 +1,67 @@
+"""Makes comparable what decides the future of a run: its next calls, and the variables that its code may still read."""
+
+from __future__ import annotations
+
+import functools
+import gc
+import json
+from collections import Counter
+from collections.abc import Iterator
+
+from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.rendering import rendered
+from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import frames_of
+from littlehorse.durable.migration.versions import Version, is_hidden
+from littlehorse.durable.replay.arguments import canonical
+from littlehorse.durable.replay.play import Play
+from littlehorse.durable.replay.record import WORK
+from littlehorse.values.notes.messages import data_of_message
+
+Values = Counter[tuple[str, str]]
+"""Pairs of a name for people and one part of its value. A field that varies thus does not hide the others."""
+
+
+def values_of_play(play: Play) -> Values:
+    """Returns those with which a run would continue."""
+    values = values_of_state(play.last_state)
+    if play.last_step is not None:
+        values["the result", play.last_step.arguments.hex()] += 1
+    for call in play.live:
+        arguments = call.arguments if call.kind in WORK and not call.keeps_work else []
+        data = {argument.name: json.loads(canonical(argument.value)) for argument in arguments}
+        given = {name: value for name, value in sorted(data.items()) if value is not None}
+        values.update((f"the call of {call.target}", part) for part in _parts(given))
+    return values
+
+
+def values_of_state(state: RunState) -> Values:
+    """Returns those of the variables."""
+    program = state.program
+    values: Values = Counter()
+    for task in state.loop.tasks.values():
+        for frame in filter(program.is_in_own_code, frames_of(task)):
+            site = _version(program).functions[program.code_number(frame.step.__code__) or 0].site_at(frame.pc)
+            for name, cell in frame.cells().items():
+                if site is not None and name in site.readable:
+                    data = data_of_message(rendered(gc.get_referents(cell)))
+                    values.update(("an expression" if is_hidden(name) else name, part) for part in _parts(data))
+    return values
+
+
+def differing_names(one: Values, other: Values) -> list[str]:
+    """Returns the names whose values differ."""
+    return sorted({name for name, _ in (one - other) + (other - one)})
+
+
+@functools.lru_cache(maxsize=4)
+def _version(program: Program) -> Version:
+    return Version(program.bundle)
+
+
+def _parts(data: object, path: str = "") -> Iterator[str]:
+    """Yields the path and the hash of some JSON data, and of everything in it."""
+    yield f"{path}={hash(repr(data))}"
+    if isinstance(data, (dict, list)):
+        for key, item in data.items() if isinstance(data, dict) else enumerate(data):
+            yield from _parts(item, f"{path}.{key}")
