@@ -104,7 +104,8 @@ class RecordedRun(MemoryRun):
                 return
             self._dice.choice(actions)()
         self._add(RecordedStep.RAISE)
-        for call in self.open.values():  # workers finish the tasks that they have begun
+        for call in self.open.values():  # a task ends, or its retry waits for the rescue
+            self._steps[call.step.operation].is_running = False
             if call.kind == TASK and self._dice.random() < 0.5:
                 self._work(call)
 

@@ -6,6 +6,7 @@ Each seed has its own order of outcomes. Five seeds share a program, because com
 
 import asyncio
 import itertools
+import logging
 import os
 import random
 from collections import Counter
@@ -74,8 +75,9 @@ def check_seed(seed: int, program: PlantedBug, wrong: Release, fixed: Release) -
 
 
 @pytest.mark.timeout(120 + 5 * len(SEEDS))
-def test_rescued_runs_do_what_python_does_and_few_need_force(tmp_path: Path) -> None:
+def test_rescued_runs_do_what_python_does_and_few_need_force(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """03/E-3003, E-3004, E-3005"""
+    caplog.set_level(logging.CRITICAL, "littlehorse")  # each planted bug would log its traceback
     verdicts: Counter[str] = Counter()
     failures = {}
     for number, seeds in itertools.groupby(SEEDS, lambda seed: seed // SEEDS_PER_PROGRAM):

@@ -146,7 +146,9 @@ class _Search:
         """The first moment that has raised the error or computed a failed call."""
         if self._wrong < 0:
             raise CannotMove("It has no stored state from before the failed call")
-        unexplained = [call for call in original.matcher.unused if call.has_effect or call in self._record.causes]
+        self._awaiting_retry = {call for call in self._record.calls if call.awaits_retry}
+        failed = self._record.causes | self._awaiting_retry
+        unexplained = [call for call in original.matcher.unused if call.has_effect or call in failed]
         has_other_arguments = any(call.differs and call.kind in WORK for call in original.calls.values())
         self.is_faithful = not (unexplained or original.has_invented or has_other_arguments)
         settled = original.moments[: self._wrong]
@@ -355,7 +357,7 @@ class _Search:
         for name in play.overwritten:
             yield f"The new code changes {name} after its correction."
         retried = {call.recorded for call in live if not call.differs}
-        changed = [call.target for call in self.script.withheld - retried if call.kind in WORK]
+        changed = [call.target for call in (self.script.withheld | self._awaiting_retry) - retried if call.kind in WORK]
         if (changed or self._replay.is_rerun) and not (self.is_faithful and self._draws_alike(play)):
             yield (
                 f"The arguments of {_listed(changed) or 'the next step'} may depend on a clock, a random value or a "

@@ -90,7 +90,13 @@ class RecordedCall:
     @property
     def is_good_work(self) -> bool:
         """Whether it is work that has got an answer, however late, or may still get one."""
-        return self.kind in WORK and (self.has_answer or not self.has_ended or self.last.has_late_result)
+        is_under_way = not (self.has_ended or self.awaits_retry)
+        return self.kind in WORK and (self.has_answer or is_under_way or self.last.has_late_result)
+
+    @property
+    def awaits_retry(self) -> bool:
+        """Whether it is a task whose attempts have failed so far, and whose next one waits for the rescue."""
+        return self.kind == RecordedStep.TASK and self.last.is_open and not (self.has_ended or self.last.is_running)
 
     @property
     def order(self) -> tuple[int, float, int]:
