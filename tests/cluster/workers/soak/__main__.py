@@ -22,6 +22,7 @@ def main() -> int:
     parser.add_argument("--outages", action="store_true", help="add faults that outlast heartbeats and timeouts")
     parser.add_argument("--retries", action="store_true", help="give the tasks retries; none may finish twice")
     parser.add_argument("--minutes", type=float, default=math.inf, help="begin no further fault after this time")
+    parser.add_argument("--call-seconds", type=float, default=Plan.call_seconds, help="longest time of a usual task")
     plan = Plan(**vars(parser.parse_args()))
     began = time.monotonic()
     folder = Path(tempfile.mkdtemp(prefix="lh-ledger-"))

@@ -14,6 +14,9 @@ WITH_RETRIES = "SOAK_WITH_RETRIES"
 RECORDS_ENDS = "SOAK_RECORDS_ENDS"
 """The one that does the same, but keeps the default timeout, and has only the calls recorded that finish."""
 
+CALL_SECONDS = "SOAK_CALL_SECONDS"
+"""The one with the longest time that a usual call takes."""
+
 PARCELS = 3
 STEPS = ["reserve", "charge", *(f"parcel-{number}" for number in range(PARCELS)), "tip", "book"]
 

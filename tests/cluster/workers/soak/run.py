@@ -60,6 +60,8 @@ class Plan:
     retries: bool = False
     minutes: float = math.inf
     """Time after which no further fault begins."""
+    call_seconds: float = 0.02
+    """Longest time of a usual task. Slower tasks need less of the processor, and as many of them are in flight."""
 
 
 @dataclass
@@ -111,6 +113,7 @@ class _Soak:
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith(("LHC_", "LHW_"))}
         self._environment["LHC_API_HOST"] = ",".join(relay.address for relay in relays)
         self._environment[ledger.LEDGER] = str(folder / "ledger")
+        self._environment[ledger.CALL_SECONDS] = str(plan.call_seconds)
         (folder / "ledger").touch()
         self._faults: dict[str, Callable[[], object]] = {
             "reset workers": self._reset_workers,

@@ -7,7 +7,7 @@ import time
 
 from littlehorse.durable import CONTEXT, on, set_task_defaults, task, until, workflow
 from littlehorse.worker import WorkerContext
-from tests.cluster.workers.soak.ledger import LEDGER, PARCELS, RECORDS_ENDS, WITH_RETRIES
+from tests.cluster.workers.soak.ledger import CALL_SECONDS, LEDGER, PARCELS, RECORDS_ENDS, WITH_RETRIES
 
 if WITH_RETRIES in os.environ:
     set_task_defaults(retries=5, timeout=20)
@@ -23,7 +23,7 @@ def record(order: str, step: str, context: WorkerContext) -> None:
 
 def pause() -> float:
     """Returns how long another system takes. A few calls outlast the drain time of a worker."""
-    return 2 if random.random() < 0.01 else random.random() / 50
+    return 2 if random.random() < 0.01 else random.uniform(0, float(os.environ[CALL_SECONDS]))
 
 
 @task
