@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import math
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -88,6 +89,8 @@ class Claims:
         self._rounds: asyncio.Task[None] | None = None
         self._rounds_done = 0
         self._is_cut_off = False
+        self._cut_off_since = math.inf
+        self._others_report_until = -math.inf
         self._has_broken = asyncio.Event()
         self._may_exit = asyncio.Event()
         self._may_exit.set()
@@ -148,16 +151,28 @@ class Claims:
                 await self._may_exit.wait()
 
     async def wait_for_old_results(self) -> None:
-        """Lets the results from before an outage precede new polls, which could get the retries of their tasks."""
+        """Lets the results from before an outage precede new polls, which could get the retries of their tasks.
+
+        That includes the results of other workers, which the same outage may have cut off (04/E-2832).
+        """
+        self._on_contact()
         now = time.monotonic()
 
         def has_old_result() -> bool:
             unreported = (attempt for attempts in self._connections.values() for attempt in attempts)
             return any(it.output is not None and it.received < now - _OLD_RESULT_SECONDS for it in unreported)
 
-        deadline = now + 2 * settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS
+        if now < self._others_report_until:
+            await asyncio.sleep(self._others_report_until - now)
+        deadline = time.monotonic() + _reporting_seconds()
         while has_old_result() and time.monotonic() < deadline:  # noqa: ASYNC110  # an event would cost each report
             await asyncio.sleep(settings.RECONNECT_MIN_SECONDS)
+
+    def _on_contact(self) -> None:
+        now = time.monotonic()
+        if now - self._cut_off_since >= _OLD_RESULT_SECONDS:
+            self._others_report_until = now + _reporting_seconds()
+        self._cut_off_since = math.inf
 
     async def send(self, settlements: Sequence[ClaimSettlement]) -> None:
         """Tells the servers what has become of claims. Raises grpc.RpcError."""
@@ -200,6 +215,7 @@ class Claims:
                     self._unconfirmed.clear()
                     return False
                 self._is_cut_off = True
+                self._cut_off_since = min(self._cut_off_since, time.monotonic())
                 self._may_exit.set()
             await self._pause(delay)
             delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
@@ -208,6 +224,7 @@ class Claims:
         """Executes one round. Returns whether all shards have listed their claims. Raises grpc.RpcError."""
         unconfirmed_before = set(self._unconfirmed)
         listed = await self._call(SettleClaimsRequest(worker=self._worker))
+        self._on_contact()
         held = {_key_of(attempt) for attempts in self._connections.values() for attempt in attempts}
         held |= self._unconfirmed
         settlements = []
@@ -235,6 +252,11 @@ class Claims:
 
         servers = dict.fromkeys(server for list_servers in self._connections for server in list_servers())
         return await first_response([partial(call, server) for server in servers], settings.FAILOVER_SECONDS)
+
+
+def _reporting_seconds() -> float:
+    """Returns the time in which a worker delivers its reports once it can reach a server again."""
+    return 2 * settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS
 
 
 def _key_of(attempt: RunningAttempt) -> _AttemptKey:

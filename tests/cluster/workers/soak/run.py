@@ -134,9 +134,8 @@ class _Soak:
                 "joint stop": self._stop_everything,
                 "paused worker": self._pause_worker,
                 "dropped connections": self._drop_connections,
+                "cut-off workers": self._cut_off_workers,
             }
-        if plan.outages and not plan.retries:
-            self._faults["cut-off workers"] = self._cut_off_workers
         if plan.retries:
             self._environment[ledger.RECORDS_ENDS] = "1"
         if plan.kills_workers:

@@ -103,6 +103,28 @@ async def test_a_worker_that_was_taken_for_dead_settles_everything(site: Site, t
         await expect_completed_once(site, jobs)
 
 
+@pytest.mark.slow
+async def test_workers_that_were_cut_off_together_repeat_nothing(
+    site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """04/E-2832: the idle worker reconnects long before the other one repeats its report."""
+    monkeypatch.setattr(littlehorse.worker, "RECONNECT_MAX_SECONDS", 0.1)
+    monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_RETRIES_INTERVAL_SECONDS", 5)
+    async with Workers([programs.in_thread]) as busy:
+        await busy.ready()
+        run: Any = site.client.task(programs.in_thread, retries=1, timeout=3600)(str(path := tmp_path / "calls"))
+        await until(lambda: process_ids(path), "the task has begun")
+        async with Workers([programs.in_thread]) as idle:
+            await idle.ready()
+            site.relay.refuses = True
+            site.relay.reset()
+            release(path)
+            await asyncio.to_thread(outlast, 11)
+            await until(lambda: len(attempts(run)) == 2, "a retry waits")
+            site.relay.refuses = False
+            await expect_completed_once(site, {path: run.id})
+
+
 @pytest.mark.usefixtures("transport")
 async def test_an_idle_worker_replaces_dropped_connections(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
