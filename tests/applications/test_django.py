@@ -10,11 +10,25 @@ import pytest
 
 from littlehorse.client import Client
 from littlehorse.testing import Server
+from tests.applications.postgres import running_postgres
 from tests.applications.projects import Project
 from tests.support.driver import DEADLINE_SECONDS, eventually
 from tests.support.ports import free_port
 
 START = "from littlehorse.django import outbox; from shop.workflows import sign_up; outbox.start(sign_up, 'late')"
+
+TWO_TASKS_AROUND_A_RESET = """
+import psycopg
+from django.db import connection
+from littlehorse.django.workers import fresh_connections
+connection.settings_dict["CONN_MAX_AGE"] = None
+with fresh_connections(None):
+    backend = connection.cursor().execute("select pg_backend_pid()").fetchone()
+with psycopg.connect() as other:
+    other.execute("select pg_terminate_backend(%s, 60000)", backend)
+with fresh_connections(None):
+    print(connection.cursor().execute("select 'reconnected'").fetchone())
+"""
 
 
 def passed(output: str) -> int:
@@ -63,6 +77,14 @@ def test_a_worker_of_the_project(shop: Project, lh_server: Server, monkeypatch: 
         assert "lh: " not in log.read_text()
     with closing(sqlite3.connect(shop.environment["SHOP_DATABASE"])) as database:
         assert database.execute("select count(*) from littlehorse_outbox").fetchone() == (0,)
+
+
+@pytest.mark.slow
+def test_a_kept_connection_is_checked(shop: Project) -> None:
+    """09/E-3259"""
+    with running_postgres() as postgres:
+        shop.environment |= postgres
+        assert "reconnected" in shop.manage("shell", "-c", TWO_TASKS_AROUND_A_RESET)
 
 
 def test_a_schedule_has_the_time_zone_of_the_project(shop: Project, lh_server: Server) -> None:

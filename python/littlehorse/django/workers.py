@@ -40,6 +40,9 @@ def project_hooks() -> list[Hook]:
 def fresh_connections(task: TaskInfo) -> Iterator[None]:
     """Closes the connections of a thread that are broken or older than CONN_MAX_AGE, before and after a task."""
     close_old_connections()
+    for connection in connections.all(initialized_only=True):
+        # Otherwise a restart of the database would fail one later task in each idle thread (09/E-3259).
+        connection.health_check_enabled = True
     try:
         yield
     finally:
