@@ -120,9 +120,9 @@ async def test_workers_that_were_cut_off_together_repeat_nothing(
             site.relay.reset()
             release(path)
             await asyncio.to_thread(outlast, 11)
-            await until(lambda: len(attempts(run)) == 2, "a retry waits")
             site.relay.refuses = False
             await expect_completed_once(site, {path: run.id})
+    assert attempts(run)[-1].task_worker_id == "late report"
 
 
 @pytest.mark.usefixtures("transport")
