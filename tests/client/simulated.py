@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from littlehorse.client import Run, Unreachable
+from littlehorse.client import ClientError, Run, Unreachable
 from littlehorse.client.connection import Connection
 from littlehorse.client.waiting import ServerWaits
 from littlehorse.model import COMPLETED, RUNNING, WfRun, WfRunId
@@ -26,6 +26,7 @@ class SimulatedConnection(Connection):
         self.now = 0.0
         self.reads = 0
         self.outage_end = 0.0
+        self.outage_error: type[ClientError] = Unreachable
         self.ends: dict[str, float] = {}
         for module in MODULES_WITH_A_CLOCK:
             monkeypatch.setattr(f"littlehorse.client.{module}.time", self)
@@ -48,7 +49,7 @@ class SimulatedConnection(Connection):
     def call_many(self, rpc: str, requests: Sequence[Any], seconds: float = 0) -> list[Any]:
         assert rpc == "GetWfRun"
         if self.now < self.outage_end:
-            return [Unreachable("No server answers") for _ in requests]
+            return [self.outage_error("No server answers") for _ in requests]
         return [self.call(rpc, request) for request in requests]
 
     def sleep(self, seconds: float) -> None:

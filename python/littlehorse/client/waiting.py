@@ -14,9 +14,12 @@ from contextlib import contextmanager
 from types import BuiltinFunctionType
 from typing import Literal
 
-from littlehorse.client.errors import ClientError, Unreachable
+from littlehorse.client.errors import ClientError, TimedOut, Unreachable
 from littlehorse.connection.channel_cache import ChannelCache
+from littlehorse.logs import Log
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION
+
+_log = Log("client")
 
 Status = Literal["STARTING", "RUNNING", "HALTING", "HALTED", "COMPLETED", "ERROR", "EXCEPTION"]
 """HALTED: stopped by a user. ERROR: failed for a technical reason. EXCEPTION: failed with a business exception."""
@@ -33,8 +36,11 @@ POLL_SECONDS_MAX = 2.0
 LIST_SECONDS_MIN = 0.01
 """Minimum delay before a list of events is read again, which costs the server more than a status."""
 
-OUTAGE_SECONDS_MAX = 30.0
-"""How long a server may be unreachable, e.g. during a restart, before waiting for a run fails."""
+OUTAGE_WARNING_SECONDS = 10.0
+"""Length of an outage from which a waiting client warns. A restart is shorter, so the address may be wrong."""
+
+WARNING_INTERVAL_SECONDS = 60.0
+"""Time between two such warnings of a client, which may have thousands of waits."""
 
 AWAIT_SECONDS_MIN = 0.1
 """Timeout of the first call that awaits an event; it doubles. Between two calls, the client checks the status."""
@@ -56,6 +62,7 @@ class ServerWaits:
 
     def __init__(self, is_possible: bool = True) -> None:
         self._paused_until = -float("inf") if is_possible else float("inf")
+        self._next_warning = -math.inf
         self.closings = 0
         """Number of the calls of the client's `close`. Each ends the waits that have begun before it."""
 
@@ -78,12 +85,18 @@ class ServerWaits:
         """Must be called when a call has failed."""
         self._paused_until = time.monotonic() + SERVER_WAIT_PAUSE_SECONDS
 
+    def warn_of_outage(self, error: ClientError) -> None:
+        """Logs why the waits make no progress, unless that was done recently."""
+        if time.monotonic() >= self._next_warning:
+            self._next_warning = time.monotonic() + WARNING_INTERVAL_SECONDS
+            _log.warning("%s. The client keeps waiting", error.message)
+
 
 class Wait:
     """One waiting call of a client, which ends at the time `end` of the monotonic clock (09/E-2850).
 
-    A `with` block around its reads suppresses Unreachable until the outage has lasted OUTAGE_SECONDS_MAX or the time is
-    over. It raises ClientError if the client was closed since the wait began.
+    A `with` block around its reads suppresses the errors of an absent or silent server until the time is over. It
+    raises ClientError if the client was closed since the wait began.
     """
 
     def __init__(self, waits: ServerWaits, end: float = math.inf) -> None:
@@ -103,12 +116,18 @@ class Wait:
         # Closing a channel fails its calls in several ways, and cancels those of asyncio.
         if isinstance(error, Exception) or (isinstance(error, asyncio.CancelledError) and not _is_cancelling()):
             self.require_open()
-        if not isinstance(error, Unreachable):
+        if not isinstance(error, (Unreachable, TimedOut)):
             self._outage_began = math.inf
             return False
-        ChannelCache.generation += 1
-        self._outage_began = min(self._outage_began, time.monotonic())
-        return time.monotonic() < min(self._outage_began + OUTAGE_SECONDS_MAX, self._end)
+        if isinstance(error, Unreachable):
+            ChannelCache.generation += 1
+        now = time.monotonic()
+        if now >= self._end:
+            return False
+        self._outage_began = min(self._outage_began, now)
+        if now - self._outage_began >= OUTAGE_WARNING_SECONDS:
+            self._waits.warn_of_outage(error)
+        return True
 
     def retry_delay(self) -> float:
         """Returns the seconds until the next read during an outage."""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import math
 import os
+import sys
 import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -18,7 +20,7 @@ from google.protobuf.message import Message
 
 from littlehorse.cli.access.sources import Contexts, Sources
 from littlehorse.cli.access.stored_login import LoginCredentials, LoginStore
-from littlehorse.cli.errors import CliError
+from littlehorse.cli.errors import CliError, explain
 from littlehorse.client_interceptors import OAuthCredentialsProvider, retry_delay_seconds
 from littlehorse.connection import proxies
 from littlehorse.connection.admin.client import AdminClient, is_admin_rpc
@@ -39,6 +41,9 @@ from littlehorse.runs.fallback.refusals import refusal_reason
 # Applies to responses only: a list or search may return many objects.
 REPLY_BYTES_MAX = 64 << 20
 CALL_SECONDS = 60.0
+
+_RECONNECT_SECONDS = 1
+"""Time between two attempts to reach a server during an outage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,12 +149,18 @@ class Connection:
         self.settings = settings
         self._metadata = [] if settings.tenant is None else [("tenantid", settings.tenant)]
         self._choice = ServerChoice(settings.address)
+        self._bears_outages_until = -math.inf
+
+    def bear_outages(self, until: float = math.inf) -> None:
+        """Has `call` wait for a server up to this time of the monotonic clock. Only reads may follow (09/E-2851)."""
+        self._bears_outages_until = until
 
     @cached_property
     def _channel(self) -> grpc.Channel:
         """The channel. It opens on first use, as some commands need none. Raises CliError for invalid certificates."""
         address = self.settings.address
         options = [("grpc.max_receive_message_length", REPLY_BYTES_MAX), *proxies.channel_options(address)]
+        options.append(("grpc.max_reconnect_backoff_ms", 1000 * _RECONNECT_SECONDS))
         if self.settings.is_tls:
             channel = grpc.secure_channel(address, credentials(self.settings), options)
         else:
@@ -177,6 +188,22 @@ class Connection:
         Calls of the contract move to another server like those of a client (03/E-1331). An administrative one may
         concern its server.
         """
+        has_warned = False
+        while True:
+            try:
+                return self._call_any_server(rpc, request, seconds, metadata)
+            except grpc.RpcError as error:
+                # A caller with a timeout of its own expects it to pass.
+                is_silent = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED and seconds == CALL_SECONDS
+                is_outage = is_silent or error.code() is grpc.StatusCode.UNAVAILABLE
+                if not is_outage or time.monotonic() >= self._bears_outages_until:
+                    raise
+                if not has_warned:
+                    print(f"lh: {explain(error, self.settings.address)} Still waiting.", file=sys.stderr, flush=True)
+                    has_warned = True
+            time.sleep(_RECONNECT_SECONDS)
+
+    def _call_any_server(self, rpc: str, request: Any, seconds: float, metadata: tuple[tuple[str, str], ...]) -> Any:
         if is_admin_rpc(rpc):
             return self.call_admin(rpc, request, seconds)
         attempts_left = len(self.settings.listed)

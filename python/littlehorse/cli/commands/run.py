@@ -314,6 +314,7 @@ def _await_event(connection: Connection, wf_run: WfRun, names: list[str], progre
     definitions = [WorkflowEventDefId(name=name) for name in names]
     request = AwaitWorkflowEventRequest(wf_run_id=wf_run.id, event_def_ids=definitions)
     has_ended = False
+    connection.bear_outages()
     while True:
         try:
             event: WorkflowEvent = connection.call("AwaitWorkflowEvent", request, seconds=AWAIT_SECONDS)
@@ -336,6 +337,7 @@ def wait_for_end(
 ) -> WfRun:
     """Returns the run when it has ended, or as it is after `seconds`. With `follows`, prints its steps until then."""
     delay, deadline = POLL_SECONDS_MIN, math.inf if seconds is None else time.monotonic() + seconds
+    connection.bear_outages(deadline)
     with progress.noting_interrupt():
         if follows:
             progress.follow(connection, wf_run)

@@ -91,7 +91,7 @@ class CompletionWait(Generic[R]):
         self._next_read = sent + (len(self._pending) - pending_before) / UNFINISHED_READS_PER_SECOND
         with wait:
             if errors:
-                raise next((error for error in errors if not isinstance(error, Unreachable)), errors[0])
+                raise next((error for error in errors if not isinstance(error, (Unreachable, TimedOut))), errors[0])
 
     def _timeout_error(self) -> TimedOut:
         first = self._pending[0]

@@ -323,8 +323,8 @@ class Run(Generic[R]):
         while True:
             seconds = max(min(await_seconds, end - time.monotonic()), 0.01)
             await_seconds = min(await_seconds * 2, AWAIT_SECONDS_MAX)
-            with suppress(TimedOut):
-                thrown = self._read(wait, self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
+            with wait, suppress(TimedOut):
+                thrown = self._connection.call(self._connection.rpcs.AwaitWorkflowEvent, request, seconds)
                 return read(thrown.content, annotation)
             run = self._connection.persist(wait, self._fetch)
             if run.status in ENDS:  # it may have thrown the event between the two calls

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.main import main
 from littlehorse.client import AsyncClient, Client, ClientError
 from littlehorse.client.waiting import Wait
 from littlehorse.durable import deploy, emit, on_request, receive, workflow
@@ -73,6 +78,37 @@ async def test_all_waits_survive_a_restart(site: Site, waits: list[Wait]) -> Non
             site.client.run("parcel").send_event("signed")
             results = [await asyncio.to_thread(future.result, SECONDS) for future in futures.values()]
     assert results == ["delivered", "on its way", ["on its way"], True, "depot", 1, True]
+
+
+async def test_waiting_commands_survive_a_restart(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/E-2851"""
+    commands = ["wait parcel", "result parcel", "logs parcel --follow", "start parcel --id second --await status"]
+    waiting = set[int]()
+    bear_outages = Connection.bear_outages
+
+    def note_wait(connection: Connection, end: float = math.inf) -> None:
+        bear_outages(connection, min(end, time.monotonic() + 2 * SECONDS))  # a failed test must end
+        waiting.add(threading.get_ident())
+
+    def exit_code_of(command: str) -> object:
+        try:
+            return main(["runs", *command.split()])
+        except SystemExit as ending:
+            return ending.code
+
+    monkeypatch.setattr(Connection, "bear_outages", note_wait)
+    deploy(parcel)
+    site.client.start(parcel, key="parcel")
+    codes = asyncio.gather(*(asyncio.to_thread(exit_code_of, command) for command in commands))
+    await until(lambda: len(waiting) == len(commands), "all commands wait")
+    site.crash()
+    outlast(2)
+    site.start()
+    site.client.run("second").send_event("collected")
+    site.client.run("parcel").send_event("collected")
+    site.client.run("parcel").send_event("signed")
+    async with Workers([parcel]):
+        assert await codes == [0] * len(commands)
 
 
 @pytest.mark.usefixtures("lh_server")

@@ -52,6 +52,7 @@ def logs(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 def _follow(connection: Connection, reader: RunReader, known: list[LogEntry], form: str) -> None:
     """Prints new entries until the run ends. A task that ends later may have logged earlier than the others."""
+    connection.bear_outages()
     seen = Counter(known)
     delay = _POLL_SECONDS_MIN
     while not reader.records.run.HasField("end_time"):
