@@ -110,12 +110,15 @@ async def test_workers_that_were_cut_off_together_repeat_nothing(
     """04/E-2832: the idle worker reconnects long before the other one repeats its report."""
     monkeypatch.setattr(littlehorse.worker, "RECONNECT_MAX_SECONDS", 0.1)
     monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_RETRIES_INTERVAL_SECONDS", 5)
-    async with Workers([programs.in_thread]) as busy:
+    async with Workers([programs.in_thread], concurrency=1) as busy:
         await busy.ready()
         run: Any = site.client.task(programs.in_thread, retries=1, timeout=3600)(str(path := tmp_path / "calls"))
         await until(lambda: process_ids(path), "the task has begun")
         async with Workers([programs.in_thread]) as idle:
             await idle.ready()
+            release(other := tmp_path / "other")
+            await expect_completed_once(site, {other: site.client.run_task(programs.in_thread, str(other)).id})
+            await until(lambda: not idle.load()["in-thread"].running, "the second worker is idle")
             site.relay.refuses = True
             site.relay.reset()
             release(path)
