@@ -58,6 +58,51 @@ def test_a_late_worker_sees_events_and_a_deadline_in_their_order(
         assert run.result(timeout=60) == list(range(7))
 
 
+@workflow
+async def keyed_invoice(late_count: int) -> list[int | str]:
+    seen: list[int | str] = []
+
+    @on("note")
+    def note(number: int) -> None:
+        seen.append(number)
+
+    try:
+        async with asyncio.timeout(3600):
+            await receive("opened", int)
+            while True:
+                seen.append(await receive("transfer", int, key="invoice-7"))
+    except TimeoutError:
+        seen.append("overdue")
+    return seen + [await receive("transfer", int, key="invoice-7") for _ in range(late_count)]
+
+
+@pytest.mark.parametrize("late", [[], [-1, -2]])
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_late_worker_sees_the_events_of_a_key_in_their_order(
+    lh_server: Server, client: Client, is_stopped: bool, late: list[int]
+) -> None:
+    """03/E-2904"""
+    with lh_server.workers(keyed_invoice):
+        run = client.start(keyed_invoice, len(late))
+        lh_server.skip()
+    if is_stopped:
+        run.stop()
+    run.send_event("opened", 0)
+    for number, name in enumerate(["transfer", "transfer", "note", "transfer", "note", "note", "transfer"]):
+        lh_server.skip(seconds=1, patience=0.01)
+        if name == "note":
+            run.send_event(name, number)
+        else:
+            client.send_event(name, "invoice-7", number)
+    lh_server.skip(hours=2, patience=0.01)
+    for number in late:
+        client.send_event("transfer", "invoice-7", number)
+    if is_stopped:
+        run.resume()
+    with lh_server.workers(keyed_invoice):
+        assert run.result(timeout=60) == [*range(7), "overdue", *late]
+
+
 @task
 def charge() -> None:
     LEDGER.append("begun")

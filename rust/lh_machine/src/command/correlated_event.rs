@@ -16,7 +16,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{self, correlation::Message as Sent, deadline::Kind, receive_message::Message},
     key, outbox, pb, placement,
-    run::{Run, correlation, deadline, encoding::tree_record, timestamp},
+    run::{Run, correlation, deadline, encoding::tree_record, milliseconds, timestamp},
 };
 
 /// Returns the id of the record of a correlation key, which replaces a WfRunId.
@@ -257,6 +257,9 @@ fn correlate(
             claimed: false,
         };
         let mut message = internal::DeliverCorrelatedEvent { event: Some(made), ..Default::default() };
+        if version.orders_events_by_arrival() {
+            message.stored_at_key_ms = event.created_at.as_ref().map(milliseconds);
+        }
         if version.has_event_series() || !received.is_empty() {
             message.key.clone_from(&id.key);
             let follows = received.into_iter().next().unwrap_or_default();

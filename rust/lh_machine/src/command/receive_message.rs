@@ -33,6 +33,8 @@ pub fn target(message: &internal::ReceiveMessage) -> Option<MessageTarget<'_>> {
     match message.message.as_ref()? {
         Message::AwaitCorrelation(message) => message.id.as_ref().map(MessageTarget::Correlation),
         Message::StopAwaitingCorrelation(message) => message.id.as_ref().map(MessageTarget::Correlation),
+        Message::CheckKey(message) => message.id.as_ref().map(MessageTarget::Correlation),
+        Message::KeyChecked(message) => message.node_run_id.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run),
         Message::DeliverCorrelatedEvent(message) => {
             message.event.as_ref()?.id.as_ref()?.wf_run_id.as_ref().map(MessageTarget::Run)
         }
@@ -126,6 +128,8 @@ impl CommandBehavior for internal::ReceiveMessage {
                 correlated_event::stop_awaiting_key(state, stamp, tenant, id, node_run_id, effects);
             }
             Some(Message::DeliverCorrelatedEvent(message)) => deliver_event(state, stamp, tenant, message, effects),
+            Some(Message::CheckKey(check)) => return_check(state, tenant, check, effects),
+            Some(Message::KeyChecked(check)) => on_key_checked(state, stamp, tenant, check, effects),
             Some(Message::VariableWritten(message)) => {
                 let Some(id) = &message.wf_run_id else { return Ok(Reply::Done) };
                 recheck(state, stamp, tenant, id, effects);
@@ -180,6 +184,26 @@ fn recheck(state: &mut State, stamp: &Stamp, tenant: &str, id: &pb::WfRunId, eff
     // Waiting children of the run are notified as well.
     context.related_runs.mark_written(run.key.clone());
     let run = advance::advance(run, &mut context);
+    let related_runs = context.related_runs;
+    state.put_back(run, related_runs);
+}
+
+/// Sends the check of a key back to its run, behind the events that the key has sent (03/E-2904).
+fn return_check(state: &mut State, tenant: &str, check: &internal::KeyCheck, effects: &mut Effects) {
+    let Some(id) = check.node_run_id.as_ref().and_then(|waiting| waiting.wf_run_id.as_ref()) else { return };
+    let target_shard = state.slots.route(tenant, key::root_id(id));
+    outbox::send(state, target_shard, tenant, Message::KeyChecked(check.clone()), effects);
+}
+
+/// Advances a run once all its checks have returned.
+fn on_key_checked(state: &mut State, stamp: &Stamp, tenant: &str, check: &internal::KeyCheck, effects: &mut Effects) {
+    let Some(waiting) = &check.node_run_id else { return };
+    let Some(id) = &waiting.wf_run_id else { return };
+    let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };
+    let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
+    if correlation::on_checked(&mut run, NodeRunRef::new(waiting.thread_run_number, waiting.position)) {
+        run = advance::advance(run, &mut context);
+    }
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);
 }

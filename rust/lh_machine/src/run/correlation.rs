@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeRunRef, Run, events, halt, is_terminal};
+use super::{NodeRunRef, Run, activation::order::keys, events, halt, is_terminal};
 use crate::{
     MachineVersion,
     effects::PendingMessage,
@@ -16,34 +16,61 @@ use crate::{
     state::Context,
 };
 
-type Registrations = BTreeMap<NodeRunRef, pb::CorrelatedEventId>;
+/// The registrations of a run, as its record has them.
+pub type Registrations = BTreeMap<NodeRunRef, internal::Registration>;
 
 /// Sends the changes since the last command to the shards of the correlation keys.
 pub fn update_registrations(run: &mut Run, context: &mut Context<'_>) {
     let waiting = waiting(run, context.machine_version);
-    if waiting == run.registrations {
-        return;
+    let ended = run.registrations.iter().filter(|(node_ref, known)| waiting.get(node_ref) != known.id.as_ref());
+    for node_ref in ended.map(|(node_ref, _)| *node_ref).collect::<Vec<_>>() {
+        unregister(run, node_ref, context);
     }
-    let known = std::mem::replace(&mut run.registrations, waiting);
-    for (node_ref, id) in known.iter().filter(|(node_ref, id)| run.registrations.get(node_ref) != Some(id)) {
-        let message =
-            internal::StopAwaitingCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(*node_ref)) };
-        send(run, id, Message::StopAwaitingCorrelation(message), context);
+    let needs_check = keys::need_check(run);
+    for (node_ref, id) in waiting {
+        if !run.registrations.contains_key(&node_ref) {
+            register(run, node_ref, &id, context);
+        }
+        if needs_check && let Some(known) = run.registrations.get_mut(&node_ref).filter(|it| !it.is_check_sent) {
+            known.is_check_sent = true;
+            let check = internal::KeyCheck { id: Some(id.clone()), node_run_id: Some(run.node_run_id(node_ref)) };
+            send(run, &id, Message::CheckKey(check), context);
+        }
     }
-    for (node_ref, id) in run.registrations.iter().filter(|(node_ref, id)| known.get(node_ref) != Some(id)) {
-        let received = match &id.external_event_def_id {
-            Some(definition) if reads_series(run, *node_ref, context.machine_version) => {
-                run.events.latest_of_key(&definition.name, &id.key)
-            }
-            _ => Vec::new(),
-        };
-        let message = internal::AwaitCorrelation {
-            id: Some(id.clone()),
-            node_run_id: Some(run.node_run_id(*node_ref)),
-            received,
-        };
-        send(run, id, Message::AwaitCorrelation(message), context);
-    }
+}
+
+fn register(run: &mut Run, node_ref: NodeRunRef, id: &pb::CorrelatedEventId, context: &mut Context<'_>) {
+    let received = match &id.external_event_def_id {
+        Some(definition) if reads_series(run, node_ref, context.machine_version) => {
+            run.events.latest_of_key(&definition.name, &id.key)
+        }
+        _ => Vec::new(),
+    };
+    let node_run_id = Some(run.node_run_id(node_ref));
+    let message = internal::AwaitCorrelation { id: Some(id.clone()), node_run_id, received };
+    send(run, id, Message::AwaitCorrelation(message), context);
+    let place = Some(internal::NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position });
+    run.registrations.insert(node_ref, internal::Registration { place, id: Some(id.clone()), ..Default::default() });
+}
+
+fn unregister(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+    let Some(id) = run.registrations.remove(&node_ref).and_then(|known| known.id) else { return };
+    let stop = internal::StopAwaitingCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(node_ref)) };
+    send(run, &id, Message::StopAwaitingCorrelation(stop), context);
+}
+
+/// Returns whether no activation may begin, because an awaited key may have an earlier event (03/E-2904).
+pub fn awaits_check(run: &Run, machine_version: MachineVersion) -> bool {
+    let is_checked = |node_ref: &NodeRunRef| run.registrations.get(node_ref).is_some_and(|known| known.is_checked);
+    keys::need_check(run) && !waiting(run, machine_version).keys().all(is_checked)
+}
+
+/// Records that a key had no event for a NodeRun. One check suffices, because the key sends later events by itself.
+/// Returns whether it was the last one that the run has waited for.
+pub fn on_checked(run: &mut Run, node_ref: NodeRunRef) -> bool {
+    let Some(known) = run.registrations.get_mut(&node_ref) else { return false };
+    known.is_checked = known.is_check_sent;
+    run.registrations.values().all(|known| known.is_checked == known.is_check_sent)
 }
 
 /// Returns whether a NodeRun wants the next event of its key that its run does not have (05/E-88).
@@ -63,30 +90,24 @@ pub fn receive_next(
     let Some(event) = &message.event else { return };
     let Some((name, _)) = event.id.as_ref().map(events::names) else { return };
     // If the NodeRun still waits after this command, it registers again.
-    if let Some(id) = run.registrations.remove(&node_ref) {
-        let stop =
-            internal::StopAwaitingCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(node_ref)) };
-        send(run, &id, Message::StopAwaitingCorrelation(stop), context);
-    }
+    unregister(run, node_ref, context);
     let latest = run.events.latest_of_key(&name, &message.key).into_iter().next().unwrap_or_default();
     if message.follows.as_ref().is_none_or(|follows| *follows == latest) {
         let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event.clone() };
-        events::post_for_key(run, event, message.key.clone(), definition);
+        events::post_for_key(run, event, message.key.clone(), message.stored_at_key_ms, definition);
     }
 }
 
 /// Unregisters all NodeRuns of a run that is deleted.
 pub fn unregister_all(run: &mut Run, context: &mut Context<'_>) {
-    for (node_ref, id) in std::mem::take(&mut run.registrations) {
-        let message =
-            internal::StopAwaitingCorrelation { id: Some(id.clone()), node_run_id: Some(run.node_run_id(node_ref)) };
-        send(run, &id, Message::StopAwaitingCorrelation(message), context);
+    while let Some(node_ref) = run.registrations.keys().next().copied() {
+        unregister(run, node_ref, context);
     }
 }
 
 /// Returns the NodeRuns that a correlated event should reach. A NodeRun that can claim an event that has already
 /// arrived is not among them, even if its thread is halted. Of those that read the same series, only the first is.
-fn waiting(run: &Run, machine_version: MachineVersion) -> Registrations {
+fn waiting(run: &Run, machine_version: MachineVersion) -> BTreeMap<NodeRunRef, pb::CorrelatedEventId> {
     let threads = run.wf_run.thread_runs.iter().filter(|thread| match thread.status() {
         LhStatus::Running | LhStatus::Halting => !run.is_cancelled(),
         // In a finished run, no halted thread resumes.
@@ -127,19 +148,16 @@ fn send(run: &Run, id: &pb::CorrelatedEventId, message: Message, context: &mut C
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
 }
 
-/// Converts the registrations for the run's record.
+/// Returns the registrations for the run's record.
 pub fn records(run: &Run) -> impl Iterator<Item = internal::Registration> {
-    run.registrations.iter().map(|(node_ref, id)| internal::Registration {
-        place: Some(internal::NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position }),
-        id: Some(id.clone()),
-    })
+    run.registrations.values().cloned()
 }
 
 /// Reads the registrations of a run's record.
 pub fn of_records(records: Vec<internal::Registration>) -> Registrations {
     let node_refs = records.into_iter().filter_map(|record| {
         let node_ref = record.place?;
-        Some((NodeRunRef::new(node_ref.thread_run_number, node_ref.position), record.id?))
+        Some((NodeRunRef::new(node_ref.thread_run_number, node_ref.position), record))
     });
     node_refs.collect()
 }

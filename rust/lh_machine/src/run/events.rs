@@ -92,9 +92,9 @@ impl RunEvents {
         self.external_events.get(&(definition.to_owned(), guid.to_owned()))?.event.as_ref()
     }
 
-    /// Returns the place of an ExternalEvent in the order of arrival.
-    pub(super) fn sequence_of(&self, id: &pb::ExternalEventId) -> Option<u64> {
-        self.external_events.get(&names(id)).map(|posted| posted.sequence)
+    /// Returns an ExternalEvent with its place in the order of arrival.
+    pub(super) fn posted(&self, id: &pb::ExternalEventId) -> Option<&internal::PostedEvent> {
+        self.external_events.get(&names(id))
     }
 
     /// Returns the highest sequence number below `end` among the unclaimed events that had arrived by a time.
@@ -261,11 +261,17 @@ pub fn workflow_event_def_name(id: &pb::WorkflowEventId) -> &str {
 
 /// Stores a new ExternalEvent and starts its retention period (05/E-27).
 pub fn post(run: &mut Run, event: pb::ExternalEvent, definition: &pb::ExternalEventDef) {
-    post_for_key(run, event, String::new(), definition);
+    post_for_key(run, event, String::new(), None, definition);
 }
 
 /// Does the same for an event that only NodeRuns with this correlation key can claim, unless the key is empty.
-pub fn post_for_key(run: &mut Run, event: pb::ExternalEvent, key: String, definition: &pb::ExternalEventDef) {
+pub fn post_for_key(
+    run: &mut Run,
+    event: pb::ExternalEvent,
+    key: String,
+    stored_at_key_ms: Option<i64>,
+    definition: &pb::ExternalEventDef,
+) {
     use pb::external_event_retention_policy::ExtEvtGcPolicy::SecondsAfterPut;
     let policy = definition.retention_policy.as_ref().and_then(|policy| policy.ext_evt_gc_policy);
     if let (Some(SecondsAfterPut(seconds)), Some(id), Some(created)) = (policy, &event.id, &event.created_at) {
@@ -276,7 +282,7 @@ pub fn post_for_key(run: &mut Run, event: pb::ExternalEvent, key: String, defini
     }
     run.add_grown_bytes(prost::Message::encoded_len(&event) + key.len());
     let sequence = run.events.last_sequence + 1;
-    run.events.insert(internal::PostedEvent { event: Some(event), sequence, key });
+    run.events.insert(internal::PostedEvent { event: Some(event), sequence, key, stored_at_key_ms });
 }
 
 /// Returns the oldest unclaimed event of a definition that this NodeRun may claim (05/E-23, E-24, E-88).

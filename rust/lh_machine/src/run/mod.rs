@@ -98,7 +98,7 @@ pub struct Run {
     /// ExternalEvents that were posted to it, and WorkflowEvents that it has thrown.
     pub events: events::RunEvents,
     /// NodeRuns that are registered as waiting at the shards of their correlation keys.
-    pub registrations: BTreeMap<NodeRunRef, pb::CorrelatedEventId>,
+    pub registrations: correlation::Registrations,
     /// Kind of the record. Kinds other than runs only have events and deadlines.
     pub kind: TreeRecord,
     /// Earlier values of its variables, and the number of its NodeRuns.

@@ -46,7 +46,7 @@ mod steps;
 pub mod supplied_result;
 pub(crate) mod unfinished_events;
 
-use super::{NodeRunRef, Run, TaskRunRef, advance, is_terminal};
+use super::{NodeRunRef, Run, TaskRunRef, advance, correlation, is_terminal};
 use crate::{
     admin::BranchStep,
     extensions::{self, ACTIVATION_NODE},
@@ -209,7 +209,8 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
         steps::end(run, SPARE_BRANCH, context);
         return spare.is_some();
     }
-    if !migration::is_due(run) && order::is_waiting(run, context.now_ms) {
+    let is_held = order::is_waiting(run, context.now_ms) || correlation::awaits_check(run, context.machine_version);
+    if is_held && !migration::is_due(run) {
         return false;
     }
     let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));

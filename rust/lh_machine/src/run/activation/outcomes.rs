@@ -83,6 +83,9 @@ pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kin
 fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context: &Context<'_>) {
     if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.orders_events_by_arrival()) {
         outcome.earlier_event = order::events::latest_before(run, node_ref);
+        if outcome.kind() == Kind::Finished {
+            outcome.wait_end_ms = order::keys::wait_end_ms(run, node_ref);
+        }
     }
     let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
     order::insert(run, node_ref, pending);

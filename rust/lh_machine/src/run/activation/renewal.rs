@@ -148,6 +148,6 @@ fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Con
         }
         let definition = context.definitions.external_event_def(&run.tenant, &name).filter(|_| !event.claimed);
         let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event };
-        events::post_for_key(run, event, key, &definition.unwrap_or_default());
+        events::post_for_key(run, event, key, None, &definition.unwrap_or_default());
     }
 }

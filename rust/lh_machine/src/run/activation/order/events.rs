@@ -4,6 +4,7 @@
 //! activation. So each outcome notes the latest unclaimed event that is older. A request ends before such an outcome,
 //! which gives the workflow the chance to ask for the event, and the event then overtakes the outcome.
 
+use super::keys;
 use crate::{
     admin::OperationOutcome,
     internal::PendingOutcome,
@@ -18,17 +19,17 @@ use crate::{
 /// Returns the sequence number of the event that a NodeRun has claimed.
 fn claimed_by(run: &Run, node_ref: NodeRunRef) -> Option<u64> {
     let NodeType::ExternalEvent(waiting) = node_type(run, node_ref)? else { return None };
-    run.events.sequence_of(waiting.external_event_id.as_ref()?)
+    run.events.posted(waiting.external_event_id.as_ref()?).map(|posted| posted.sequence)
 }
 
 /// Returns the `earlier_event` for the outcome of a NodeRun. The timer of a stopped run has expired before it ends.
 pub(in crate::run::activation) fn latest_before(run: &Run, node_ref: NodeRunRef) -> u64 {
-    let expiry_ms = match node_type(run, node_ref) {
+    let happened_ms = match node_type(run, node_ref) {
         Some(NodeType::Sleep(sleep)) => sleep.maturation_time.as_ref().map(milliseconds),
-        _ => None,
+        _ => keys::stored_ms(run, node_ref),
     };
     let own_sequence = claimed_by(run, node_ref).unwrap_or(u64::MAX);
-    run.events.latest_unclaimed(own_sequence, expiry_ms.unwrap_or(i64::MAX)).unwrap_or(0)
+    run.events.latest_unclaimed(own_sequence, happened_ms.unwrap_or(i64::MAX)).unwrap_or(0)
 }
 
 /// Returns the place in the inbox for the outcome of a NodeRun, if it has claimed an event that is older than others.
@@ -37,15 +38,19 @@ pub(super) fn place(run: &Run, node_ref: NodeRunRef) -> Option<usize> {
     let activations = run.history.activations.as_deref().filter(|it| it.retries_first.is_none())?;
     let current = activations.current.and_then(|at| run.nodes.get(&node_ref_of(at))?.activation.as_deref());
     let delivered = current.map_or(0, |activation| activation.outcomes as usize);
-    let is_younger = |pending: &PendingOutcome| pending.outcome.as_ref().is_some_and(|it| it.earlier_event >= sequence);
+    let stored_ms = keys::stored_ms(run, node_ref);
+    let is_younger = |pending: &PendingOutcome| {
+        let Some(outcome) = &pending.outcome else { return false };
+        outcome.earlier_event >= sequence || stored_ms.is_some() && outcome.wait_end_ms > stored_ms
+    };
     activations.inbox.iter().skip(delivered).position(is_younger).map(|index| delivered + index)
 }
 
 /// Returns whether a request must end between two outcomes, because the first may lead to a `receive` of an event that
 /// precedes the second. The calls of a fan-out stay together, and a cancellation reaches the workflow without delay.
 pub(in crate::run::activation) fn separates(run: &Run, first: &OperationOutcome, second: &OperationOutcome) -> bool {
-    second.earlier_event != 0
+    let follows_unclaimed = second.earlier_event != 0
         && (first.node_name != second.node_name || first.earlier_event != second.earlier_event)
-        && run.history.cancellation.is_none()
-        && run.events.latest_unclaimed(second.earlier_event + 1, i64::MAX).is_some()
+        && run.events.latest_unclaimed(second.earlier_event + 1, i64::MAX).is_some();
+    run.history.cancellation.is_none() && (follows_unclaimed || keys::may_lie_between(first, second))
 }

@@ -1,8 +1,9 @@
 //! Gives the outcome of a retried task the place of its failure, before what has happened in the outage (03/E-1574).
 //!
-//! `events` gives an event its place by the time of its arrival.
+//! `events` gives an event its place by the time of its arrival, and `keys` does so for one with a correlation key.
 
 pub(super) mod events;
+pub(in crate::run) mod keys;
 
 use super::{activations_mut, node_type, retries};
 use crate::{

@@ -1,0 +1,43 @@
+//! Gives an event with a correlation key its place by the time at which its key has stored it (03/E-2904).
+//!
+//! Such an event stays at the shard of its key until a `receive` asks for it, so the run cannot know that it exists.
+//! The end of any other *wait*, which is a timer, an event or a user task, therefore begins a request of its own, and
+//! only after the awaited keys have sent what they have.
+
+use crate::{
+    admin::OperationOutcome,
+    pb::node_run::NodeType,
+    run::{NodeRunRef, Run, activation::node_type, milliseconds},
+};
+
+/// Returns the `wait_end_ms` for the outcome of a NodeRun that has completed.
+pub(in crate::run::activation) fn wait_end_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
+    if run.spec.keyed_events.is_empty() {
+        return None;
+    }
+    let time = match node_type(run, node_ref)? {
+        NodeType::Sleep(sleep) => sleep.maturation_time,
+        NodeType::ExternalEvent(waiting) => waiting.event_time,
+        NodeType::UserTask(_) => run.nodes.get(&node_ref)?.user_task_run.as_ref()?.events.last()?.time,
+        _ => None,
+    };
+    stored_ms(run, node_ref).or(time.as_ref().map(milliseconds))
+}
+
+/// Returns when the event that a NodeRun has claimed was stored by its key, if it has one.
+pub(super) fn stored_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
+    let NodeType::ExternalEvent(waiting) = node_type(run, node_ref)? else { return None };
+    run.events.posted(waiting.external_event_id.as_ref()?)?.stored_at_key_ms
+}
+
+/// Returns whether an event that is still at its key may lie between two outcomes. Those of a fan-out stay together.
+pub(super) fn may_lie_between(first: &OperationOutcome, second: &OperationOutcome) -> bool {
+    second.wait_end_ms.is_some() && first.node_name != second.node_name
+}
+
+/// Returns whether the awaited keys must have sent their events before the next activation begins.
+pub(in crate::run) fn need_check(run: &Run) -> bool {
+    let idle = run.history.activations.as_deref().filter(|activations| activations.current.is_none());
+    let next = idle.and_then(|activations| activations.inbox.first()?.outcome.as_ref());
+    run.history.cancellation.is_none() && next.is_some_and(|outcome| outcome.wait_end_ms.is_some())
+}
