@@ -1,15 +1,24 @@
 """Each example keeps its promise in every story with two faults. That of Django has such a test in its own project."""
 
-import pytest
+from decimal import Decimal
+from unittest import mock
 
+import pytest
+from pydantic_ai import ModelMessage, ModelResponse, TextPart, ToolCallPart
+from pydantic_ai.models.function import AgentInfo, FunctionModel
+
+from examples.agent import support
 from examples.approvals import process as approvals
 from examples.documents import process as documents
 from examples.fan_out import process as fan_out
+from examples.java_worker import process as java_worker
 from examples.llm_review import process as llm_review
 from examples.payment import process as payment
 from examples.quickstart import process as quickstart
 from examples.saga import process as saga
 from examples.web_app import process as web_app
+from littlehorse.exceptions import LHTaskException
+from littlehorse.pydantic_ai import ToolApproval, worker_context
 from littlehorse.testing import World, explore
 
 
@@ -111,3 +120,36 @@ def test_a_paid_sale_is_shipped_or_refunded(world: World) -> None:
     world.send_event("paid", 9.5, key="payment-of-7")
     world.run(web_app.sell, web_app.Order(number="7", item="tea", amount=9.5))
     assert calls_of(world, web_app.ship) + calls_of(world, web_app.refund) == ("paid" in world.arrived)
+
+
+@explore(faults=2)
+def test_a_return_is_paid_back_once_or_refused(world: World) -> None:
+    world.replace(java_worker.pay_back, returns="receipt")
+    world.may_raise(java_worker.pay_back, LHTaskException("too-high", "the amount is too high"))
+    run = world.run(java_worker.return_order, "7", Decimal("9.90"))
+    assert run.is_cancelled or calls_of(world, java_worker.pay_back) == (run.result() == "receipt")
+
+
+async def refunding_model(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
+    script = [
+        ToolCallPart("find_order", {"number": "7"}),
+        ToolCallPart("refund", {"number": "7", "amount": 9.9}),
+        TextPart("Done"),
+    ]
+    return ModelResponse([script[len(messages) // 2]])
+
+
+@pytest.mark.parametrize("is_approved", [True, False])
+@explore(faults=2)
+def test_the_agent_refunds_once_and_only_with_an_approval(world: World, is_approved: bool) -> None:
+    """09/E-2915"""
+    world.allow(support.support)
+    world.answer(ToolApproval(is_approved))
+    with (
+        support.agent.override(model=FunctionModel(refunding_model)),
+        mock.patch.object(support, "worker_context", wraps=worker_context) as refunds,
+    ):
+        run = world.run(support.support, "Where is order 7?")
+    assert refunds.call_count <= (is_approved and bool(world.arrived))
+    if world.arrived and not run.is_cancelled:
+        assert (run.result(), refunds.call_count) == ("Done", is_approved)

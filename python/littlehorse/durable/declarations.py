@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from functools import cached_property
 from inspect import Signature
@@ -20,6 +20,9 @@ _numbers = itertools.count()
 
 called_as_function: ContextVar[Any] = ContextVar("called_as_function", default=None)
 """The task that a worker is executing through the decorators above it."""
+
+call_in_world: ContextVar[Callable[..., Awaitable[Any]] | None] = ContextVar("call_in_world", default=None)
+"""Takes the direct calls of tasks while a test world executes an attempt. Its first argument is the task."""
 
 
 def declare(definition: object) -> None:

@@ -29,7 +29,7 @@ from typing import (
 from littlehorse.definitions.calls import CallRules
 from littlehorse.definitions.workflow_release import checked_release
 from littlehorse.durable.awaited_calls import require_await
-from littlehorse.durable.declarations import CallOfTask
+from littlehorse.durable.declarations import CallOfTask, call_in_world
 from littlehorse.durable.decorated import _Definition
 from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArguments, require_known
 from littlehorse.durable.direct import (
@@ -158,6 +158,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if self.is_external:
             raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
+        if (call_instead := call_in_world.get()) is not None:
+            return cast(R, await call_instead(self, *args, **kwargs))
         working = mailbox.working if (mailbox := current_mailbox.get()) else set()
         working.add(asyncio.current_task())
         try:
@@ -361,6 +363,11 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
 
         run.__qualname__ = self.__qualname__  # for the warning about a missing `await`
         return run()
+
+    @property
+    def in_python(self) -> AnyWorkflow:
+        """The workflow that a test world compiles in its place. Only an agent has another one."""
+        return self
 
     def _checked(self, call: partial[Any]) -> partial[Any]:
         call = self._with_sent_defaults(call)

@@ -12,6 +12,7 @@ a retry, the loop runs again from its beginning, and recorded steps return their
 | `recorded_requests` | keeps past requests as the model has read them |
 | `recorded_values`, `run_changes` | convert results and exceptions, and what a tool changes in its run, to JSON |
 | `step_context`, `dependencies` | the WorkerContext of a tool; the input `deps` |
+| `in_memory` | the same workflow for a test world |
 
 Only programs with durable agents import this package, since it needs the extra `pydantic-ai`.
 """
@@ -25,6 +26,7 @@ if find_spec("pydantic_ai") is None:
 
 from littlehorse.pydantic_ai.agent_workflow import StepOptions
 from littlehorse.pydantic_ai.durable_agent import DurableAgent
+from littlehorse.pydantic_ai.in_memory import ToolApproval
 from littlehorse.pydantic_ai.step_context import worker_context
 
-__all__ = ["DurableAgent", "StepOptions", "worker_context"]
+__all__ = ["DurableAgent", "StepOptions", "ToolApproval", "worker_context"]

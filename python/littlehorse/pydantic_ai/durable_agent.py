@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from pydantic_ai import FunctionToolset, UsageLimits
@@ -13,12 +14,13 @@ from pydantic_ai.durable_exec import BaseDurabilityCapability
 
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.config import LHConfig
-from littlehorse.durable.definitions import WorkflowDefinition
+from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.pydantic_ai.agent_function import agent_function, refuse_excluded_fields
 from littlehorse.pydantic_ai.agent_tasks import AgentSettings, AgentTasks
 from littlehorse.pydantic_ai.agent_workflow import AgentOptions, AgentWorkflow, StepOptions, approval_form
 from littlehorse.pydantic_ai.compat.agent_steps import AgentSteps
 from littlehorse.pydantic_ai.dependencies import Dependencies
+from littlehorse.pydantic_ai.in_memory import python_workflow
 from littlehorse.workflow import Workflow
 
 if TYPE_CHECKING:
@@ -95,6 +97,7 @@ class DurableAgent(WorkflowDefinition[..., Any]):
         agent.root_capability.apply(_refuse_unsupported)
         options, dependencies = AgentOptions(model, tool, tools or {}), Dependencies(agent.deps_type, deps)
         self._settings = AgentSettings(workflow_name, agent, options, dependencies, usage_limits, streams)
+        self._approvers = approvers
         self._tasks = AgentTasks(self._settings)
         self._earlier_tasks = AgentSteps(self._settings).tasks(known)
         self.workflow = Workflow(
@@ -109,6 +112,11 @@ class DurableAgent(WorkflowDefinition[..., Any]):
         refuse_excluded_fields(self._settings)
         request = self.workflow.compile_repeatably()
         return CompiledWorkflow(request, None, [], self.tasks, children=[], definitions=[approval_form(self.name)])
+
+    @cached_property
+    def in_python(self) -> AnyWorkflow:
+        """See `WorkflowDefinition`."""
+        return python_workflow(self._settings, self._approvers)
 
     @property
     def tasks(self) -> dict[str, Callable[..., Any]]:

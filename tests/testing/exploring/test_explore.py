@@ -7,12 +7,14 @@ import itertools
 import random
 import re
 import sys
+import time
+from dataclasses import dataclass
 from pathlib import Path
 from unittest import mock
 
 import pytest
 
-from littlehorse.durable import task, workflow
+from littlehorse.durable import receive, task, workflow
 from littlehorse.testing import World, explore
 from littlehorse.testing.exploring.search import Search
 from littlehorse.testing.exploring.story import choices_in, name_of
@@ -203,3 +205,106 @@ def test_a_search_without_any_saving_finds_the_same_ends(seeds: range, tmp_path:
             assert ends == all_ends, program.source
             skipped += full_count - count
     assert skipped > 0
+
+
+@dataclass
+class Card:
+    pin: str
+    id: int = 7
+
+
+@task(masked=["card.pin", "return.pin"])
+async def renew(card: Card) -> Card:
+    return Card("secret-3")
+
+
+@task
+async def mail(card: Card) -> None: ...
+
+
+@workflow(masked="card.pin")
+async def renewal(card: Card) -> None:
+    await mail(card)
+    await deposit(card.pin)
+    renewed = await renew(Card("secret-2"))
+    await deposit(renewed.pin)
+    await deposit(f"card-{card.id}")
+
+
+def test_a_story_hides_masked_fields() -> None:
+    """03/E-3110"""
+
+    @explore(faults=0)
+    def test(world: World) -> None:
+        world.allow(HERE)
+        assert world.run(renewal, Card("secret-1")).is_cancelled
+
+    with pytest.raises(AssertionError) as failed:
+        test()
+    assert "card-7" in failed.value.__notes__[0]
+    assert "secret" not in failed.value.__notes__[0]
+
+
+@workflow
+async def dunning(rounds: int | None) -> str:
+    while rounds != 0:
+        with contextlib.suppress(TimeoutError):
+            return await asyncio.wait_for(receive("paid", str), 3600)
+        await deposit("fee")
+        rounds = rounds and rounds - 1
+    return "given up"
+
+
+@pytest.mark.parametrize(("rounds", "end"), [(None, ("RUNNING", 100)), (30, ("COMPLETED", 30))])
+def test_a_loop_without_its_event_comes_to_rest(
+    rounds: int | None, end: tuple[str, int], capsys: pytest.CaptureFixture[str]
+) -> None:
+    """09/E-2914"""
+    ends = set()
+
+    @explore(faults=2, limit=50)
+    def test(world: World) -> None:
+        world.allow(deposit)
+        world.send_event("paid", "in full")
+        run = world.run(dunning, rounds)
+        ends.add((run.status(), len(world.done(deposit))))
+
+    test()
+    summary = capsys.readouterr().out
+    assert end in ends
+    assert "faults after round 3" in summary
+    assert ("after its round 100" in summary) == (rounds is None)
+
+
+@pytest.fixture
+def prepared(world: World) -> World:
+    world.replace(deposit)
+    world.rely_on(deposit)
+    world.send_event("paid", "in full")
+    return world
+
+
+@explore(faults=2, cancel=False)
+def test_a_fixture_prepares_the_world_of_each_story(world: World, prepared: World) -> None:
+    assert not prepared.effects
+    result = world.run(dunning, 2).result()
+    assert result == ("in full" if prepared.arrived else "given up")
+    assert prepared.arrived or len(prepared.done(deposit)) == 2
+
+
+def test_a_run_of_a_fixture_is_refused(prepared: World) -> None:
+    prepared.start(dunning, 1)
+    with pytest.raises(RuntimeError, match="start it in the test"):
+        explore(money_is_not_doubled)(world=prepared)
+
+
+@workflow
+async def stamped() -> float:
+    await refund.with_options(retries=1)()
+    return time.time()
+
+
+@explore(faults=1, cancel=False)
+def test_stories_do_not_share_what_has_read_another_time(world: World) -> None:
+    world.allow(refund)
+    assert world.run(stamped).result() == world.now().timestamp()

@@ -295,6 +295,67 @@ def test_a_rescued_run_sees_the_events_that_came_in_time(world: World) -> None:
 
 
 @workflow
+async def transfers() -> list[int]:
+    paying = asyncio.create_task(charge(1))
+    paid = []
+
+    async def collect() -> None:
+        while True:
+            paid.append(await receive("transfer", int, key="invoice-7"))
+
+    collecting = asyncio.create_task(asyncio.wait_for(collect(), 100))
+    await paying
+    await asyncio.gather(collecting, return_exceptions=True)
+    return paid
+
+
+@workflow
+async def payer() -> None:
+    for cents in (1, 2, 4, 8):
+        await send_event("transfer", cents, key="invoice-7")
+        await asyncio.sleep(40)
+
+
+def test_a_rescued_run_sees_the_events_that_its_key_got_in_time(world: World) -> None:
+    """03/E-2904"""
+    world.replace(charge, mock.Mock(side_effect=[PermissionError, "receipt"]))
+    run = world.start(transfers)
+    world.run(payer)
+    run.rescue()
+    assert run.result() == [1, 2, 4]
+
+
+@task
+async def charge_with_fee(cents: int) -> str:
+    return await charge(cents + 1)
+
+
+@workflow
+async def purchase(seconds: int = 60) -> str:
+    return await charge_with_fee.with_options(timeout=seconds)(5)
+
+
+def test_a_task_that_another_one_calls_must_be_named_too(world: World) -> None:
+    """09/E-2911"""
+    world.allow(charge_with_fee)
+    with pytest.raises(TaskNotAllowed, match="Another task calls the task charge"):
+        world.run(purchase)
+    world.allow(charge)
+    assert world.run(purchase).result() == "receipt for 6"
+    world.replace(charge, returns="fake")
+    assert world.run(purchase).result() == "fake"
+    world.replace(charge, lambda cents: charge(2 * cents))
+    assert world.run(purchase).result() == "receipt for 12"
+    assert len(world.done(charge, cents=6)) == 3
+
+
+def test_a_task_that_hangs_times_out(world: World) -> None:
+    world.replace(charge_with_fee, lambda cents: asyncio.sleep(5, "late"))
+    with pytest.raises(RunFailed, match="TimeoutError"):
+        world.run(purchase, 1).result()
+
+
+@workflow
 async def many(count: int) -> int:
     return len(await each((charge(cents) for cents in range(count)), at_once=100))
 

@@ -105,6 +105,13 @@ def _decoded(change: StateChange) -> _DecodedChange:
         raise DamagedRows(f"a change cannot be read: {error}") from error
 
 
+def content_after(base: Rows, change: StateChange) -> tuple[tuple[int, Notes, Settings], Rows]:
+    """Returns the header and the rows of the state after a change. The rows of its base stay as they are."""
+    decoded = _decoded(change)
+    copies = {number: base[number][:] for number in decoded.rows.keys() & base.keys()}
+    return (decoded.row_count, decoded.notes, decoded.settings), merge([base | copies, decoded.rows])
+
+
 class RunState:
     """The objects of a run, as of the state `id`. `notes` are JSON data that the activations keep beside them."""
 

@@ -5,6 +5,7 @@
 | `decorator.py` | `explore`, and what it prints |
 | `search.py` | chooses the next story, and skips equivalent ones |
 | `faults.py` | offers what can happen at each turn of a story, and makes it happen |
+| `loops.py` | bounds the loops that wait for a missing event |
 | `story.py` | records the choices of a story, and tells it |
 """
 

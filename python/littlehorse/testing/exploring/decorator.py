@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import overload
 
 from littlehorse.testing.exploring import SUMMARY_START
+from littlehorse.testing.exploring.loops import FAULTY_ROUNDS_MAX, ROUNDS_MAX
 from littlehorse.testing.exploring.search import UNREPEATABLE, Plan, Search, Story
 from littlehorse.testing.exploring.story import Fate, choices_in, end_of, name_of, tell
 from littlehorse.testing.in_memory.director import Endless
@@ -44,6 +45,7 @@ def explore(
                 assert world.done(release) or world.done(ship)
 
     The test also fails if a run fails with an error that no fault explains. Its other fixtures are created only once.
+    What they have told the fixture `world` applies to each story.
 
     Args:
         test: A function with the parameter `world`.
@@ -57,32 +59,30 @@ def explore(
     plan = None if story is None else Plan(choices_in(story))
 
     def decorate(test: Test) -> Test:
-        signature = _signature_without_world(test)
+        _require_explorable(test)
 
         @functools.wraps(test)
-        def explored(*args: object, **kwargs: object) -> None:
-            def run(world: World) -> None:
-                test(*args, world=world, **kwargs)
+        def explored(*args: object, world: World | None = None, **kwargs: object) -> None:
+            def run(world_of_story: World) -> None:
+                with contextlib.nullcontext() if world is None else world._standing_for(world_of_story):
+                    test(*args, world=world or world_of_story, **kwargs)
 
             with Search(faults, cancel) as search:
                 summary = _check_all(search, run, limit) if plan is None else _check_one(search, run, plan)
             print(f"\n{SUMMARY_START}{summary}")
 
-        vars(explored)["__signature__"] = signature  # from which pytest takes the fixtures
         return explored
 
     return decorate if test is None else decorate(test)
 
 
-def _signature_without_world(test: Test) -> inspect.Signature:
+def _require_explorable(test: Test) -> None:
     if not callable(test):
         raise TypeError(f"The options of @explore have names: write @explore(faults={test!r})")
     if inspect.iscoroutinefunction(test) or inspect.isgeneratorfunction(test):
         raise TypeError(f"{test.__name__} must be a function without `async` and `yield`: a world never blocks")
-    signature = inspect.signature(test)
-    if "world" not in signature.parameters:
+    if "world" not in inspect.signature(test).parameters:
         raise TypeError(f"{test.__name__} needs a parameter `world`")
-    return signature.replace(parameters=[value for name, value in signature.parameters.items() if name != "world"])
 
 
 def _check_one(search: Search, test: Callable[[World], None], plan: Plan) -> str:
@@ -152,6 +152,7 @@ class _Summary:
         self._equivalent = 0
         self._rescued = 0
         self._reliable: set[str] = set()
+        self._reached_maxima: set[int] = set()
         self._tasks: set[str] = set()
         self._called: set[str] = set()
 
@@ -164,6 +165,7 @@ class _Summary:
         self._rescued += any(line.move.fate is Fate.RESCUED for line in director.lines)
         self.ends.update(map(end_of, director.started))
         self._reliable |= director.assumptions.reliable
+        self._reached_maxima |= director.rounds.reached_maxima
         self._called.update(line.call.target for line in director.lines if line.call)
         for run in director.engine.runs.values():
             self._tasks.update(run.version.tasks)
@@ -176,6 +178,10 @@ class _Summary:
             left_out.append("cancellations")
         if self._reliable:
             left_out.append(f"lasting failures of {', '.join(sorted(self._reliable))}")
+        if FAULTY_ROUNDS_MAX in self._reached_maxima:
+            left_out.append(f"faults after round {FAULTY_ROUNDS_MAX} of a loop that misses an event")
+        if ROUNDS_MAX in self._reached_maxima:
+            left_out.append(f"everything after its round {ROUNDS_MAX}")
         if uncalled := self._tasks - self._called:
             left_out.append(f"{', '.join(sorted(uncalled))}, which no story calls")
         noun = "story" if self._stories == 1 else "stories"

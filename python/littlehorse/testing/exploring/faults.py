@@ -16,6 +16,7 @@ from functools import partial
 from typing import NoReturn, Protocol, cast
 
 from littlehorse.model import ReportTaskRun, VariableValue
+from littlehorse.testing.exploring.loops import FAULTY_ROUNDS_MAX, ROUNDS_MAX, Rounds
 from littlehorse.testing.exploring.story import Fate, Line, Move
 from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.director import NEVER_MS, Director
@@ -50,6 +51,7 @@ class StoryDirector(Director):
     def __init__(self, engine: Engine, chooser: Chooser, cancels: bool) -> None:
         super().__init__(engine)
         self.lines: list[Line] = []
+        self.rounds = Rounds()
         self._chooser = chooser
         self._cancels = cancels
         self._history = 0
@@ -67,6 +69,13 @@ class StoryDirector(Director):
         """See `Director`. The test may look at the world between two calls."""
         self._history = hash((self._situation(), until_ms))
         super().play(until_ms, is_done)
+
+    def _move_clock(self, until_ms: int) -> bool:
+        if self.rounds.has_lost_event and until_ms == NEVER_MS - 1 and not self._expected():
+            remaining = [item for item in self.engine.agenda.items if item.due_ms <= until_ms]
+            if self.rounds.have_reached(ROUNDS_MAX, remaining):
+                return False
+        return super()._move_clock(until_ms)
 
     def take_turn(self) -> bool:
         """See `Director`."""
@@ -97,6 +106,8 @@ class StoryDirector(Director):
         state = len(self.lines), [run.history for run in self.started]
         if state == self._rested_at or not any(self._cancellations()):
             return False
+        if self.rounds.have_reached(FAULTY_ROUNDS_MAX, self.engine.agenda.items[:1]):
+            return False
         self._rested_at = state
         move = self._chooser.choose([Move(Fate.WAITS, self.started[0], False)], self._cancellations, self._situation)
         if move.is_fault:
@@ -125,6 +136,8 @@ class StoryDirector(Director):
 
     def _faults(self, ready: list[Attempt | Arrival]) -> Iterator[Move]:
         item, *others = ready
+        if isinstance(item, Attempt) and self.rounds.have_reached(FAULTY_ROUNDS_MAX, [item]):
+            return
         is_cancelled = isinstance(item, Attempt) and item.is_cancelled
         if isinstance(item, Arrival):
             yield Move(Fate.LOST, item)
@@ -198,6 +211,7 @@ class StoryDirector(Director):
                 self.perform(arrival)
             case Fate.LOST, Arrival() as arrival, _:
                 self.planned.remove(arrival)
+                self.rounds.has_lost_event = True
             case Fate.FIRST | Fate.LAST, Attempt() | Arrival() as item, _:
                 self.engine.agenda.move(item, now_ms, Rank[move.fate.name])
             case _, item, timedelta() as delay:
@@ -250,6 +264,7 @@ class StoryDirector(Director):
             line = Line(move, self.engine.now_ms, receiver, receiver.call_for(subject.event))
         else:
             line = Line(move, self.engine.now_ms, subject.run, subject.call)
+            self.rounds.add(subject, self.engine.now_ms)
         self.lines.append(line)
 
     def _attend_to(self, run: ServedRun, failure: Failure) -> None:

@@ -120,7 +120,7 @@ class Search:
     def __init__(self, faults: int, cancels: bool = True) -> None:
         self.faults = faults
         self.cancels = cancels
-        self.catalog = Catalog()
+        self.catalog = Catalog(shares_results=True)
         self.start_ms = int(time.time()) * 1000
         self._plans = {0: deque([Plan({})])}
         """The stories that remain, by their numbers of faults."""

@@ -8,12 +8,14 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
+from littlehorse.definitions.calls import SPELLING, is_omitted
 from littlehorse.durable.format.nodes import DEADLINE
-from littlehorse.durable.memory.calls import OpenCall, is_masked, value_of
+from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Timer
 from littlehorse.testing.in_memory.failures import CANCELLATION
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.notes.secrets import has_secret_notes, secret_paths, with_stars
 from littlehorse.worker.calling.masked_texts import MASK
 
 Choices = dict[int, int]
@@ -138,8 +140,10 @@ def _subject_of(line: Line) -> str:
 
 def _arguments_of(attempt: Attempt) -> str:
     texts = []
-    for name, argument in zip(attempt.task.signature.parameters, attempt.call.node.task.variables, strict=False):
-        is_hidden = is_masked(argument) or name in attempt.task.options.masked
-        text = MASK if is_hidden else repr(data_of_message(value_of(argument)))
+    for given in attempt.run.inputs_of(attempt):
+        if given.var_name == SPELLING or is_omitted(given.value):
+            continue
+        paths = secret_paths(given.value) if has_secret_notes(given.value) else []
+        text = MASK if given.masked else repr(with_stars(data_of_message(given.value), paths))
         texts.append(text if len(text) <= _ARGUMENT_LENGTH_MAX else text[:_ARGUMENT_LENGTH_MAX] + "...")
     return ", ".join(texts)

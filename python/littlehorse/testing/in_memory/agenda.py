@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.memory.calls import OpenCall
-from littlehorse.model import Checkpoint
 
 if TYPE_CHECKING:
     from littlehorse.testing.in_memory.events import Event
@@ -61,7 +60,6 @@ class Attempt(Item):
     guid: str
     scheduled_ms: int
     earlier_attempts: int = 0
-    checkpoints: list[Checkpoint] = field(default_factory=list)
     retry_ms: int = 0
     """The end of its backoff, before which no worker has it."""
     is_left: bool = False

@@ -8,7 +8,7 @@ from typing import Any
 
 from littlehorse.definitions.calls import is_omitted
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition
+from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.replacements import record_fakes, task_behind
@@ -21,16 +21,16 @@ from littlehorse.values.passing.conditions import has_own_code
 class Version:
     """A compiled workflow. Raises CompileError."""
 
-    def __init__(self, workflow: AnyWorkflow) -> None:
-        compiled = workflow.compile()
+    def __init__(self, workflow: AnyWorkflow, shares_results: bool) -> None:
+        compiled = workflow.in_python.compile()
         if compiled.code is None or compiled.source is None:
             raise TypeError(f"{workflow.name} is not a function with @workflow: test it with the fixture lh_server")
         if compiled.forgotten_awaits:
             raise compiled.forgotten_awaits[0]
         self.workflow = workflow
         self.program = Program(compiled.code.bundle, compiled.code)
-        self.results = KnownResults() if is_closed(self.program) else None
-        self.validated = list(filter(has_own_code, workflow.signature.parameters.values()))
+        self.results = KnownResults(self.program) if shares_results and is_closed(self.program) else None
+        self.validated = list(filter(has_own_code, workflow.in_python.signature.parameters.values()))
         self.tasks = {task.name: task for task in compiled.tasks}
         self.children = {child.name: child for child in (workflow, *compiled.children)}
         thread = compiled.request.thread_specs[compiled.request.entrypoint_thread_name]
@@ -70,7 +70,8 @@ class Version:
 class Catalog:
     """What the worlds of one test share."""
 
-    def __init__(self) -> None:
+    def __init__(self, shares_results: bool = False) -> None:
+        self._shares_results = shares_results
         self.executor = Executor()
         self._versions: dict[Callable[..., Any], Version] = {}
         self._patches: PatchedTasks | None = None
@@ -88,7 +89,7 @@ class Catalog:
         version = self._versions.get(workflow.function)
         if version is None or version.workflow.name != workflow.name or version.is_outdated():
             record_fakes(variables_of_program())
-            version = self._versions[workflow.function] = Version(workflow)
+            version = self._versions[workflow.function] = Version(workflow, self._shares_results)
             self._patches = PatchedTasks()  # the test may have imported further modules
         return version
 
@@ -104,6 +105,8 @@ class Catalog:
         if issubclass(type(value), TaskDefinition):
             return value  # type: ignore[return-value]
         task = task_below(value) or self.patches.task_at(value)
+        if task is None and isinstance(value, WorkflowDefinition):
+            raise TypeError(f"{value!r} is not a task: replace a child with mock.patch, or find it with world.runs()")
         if task is None:
             raise TypeError(f"{value!r} is not a task: give a function with @task")
         return task

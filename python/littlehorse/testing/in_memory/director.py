@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import math
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
 from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
@@ -19,8 +19,9 @@ from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Item, Rank, T
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.execution import Execution
 from littlehorse.testing.in_memory.failures import Failure
+from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
-from littlehorse.testing.in_memory.tasks import Effect, TaskFunctions
+from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
 from littlehorse.text.run_ids import run_id_of
 
 STEPS_MAX = 100_000
@@ -28,6 +29,9 @@ STEPS_MAX = 100_000
 
 NEVER_MS = 253_402_300_799_000
 """The time of a timer without an end."""
+
+_DEFAULT_TIMEOUT_SECONDS = 60
+"""That of a server."""
 
 
 class Endless(RuntimeError):
@@ -54,9 +58,21 @@ class Director:
         self.started: list[ServedRun] = []
         """The runs that the test has started."""
         self.planned: list[Arrival] = []
+        self.planned_count = 0
+        """Includes the events that have arrived or were lost."""
         self.arrived: list[str] = []
         self.effects: list[Effect] = []
         self._is_playing = False
+
+    def adopt(self, prepared: Director) -> None:
+        """Copies what a test has said to a world without runs."""
+        self.engine.now_ms = prepared.engine.now_ms
+        self.functions.adopt(prepared.functions)
+        errors = {name: errors[:] for name, errors in prepared.assumptions.errors.items()}
+        self.assumptions = Assumptions(errors, set(prepared.assumptions.reliable), set(prepared.assumptions.tolerated))
+        self.resources = prepared.resources
+        self.planned = [replace(arrival) for arrival in prepared.planned]
+        self.planned_count = prepared.planned_count
 
     def now(self) -> datetime:
         """Returns the time of the world."""
@@ -148,14 +164,23 @@ class Director:
     def execute(self, attempt: Attempt, function: Callable[..., object] | None = None) -> VariableValue | ReportTaskRun:
         """Calls the function of a task, or another one. Returns the result, or the report of a failure."""
         run = attempt.run
-        execution = Execution(function or self.functions.function_of(attempt.task), attempt.checkpoints, self.resources)
+        given = attempt.call.node.task.timeout_seconds
+        declared = run.version.nodes[attempt.call.step.node_name].task.timeout_seconds
+        execution = Execution(
+            function or self.functions.function_of(attempt.task),
+            run.checkpoints.setdefault(attempt.guid, []),
+            self.resources,
+            timeout_seconds=given or declared or _DEFAULT_TIMEOUT_SECONDS,
+            direct_calls=DirectCalls(self.functions, self.effects, attempt.key, (attempt.task.name,)),
+            checkpoints_of_run=run.checkpoints,
+        )
         delivered = DeliveredTask(
             task_run_id=_task_run_id(run.id, attempt.guid), attempt_number=attempt.earlier_attempts
         )
         delivered.created_at.seconds = self.engine.now_ms // 1000
         delivered.created_at.nanos = self.engine.now_ms % 1000 * 1_000_000
         outcome = self.engine.catalog.executor.execute(attempt.task, attempt.call, delivered, execution)
-        if execution.error is not None and execution.ends_test:
+        if execution.error is not None and (execution.ends_test or isinstance(execution.error, TaskNotAllowed)):
             raise execution.error
         if execution.has_returned:
             self.effects.append(Effect(attempt.task, attempt.key, execution))
@@ -169,7 +194,8 @@ class Director:
         run = attempt.run
         if isinstance(outcome, VariableValue):
             is_masked = self.engine.catalog.executor.task_def(attempt.task).return_type.return_type.masked
-            run.finish(attempt.call, OperationOutcome.FINISHED, outcome, is_masked=is_masked)
+            note_masked_fields(outcome, attempt.task, "return")
+            run.finish(attempt.call, OperationOutcome.FINISHED, outcome, **mask_flags(outcome, is_masked))
         elif outcome is None or attempt.call.is_stopping:
             run.finish(attempt.call, OperationOutcome.CANCELLED)
         elif isinstance(outcome, Failure):

@@ -16,6 +16,7 @@ from littlehorse.testing.in_memory.agenda import Agenda, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.events import Event, Mailboxes
 from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
+from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.text.run_ids import run_id_of, run_name
 
@@ -57,7 +58,9 @@ class Engine:
         for name in sorted(run.version.omissions.keys() - {variable.name for variable in inputs}):
             inputs.append(ActivationVariable(name=name, value=run.version.omissions[name]))
         for variable in inputs:
-            variable.is_masked |= variable.name in run.version.masked
+            note_masked_fields(variable.value, run.version.workflow, variable.name)
+            is_masked = variable.is_masked or variable.name in run.version.masked
+            variable.MergeFrom(ActivationVariable(**mask_flags(variable.value, is_masked)))
         run.variables = {variable.name: variable.value for variable in inputs}
         run.start(inputs)
         self.wake(run)
@@ -171,8 +174,7 @@ class Engine:
         guid = f"{run.generation}-{number}"
         attempt = Attempt(self.now_ms, Rank.TASK, run, call, run.version.tasks[call.target], guid, self.now_ms)
         replaced = run.items.get(number)
-        if isinstance(replaced, Attempt):  # 04/E-1610
-            attempt.checkpoints = replaced.checkpoints
+        if isinstance(replaced, Attempt):
             attempt.number = replaced.number
         run.items[number] = attempt
         self.agenda.add(attempt)

@@ -43,7 +43,9 @@ class Mailboxes:
 
     def __init__(self) -> None:
         self._sequence = itertools.count(1)
-        self._series = defaultdict[tuple[str, str], list[Event]](list)
+        self.published: list[int] = []
+        """The sequence numbers of the events with correlation keys."""
+        self._series = defaultdict[tuple[str, str], list[tuple[int, Event]]](list)
         """The events of each name and correlation key. Every run gets each of them once."""
         self._taken = Counter[tuple[str, str, str]]()
 
@@ -54,7 +56,9 @@ class Mailboxes:
 
     def publish(self, runs: Iterable[ServedRun], event: Event) -> None:
         """Stores an event for the runs that wait for its correlation key, now or later."""
-        self._series[event.name, event.key].append(event)
+        sequence = next(self._sequence)
+        self.published.append(sequence)
+        self._series[event.name, event.key].append((sequence, event))
         for run in runs:
             self._offer(run, event)
 
@@ -77,4 +81,6 @@ class Mailboxes:
         taken = self._taken[run.id, call.target, key]
         if taken < len(series):
             self._taken[run.id, call.target, key] += 1
-            run.finish(call, OperationOutcome.FINISHED, series[taken].content, key=key)
+            sequence, event = series[taken]
+            run.finish(call, OperationOutcome.FINISHED, event.content, key=key)
+            run.put_in_order(sequence)

@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
-from bdb import BdbQuit
+import sys
+from bdb import Bdb, BdbQuit
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial, wraps
+from types import SimpleNamespace
 from typing import Any, TypeVar, cast
 
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.durable.declarations import call_in_world
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.memory.calls import OpenCall, task_inputs_of
 from littlehorse.durable.replacements import with_function
@@ -20,10 +23,13 @@ from littlehorse.model import (
     Checkpoint,
     CheckpointId,
     PutCheckpointRequest,
+    PutCheckpointResponse,
     ReportTaskRun,
     TaskDef,
     VariableValue,
+    VarNameAndVal,
 )
+from littlehorse.testing.in_memory.masks import note_masked_fields
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
@@ -33,14 +39,20 @@ from littlehorse.worker.task_definition import known_task, put_task_def_request,
 
 T = TypeVar("T")
 
+_KNOWN_INPUTS_MAX = 256
+"""Number of the calls whose inputs are kept, since most stories make the same ones."""
+
 
 @dataclass
 class Execution:
-    """One attempt. `function` stands for that of the task. The fields after `resources` say what has happened."""
+    """One attempt. `function` stands for that of the task. The fields from `args` on say what has happened."""
 
     function: Callable[..., Any]
     checkpoints: list[Checkpoint] = field(default_factory=list)
     resources: object = None
+    timeout_seconds: int | None = None
+    direct_calls: Callable[..., Awaitable[object]] | None = None
+    checkpoints_of_run: dict[str, list[Checkpoint]] = field(default_factory=dict)
     args: tuple[object, ...] = ()
     kwargs: dict[str, object] = field(default_factory=dict)
     has_returned: bool = False
@@ -63,12 +75,23 @@ class _MemoryContext(WorkerContext):
         self.resources = execution.resources
         self._stored = execution.checkpoints
         self._next_number = len(self._stored)
+        self._scheduled_task.total_observed_checkpoints = len(self._stored)
+        self._checkpoints_of_run = execution.checkpoints_of_run
 
     async def _in_worker_loop(self, call: Coroutine[Any, Any, T]) -> T:
         return await call
 
     async def _read_checkpoint(self, id: CheckpointId) -> Checkpoint:
-        return self._stored[id.checkpoint_number]
+        return self._checkpoints_of_run[id.task_run.task_guid][id.checkpoint_number]
+
+    async def _call_server(self, call: Callable[[Any, float], Awaitable[T]]) -> T:
+        return await call(SimpleNamespace(PutCheckpoint=self._put_checkpoint), 0)
+
+    async def _put_checkpoint(self, request: PutCheckpointRequest, timeout: float) -> PutCheckpointResponse:
+        """Serves the journal of an agent."""
+        created = Checkpoint(id=CheckpointId(checkpoint_number=len(self._stored)))
+        await self._store(request, None)
+        return PutCheckpointResponse(flow_control_continue_type="CONTINUE_TASK", created_checkpoint=created)
 
     async def _store(self, request: PutCheckpointRequest, number: int | None) -> bool:
         self._stored.append(Checkpoint(value=request.value, logs=request.logs))
@@ -81,6 +104,7 @@ class Executor:
     def __init__(self) -> None:
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._tasks: dict[AnyTask, LHTask] = {}
+        self._inputs: dict[tuple[AnyTask, bytes], list[VarNameAndVal]] = {}
         self._current: Execution
         self._blocking_call: Callable[[], None] | None = None
 
@@ -92,13 +116,24 @@ class Executor:
         """Returns what a deployment would register for a task."""
         return self._worker_task(task).task_def
 
+    def inputs_of(self, task: AnyTask, call: OpenCall) -> list[VarNameAndVal]:
+        """Returns the inputs of a call as a worker gets them. The caller must not change them."""
+        key = task, call.step.arguments
+        if key not in self._inputs:
+            if len(self._inputs) == _KNOWN_INPUTS_MAX:
+                self._inputs.clear()
+            self._inputs[key] = task_inputs_of(call.node, self.task_def(task))
+            for given in self._inputs[key]:
+                note_masked_fields(given.value, task, given.var_name)
+        return self._inputs[key]
+
     def execute(
         self, task: AnyTask, call: OpenCall, delivered: DeliveredTask, execution: Execution
     ) -> VariableValue | ReportTaskRun:
         """Executes an attempt of a call, and completes `execution`. Returns the result, or the report of a failure."""
         worker_task = self._worker_task(task)
         delivered.task_def_id.name = task.name
-        delivered.variables.extend(task_inputs_of(call.node, worker_task.task_def))
+        delivered.variables.extend(self.inputs_of(task, call))
         attempt = RunningAttempt(delivered)
         self._current = execution
         _outside_of_loops(partial(self._run, run_task(worker_task, attempt, cast(Any, None))))
@@ -131,9 +166,13 @@ class Executor:
         execution.args = tuple(map(adapted, args))
         execution.kwargs = {name: adapted(argument) for name, argument in kwargs.items()}
         call = partial(execution.function, *execution.args, **execution.kwargs)
+        call_in_world.set(execution.direct_calls)
         try:
             result = call() if is_coroutine_function(execution.function) else await self._call_blocking(call)
-            execution.result = await result if inspect.isawaitable(result) else result
+            if inspect.isawaitable(result):
+                async with asyncio.timeout(None if _is_debugging() else execution.timeout_seconds):
+                    result = await result
+            execution.result = result
         except BaseException as error:
             execution.error = error
             raise
@@ -173,6 +212,10 @@ class Executor:
                 self._blocking_call()
                 self._blocking_call = None
         work.result()
+
+
+def _is_debugging() -> bool:
+    return "pydevd" in sys.modules or isinstance(getattr(sys.gettrace(), "__self__", None), Bdb)
 
 
 def _outside_of_loops(function: Callable[[], None]) -> None:

@@ -7,11 +7,18 @@ reaches a live global, a mock, or a library that is not listed here, executes ev
 from __future__ import annotations
 
 import hashlib
+import marshal
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.run_state import content_after
+from littlehorse.durable.format.nodes import DEADLINE, SLEEP
+from littlehorse.durable.state.parts import Rows
 
 _BYTES_MAX = 64 << 20
+
+_WITHOUT_REFERENCES = 2
+"""The latest format of `marshal` in which equal data has equal bytes."""
 
 _CLOSED_PACKAGES = frozenset((
     "_abc", "_collections", "_functools", "_operator", "abc", "asyncio", "builtins", "collections", "contextlib",
@@ -33,20 +40,35 @@ def is_closed(program: Program) -> bool:
 
 
 class KnownResults:
-    """The results of the activations of a version, by their serialized requests."""
+    """The results of the activations of a version, by their requests.
 
-    def __init__(self) -> None:
-        self._results: dict[bytes, ActivationResult] = {}
+    A state's id follows from its rows, so stories join again after different orders. A result that cannot depend on
+    the time is shared between all times, so they also join after the delay of a retry.
+    """
+
+    def __init__(self, program: Program) -> None:
+        self._has_timers = any(node["kind"] in (SLEEP, DEADLINE) for node in program.facts["nodes"].values())
+        self._results: dict[tuple[bytes, int | None], ActivationResult] = {}
+        self._states: dict[bytes, Rows] = {b"": {}}
         self._bytes = 0
 
-    def get(self, request: bytes) -> ActivationResult | None:
-        """Returns the result of an equal activation, which the caller must not change."""
-        return self._results.get(request)
+    def get(self, request: bytes, now_ms: int) -> ActivationResult | None:
+        """Returns the result of an equal activation, which the caller must not change. `request` has no time."""
+        return self._results.get((request, None)) or self._results.get((request, now_ms))
 
-    def add(self, request: bytes, result: ActivationResult) -> None:
-        """Keeps a result. Its state gets an id that follows from its rows, so that stories can join again."""
-        if result.HasField("change"):
-            result.change.id = hashlib.blake2b(result.change.base + result.change.rows, digest_size=16).digest()
+    def add(self, request: bytes, now_ms: int, result: ActivationResult) -> None:
+        """Keeps a result while there is room, and gives its state another id."""
         self._bytes += len(request) + result.ByteSize()
-        if self._bytes <= _BYTES_MAX:
-            self._results[request] = result
+        if self._bytes > _BYTES_MAX:
+            return
+        if result.HasField("change"):
+            result.change.id = self._add_state(result.change)
+        self._results[request, now_ms if self._has_timers or result.tape else None] = result
+
+    def _add_state(self, change: StateChange) -> bytes:
+        header, rows = content_after(self._states[change.base], change)
+        content = marshal.dumps((header, rows), _WITHOUT_REFERENCES)
+        state_id = hashlib.blake2b(content, digest_size=16).digest()
+        if self._states.setdefault(state_id, rows) is rows:
+            self._bytes += len(content)
+        return state_id

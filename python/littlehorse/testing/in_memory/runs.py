@@ -15,7 +15,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.memory.run import MemoryRun
-from littlehorse.model import VariableValue
+from littlehorse.model import Checkpoint, VariableValue, VarNameAndVal
 from littlehorse.testing.in_memory.agenda import Attempt, Timer
 from littlehorse.testing.in_memory.catalog import Version
 from littlehorse.testing.in_memory.events import Event
@@ -71,6 +71,8 @@ class ServedRun(MemoryRun):
         self.calls: dict[int, OpenCall] = {}
         """All that have begun."""
         self.items: dict[int, Timer | Attempt] = {}
+        self.checkpoints: dict[str, list[Checkpoint]] = {}
+        """By the guids of their tasks, which a rescue keeps (04/E-1610)."""
         self.children: dict[int, ServedRun] = {}
 
         self.savepoint: Savepoint | None = None
@@ -94,6 +96,10 @@ class ServedRun(MemoryRun):
         """Returns the oldest open call that can take an event."""
         return next(filter(event.is_for, self.open.values()), None)
 
+    def inputs_of(self, attempt: Attempt) -> list[VarNameAndVal]:
+        """Returns the inputs of one of its tasks, with their masks."""
+        return self._engine.catalog.executor.inputs_of(attempt.task, attempt.call)
+
     def save(self) -> Savepoint:
         """Returns the savepoint, which is the current state if there was none."""
         if self.savepoint is None:
@@ -108,7 +114,10 @@ class ServedRun(MemoryRun):
         if number in self.uncancelled and kind == _CANCELLED:
             self.retry(number)
             return
-        self.end(call, kind, value, earlier_event=next(reversed(self.unclaimed), 0), **fields)
+        earlier_event = next(reversed(self.unclaimed), 0)
+        if call.kind not in (TASK, CHILD):  # 03/E-2904
+            earlier_event = max([earlier_event, *self._engine.mailboxes.published[-1:]])
+        self.end(call, kind, value, earlier_event=earlier_event, **fields)
         if number in self.retried_first:
             self.retried_first.remove(number)
             self.inbox.insert(self.retried_place, self.inbox.pop())
@@ -132,10 +141,11 @@ class ServedRun(MemoryRun):
         self.inbox.insert(next(younger, len(self.inbox)), outcome)
 
     def next_outcomes(self) -> list[OperationOutcome]:
-        """Ends before an outcome that is younger than an unclaimed event."""
+        """Ends before an outcome that is younger than an unclaimed event, or than one with a key."""
         outcomes = super().next_outcomes()
-        if self.unclaimed and not self.is_cancelled:
-            oldest = next(iter(self.unclaimed))
+        published = self._engine.mailboxes.published
+        if len(outcomes) > 1 and (self.unclaimed or published) and not self.is_cancelled:
+            oldest = min([*self.unclaimed, *published[:1]])
             for index, outcome in enumerate(outcomes[1:], 1):
                 if outcome.earlier_event >= oldest:
                     return outcomes[:index]
@@ -147,11 +157,14 @@ class ServedRun(MemoryRun):
         if known is None:
             return super().execute(request)
         request.state = self.changes[-1].id if self.changes else b""
+        now_ms = request.now_ms
+        request.now_ms = 0
         key = self.generation.to_bytes(4) + request.SerializeToString()
-        result = known.get(key)
+        request.now_ms = now_ms
+        result = known.get(key, now_ms)
         if result is None:
             result = super().execute(request)
-            known.add(key, result)
+            known.add(key, now_ms, result)
             if self._state is not None:
                 self._state.id = result.change.id
         return result

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cached_property
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from types import ModuleType
 from typing import Any
 
-from littlehorse.durable.definitions import AnyTask, TaskDefinition, TaskMethod
+from littlehorse.durable.declarations import call_in_world
+from littlehorse.durable.definitions import AnyTask, TaskDefinition, TaskMethod, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.replacements import with_replacement
 from littlehorse.testing.in_memory.catalog import Catalog
@@ -17,7 +19,7 @@ from littlehorse.worker.task_definition import task_methods
 
 
 class TaskNotAllowed(RuntimeError):
-    """A workflow has called a task that the test has neither replaced nor allowed."""
+    """A workflow or a task has called a task that the test has neither replaced nor allowed."""
 
 
 class Effect:
@@ -59,12 +61,19 @@ class TaskFunctions:
         self._allowed: dict[str, AnyTask] = {}
         self._fakes: dict[str, Callable[..., Any]] = {}
 
+    def adopt(self, other: TaskFunctions) -> None:
+        """Allows and replaces what another world does."""
+        self._allowed |= other._allowed
+        self._fakes |= other._fakes
+
     def allow(self, value: object) -> None:
-        """Allows a task, the tasks that a module defines, or those among the methods of an object."""
+        """Allows a task, an agent, the tasks that a module defines, or those among the methods of an object."""
         if isinstance(value, ModuleType):
             members = (task_below(member) or member for member in vars(value).values())
             found = [member for member in members if issubclass(type(member), TaskDefinition)]
             tasks = [task for task in found if task.__module__ == value.__name__]
+        elif isinstance(value, WorkflowDefinition) and value.in_python is not value:
+            tasks = list(self._catalog.version(value).tasks.values())
         elif not isinstance(value, TaskDefinition) and (methods := task_methods(value)):
             tasks = methods
         else:
@@ -81,14 +90,52 @@ class TaskFunctions:
         if fake is not None:
             return with_replacement(task, lambda: fake).function
         allowed = self._allowed.get(task.name)
-        name = task.__name__
         if allowed is None or allowed.is_external:
-            advice = f"write world.replace({name}, ...) or use mock.patch"
-            if not task.is_external:
-                advice += f", or world.allow({name}) if its function may really be executed"
-            raise TaskNotAllowed(f"The workflow calls the task {name}, which this test has not named: {advice}")
+            raise _refusal("The workflow", task)
         if isinstance(allowed, TaskMethod):
             raise TaskNotAllowed(f"{task.__qualname__} is a method: give its object to world.allow()")
         # A task of the same name is a replacement. The workflow's own has the decorators above `@task`.
         is_decorated = allowed is not task and task_below(getattr(task, "wrapper", None)) is allowed
         return task.function if is_decorated else allowed.function
+
+    def direct_function_of(self, task: AnyTask) -> Callable[..., Any]:
+        """Returns what another task calls. That has already passed any patch or decorator. Raises TaskNotAllowed."""
+        if (fake := self._fakes.get(task.name)) is not None:
+            return with_replacement(task, lambda: fake).function
+        if task.name not in self._allowed:
+            raise _refusal("Another task", task)
+        return task.function
+
+
+@dataclass
+class DirectCalls:
+    """Applies the same rules to the tasks that an attempt calls directly."""
+
+    functions: TaskFunctions
+    effects: list[Effect]
+    key: str
+    callers: tuple[str, ...]
+    """The names of the tasks that are being executed. Their spies and decorators reach the real functions."""
+
+    async def __call__(self, task: AnyTask, /, *args: object, **kwargs: object) -> object:
+        """Executes a call, and records its effect."""
+        if task.name in self.callers:
+            return await task._call(partial(task.function, *args, **kwargs))
+        execution = Execution(self.functions.direct_function_of(task), args=args, kwargs=kwargs)
+        token = call_in_world.set(replace(self, callers=(*self.callers, task.name)))
+        try:
+            execution.result = await task._call(partial(execution.function, *args, **kwargs))
+        finally:
+            call_in_world.reset(token)
+        self.effects.append(Effect(task, self.key, execution))
+        return execution.result
+
+
+def _refusal(caller: str, task: AnyTask) -> TaskNotAllowed:
+    if task.__module__.startswith("littlehorse.pydantic_ai"):
+        return TaskNotAllowed("An agent calls its real model and tools: give it to world.allow(), or use mock.patch")
+    name = task.__name__
+    advice = f"write world.replace({name}, ...) or use mock.patch"
+    if not task.is_external:
+        advice += f", or world.allow({name}) if its function may really be executed"
+    return TaskNotAllowed(f"{caller} calls the task {name}, which this test has not named: {advice}")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import itertools
+import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from typing import Any, ParamSpec, Self, TypeVar
 
@@ -38,10 +38,25 @@ class World:
     """
 
     def __init__(self, _director: Director | None = None) -> None:
-        self._director = _director or Director(Engine(Catalog(), int(time.time()) * 1000))
-        self._engine = self._director.engine
+        self._attach(_director or Director(Engine(Catalog(), int(time.time()) * 1000)))
+
+    def _attach(self, director: Director) -> None:
+        self._director = director
+        self._engine = director.engine
         self._catalog = self._engine.catalog
-        self._indexes = itertools.count()
+
+    @contextlib.contextmanager
+    def _standing_for(self, story: World) -> Iterator[None]:
+        """Makes the world that fixtures have prepared, and may still hold, that of one story."""
+        if self._engine.runs:
+            raise RuntimeError("A fixture has started a run, which @explore cannot repeat: start it in the test")
+        prepared = self._director
+        story._director.adopt(prepared)
+        self._attach(story._director)
+        try:
+            yield
+        finally:
+            self._attach(prepared)
 
     def __enter__(self) -> Self:
         return self
@@ -55,7 +70,7 @@ class World:
         """Lets the real functions of tasks run. Any task that is neither allowed nor replaced raises TaskNotAllowed.
 
         Args:
-            tasks: Tasks, modules that define tasks, or objects whose methods are tasks.
+            tasks: Tasks, agents, modules that define tasks, or objects whose methods are tasks.
             resources: What all tasks get as `context.resources`.
         """
         for task in tasks:
@@ -150,7 +165,8 @@ class World:
         self._plan(answer_of(form, user), type(form).__name__, after)
 
     def _plan(self, event: Event, label: str, after: timedelta) -> None:
-        arrival = Arrival(self._time_after(after), Rank.ARRIVAL, event, label, next(self._indexes))
+        arrival = Arrival(self._time_after(after), Rank.ARRIVAL, event, label, self._director.planned_count)
+        self._director.planned_count += 1
         self._director.planned.append(arrival)
         if self._engine.runs:
             self._director.settle()

@@ -25,6 +25,7 @@ Namespace = Mapping[str, object]
 Path = tuple[str, ...]
 
 LIBRARY = "littlehorse.durable.library."
+_AGENT_WORKFLOW = "littlehorse.pydantic_ai.in_memory"
 
 _MUTATORS = frozenset((
     "add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop", "popitem", "popleft", "remove",
@@ -188,7 +189,7 @@ class Project:
         if module == self._package == "__main__":  # in a notebook, it has no file
             return True
         if file is None or top == "littlehorse":
-            return module.startswith(LIBRARY)
+            return module.startswith(LIBRARY) or module == _AGENT_WORKFLOW
         by_folder = top == self._package or not is_in_library_folder(file)
         if self.goes_by_folders or top == self._package:
             return by_folder

@@ -1,0 +1,67 @@
+"""Has the loop of `agent_workflow.py` as a Python workflow, which a test world can execute (09/E-2915)."""
+
+import asyncio
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+from pydantic_core import to_jsonable_python
+
+from littlehorse.durable import CONTEXT, ask, task, workflow
+from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.model import VariableType
+from littlehorse.pydantic_ai.agent_tasks import AgentSettings, AgentTasks
+from littlehorse.pydantic_ai.agent_workflow import CRASH_RETRIES
+from littlehorse.worker import WorkerContext
+from littlehorse.worker.calling.processes import RemoteTraceback
+
+
+@dataclass
+class ToolApproval:
+    """The decision on a tool call in a test: `world.answer(ToolApproval(approved=True))`."""
+
+    approved: bool
+    reason: str = ""
+
+
+def python_workflow(settings: AgentSettings, approvers: str) -> AnyWorkflow:
+    """Returns a workflow with the inputs, the approvals and the output of an agent."""
+    tasks = AgentTasks(replace(settings, streams=False))
+
+    @task(name=f"{settings.name}-pass", retries=CRASH_RETRIES, timeout=settings.options.model.timeout_seconds)
+    async def continue_agent(
+        prompt: str, deps: Any, history: Any, earlier: list[Any], decisions: list[Any], context: WorkerContext = CONTEXT
+    ) -> Any:
+        if deps is None and settings.dependencies.variable_type == VariableType.JSON_OBJ:
+            deps = {}
+        wrapped_deps = {"value": to_jsonable_python(deps)}
+        return await tasks.run_agent(prompt, wrapped_deps, history or {}, earlier, decisions, context)
+
+    @task(name=f"{settings.name}-failed-pass", retries=0)
+    async def fail_until_rescued(failure: dict[str, str], context: WorkerContext = CONTEXT) -> None:
+        if not context._scheduled_task.total_observed_checkpoints:
+            await context.execute_and_checkpoint(lambda _: "failed")
+            raise RuntimeError from RemoteTraceback(failure["traceback"], bytes.fromhex(failure["details"]))
+
+    @workflow(name=settings.name)
+    async def agent(prompt: str, deps: Any = None, conversation: Any = None) -> Any:
+        history = conversation
+        state: dict[str, Any] = {"is_done": False, "tasks": []}
+        decisions: list[dict[str, Any]] = []
+
+        async def review(call: dict[str, Any]) -> None:
+            answer = await ask(ToolApproval, group=approvers)
+            decisions.append(call | {"decision": asdict(answer)})
+
+        while not state["is_done"]:
+            result = await continue_agent(prompt, deps, history, state["tasks"], decisions)
+            conversation = result["conversation"]
+            state = result["state"]
+            if state["approvals"]:
+                await asyncio.gather(*[review(call) for call in state["approvals"]])
+            elif state["delay_seconds"]:
+                await asyncio.sleep(state["delay_seconds"])
+            elif state["failure"]:
+                await fail_until_rescued(state["failure"])
+        return state["output"]
+
+    return agent

@@ -1,0 +1,29 @@
+"""Notes the masked fields of inputs and results, as a server does (03/E-3110)."""
+
+from __future__ import annotations
+
+from typing import TypedDict, cast
+
+from littlehorse.durable.definitions import AnyTask, AnyWorkflow
+from littlehorse.model import VariableValue
+from littlehorse.values.notes.secrets import Path, has_secret_notes, with_masked_paths
+
+
+class MaskFlags(TypedDict):
+    """The fields of a variable or an outcome that tell an activation about its mask."""
+
+    is_masked: bool
+    is_partly_masked: bool
+
+
+def note_masked_fields(value: VariableValue, definition: AnyTask | AnyWorkflow, name: str) -> None:
+    """Adds the paths that a definition masks in an input, or in "return", to the notes of that value."""
+    paths = cast("dict[str, list[Path]]", definition.masked_fields.get("masked_fields", {}))
+    if name in paths:
+        value.ParseFromString(with_masked_paths(value.SerializeToString(), paths[name]))
+
+
+def mask_flags(value: VariableValue, is_wholly_masked: bool) -> MaskFlags:
+    """Returns the flags for a value whose notes are complete."""
+    is_partly_masked = not is_wholly_masked and has_secret_notes(value)
+    return MaskFlags(is_masked=is_wholly_masked or is_partly_masked, is_partly_masked=is_partly_masked)
