@@ -101,6 +101,10 @@ def _stored_objects(state: RunState) -> Iterator[tuple[object, list[object]]]:
             yield value, parts
 
 
+def _as_member(part: object) -> object:
+    return id(part) if type(part).__hash__ is None else part
+
+
 def _require_stored(state: RunState) -> None:
     for value, old in _stored_objects(state):
         if isinstance(value, str):
@@ -109,8 +113,8 @@ def _require_stored(state: RunState) -> None:
             shape, new = describe_row(state.program, value)
         except NotStorable:  # its row says that it is lost
             continue
-        if isinstance(value, set):  # its order depends on its history
-            is_stored = value == set(old)
+        if isinstance(value, set):  # its order depends on its history; the parts may include its owner
+            is_stored = set(map(_as_member, new)) == set(map(_as_member, old))
         elif shape.tag == "iterator":  # an exhausted one has several forms
             is_stored = list(shape.make(*old)) == list(shape.make(*new))
         else:
