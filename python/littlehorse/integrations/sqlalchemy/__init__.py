@@ -6,7 +6,7 @@
 | `table.py` | writes that into the notes of a value, and applies it |
 | `held.py` | does the same for the state of a run |
 | `sessions.py` | expires stale values when a row enters a session, and refuses a lost update |
-| `recorder.py` | finds what a task has committed |
+| `recorder.py` | finds what a task has committed or rolled back |
 | `callers.py` | gives that to the rows of its caller |
 | `forms.py` | the results of queries, and mutable containers |
 """

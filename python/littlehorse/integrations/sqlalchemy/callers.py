@@ -82,6 +82,7 @@ def _update(row: object, entry: Entry, linker: RowLinker, sent: dict[str, object
     # A change that is still unsaved rests on a value that the task may have replaced.
     outdated = {*marks.stale, *entry.get("columns", ())}.intersection(unsaved)
     marks.stale = state.expirable_attributes(row) & {*entry.get("stale", vars(row)), *outdated}
+    marks.rolled_back = set(entry.get("rolled_back", ()))
 
 
 def _mark_columns(row: object, sent: dict[str, Any], keys: dict[str, Any]) -> None:

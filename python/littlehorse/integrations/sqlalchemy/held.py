@@ -16,6 +16,7 @@ _ASSIGNED = "<assigned>"
 _UNLOADED = "<unloaded>"
 _PREVIOUS = "<previous>"
 _STALE = "<stale>"
+_ROLLED_BACK = "<rolled back>"
 _HANDED = "<handed>"
 
 _OWNERLESS: dict[str | None, type] = {None: InstrumentedList, "set": InstrumentedSet, "dict": InstrumentedDict}
@@ -31,9 +32,8 @@ def held_attributes(row: object) -> dict[str, object]:
     fields[_ASSIGNED] = tuple(sorted(name for name, value in previous.items() if value is state.UNKNOWN))
     fields |= {_PREVIOUS + name: value for name, value in previous.items() if value is not state.UNKNOWN}
     marks = state.marks_of(row)
-    return fields | {
-        key: tuple(sorted(names)) for key, names in ((_STALE, marks.stale), (_HANDED, marks.handed)) if names
-    }
+    marked = {_STALE: marks.stale, _ROLLED_BACK: marks.rolled_back, _HANDED: marks.handed}
+    return fields | {key: tuple(sorted(names)) for key, names in marked.items() if names}
 
 
 def _reconstructed(row: object) -> dict[str, object]:
@@ -58,6 +58,7 @@ def fill_held(row: object, fields: dict[str, Any]) -> None:
     state.expire(row, fields.pop(_UNLOADED, ()))
     marks = state.marks_of(row)
     marks.stale = set(fields.pop(_STALE, ()))
+    marks.rolled_back = set(fields.pop(_ROLLED_BACK, ()))
     marks.handed = set(fields.pop(_HANDED, ()))
     previous = dict.fromkeys(fields.pop(_ASSIGNED, ()), state.UNKNOWN)
     for name in [name for name in fields if name.startswith(_PREVIOUS)]:

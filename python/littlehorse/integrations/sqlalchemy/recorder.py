@@ -1,4 +1,4 @@
-"""Finds what a task has committed to the rows in its arguments, and which of their values it has left stale."""
+"""Finds what a task has committed or rolled back in the rows of its arguments, and which values it has left stale."""
 
 from __future__ import annotations
 
@@ -10,10 +10,13 @@ from sqlalchemy.orm import Session
 
 from littlehorse.integrations.sqlalchemy import sessions, state
 from littlehorse.integrations.sqlalchemy.table import Entry, link_of
+from littlehorse.logs import Log
 from littlehorse.values.notes import records
 from littlehorse.values.notes.classes import name_of_class
 from littlehorse.values.notes.describing import is_kept
 from littlehorse.values.registry.hooks import Keys
+
+_log = Log("workflow")
 
 _recorders: weakref.WeakValueDictionary[int, Recorder] = weakref.WeakValueDictionary()
 """By the ids of their rows."""
@@ -32,7 +35,14 @@ class _Followed:
         """The latest values that the database is known to have had, and those that have arrived."""
         self.identity = state.identity_of(row)
         self.was_attached = number < 0
-        self.is_committed = False
+        self.is_settled = False
+        """Whether a commit or a rollback has ended the changes of the caller."""
+        self.sent_changes = set(self.unsaved)
+        previous = state.previous_values(row)
+        self.before = {name: value for name, value in previous.items() if value is not state.UNKNOWN}
+        """The values that the `sent_changes` have replaced, as far as they are known."""
+        self.has_lost_changes = False
+        self.rolled_back = set(state.marks_of(row).rolled_back) if state.has_marks(row) else set()
 
     def look(self) -> None:
         """Records the saved values. A relationship or a deferred column that the task only loads is no update."""
@@ -51,8 +61,21 @@ class _Followed:
         self.seen |= {name: value for name, value in written.items() if name in self.unsaved}
         self.unsaved = set()
         self.identity = state.identity_of(self.row)
-        self.is_committed = True
+        self.is_settled = True
         self.look()
+
+    def on_rollback(self, session: Session) -> None:
+        """Forgets the changes that no commit has confirmed, including those of the caller."""
+        if not session.expire_on_commit:
+            self.rolled_back = set(self.seen)
+        if session.in_nested_transaction():  # what was flushed before the savepoint can still be committed
+            return
+        if not self.is_settled:
+            kept = {name: value for name, value in self.seen.items() if name not in self.sent_changes}
+            self.seen = kept | self.before
+            self.has_lost_changes = bool(self.sent_changes)
+        self.unsaved = set()
+        self.is_settled = True
 
     def changes(self) -> dict[str, object]:
         """Returns the attributes that have other values than the task has received."""
@@ -105,6 +128,12 @@ class Recorder:
                 for name in state.relationships_of(followed.row).keys() & followed.seen.keys():
                     link_of(followed.seen[name], self._number)
 
+    def on_rollback(self, session: Session) -> None:
+        """Records that a session expires its stored rows. A new row keeps its values, and stays unsaved."""
+        for followed in self._followed:
+            if state.session_of(followed.row) is session and followed.identity is not None:
+                followed.on_rollback(session)
+
     def _number(self, row: object) -> int:
         if id(row) not in self._by_id:
             self._by_id[id(row)] = _Followed(-len(self._followed), row)
@@ -113,6 +142,8 @@ class Recorder:
 
     def report(self, has_failed: bool) -> tuple[Keys, dict[int, Entry]]:
         """See `RowRecorder`."""
+        if has_failed and any(followed.has_lost_changes for followed in self._followed):
+            _log.warning("A failed task has rolled back its caller's changes to a row. Only its retries still get them")
         saved: Keys = {}
         updates = {}
         for followed in self._followed:  # it grows
@@ -120,23 +151,25 @@ class Recorder:
                 continue
             if followed.was_attached:
                 followed.look()
-                updates[followed.number] = self._entry(followed, has_failed)
+                updates[followed.number] = self._entry(followed)
             elif self._is_retry:  # an earlier attempt may have committed it
                 updates[followed.number] = Entry(stale=sorted(followed.received))
-            if followed.is_committed and followed.number >= 0:
+            if followed.is_settled and followed.number >= 0:
                 columns = updates[followed.number].get("columns", {})
                 keys = state.generated_columns(followed.row)
                 saved[followed.number] = {name: value for name, value in columns.items() if name in keys}
         return saved, updates
 
-    def _entry(self, followed: _Followed, has_failed: bool) -> Entry:
+    def _entry(self, followed: _Followed) -> Entry:
         row = followed.row
         entry = Entry(stale=sorted(followed.seen.keys() - vars(row).keys()))
         unloaded = followed.received.keys() - followed.seen.keys()
-        if not (has_failed or followed.is_committed):  # a rollback has discarded the caller's changes
-            unloaded |= followed.unsaved - vars(row).keys()
+        if not followed.is_settled:  # expiring an attribute discards its change
+            unloaded |= followed.sent_changes - vars(row).keys()
         if unloaded:
             entry["unloaded"] = sorted(unloaded)
+        if rolled_back := followed.rolled_back - vars(row).keys():
+            entry["rolled_back"] = sorted(rolled_back)
         if followed.number < 0:
             entry.update({"model": name_of_class(type(row)), "columns": {}, "unset": records.unset_fields(row)})
             if followed.identity is not None:
@@ -168,3 +201,9 @@ def _on_commit(session: Session) -> None:
     if not session.in_nested_transaction():  # the release of a savepoint can still be rolled back
         for recorder in session.info.get(__name__, ()):
             recorder.on_commit(session)
+
+
+@event.listens_for(Session, "after_rollback")
+def _on_rollback(session: Session) -> None:
+    for recorder in session.info.get(__name__, ()):
+        recorder.on_rollback(session)

@@ -134,12 +134,17 @@ def _on_attach(session: Session, row: object) -> None:
     changed = state.previous_values(row).keys()
     for name in (marks.stale & changed & columns.keys()) - marks.expected.keys():
         flag_modified(row, name)  # even a value that seems unchanged may differ from that of the database
-    outdated = (marks.stale & vars(row).keys()) - changed
-    marks.stale = set()
+    outdated = ((marks.stale | marks.rolled_back) & vars(row).keys()) - changed
     if not _can_reload(session):
-        marks.expected |= {name: state.copy_of(columns[name]) for name in outdated & columns.keys()}
-    elif outdated:
+        checked = (outdated - marks.rolled_back) & columns.keys()
+        marks.expected |= {name: state.copy_of(columns[name]) for name in checked}
+        outdated &= marks.rolled_back
+    marks.stale = set()
+    if outdated:
         _expire(session, row, outdated)
+        # `Session.expire` with names would not let eager relationships load together with the columns.
+        state.expire(row, state.expired_columns(row) | (outdated & marks.rolled_back))
+    marks.rolled_back = set()
 
 
 def _expire(session: Session, row: object, names: set[str]) -> None:

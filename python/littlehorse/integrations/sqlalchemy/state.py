@@ -30,6 +30,8 @@ class Marks:
 
     stale: set[str] = field(default_factory=set)
     """The attributes for which the database may have other values by now."""
+    rolled_back: set[str] = field(default_factory=set)
+    """The attributes, including keys, that a rollback has expired in a session whose commits expire nothing."""
     handed: set[str] = field(default_factory=set)
     """The unsaved attributes of which another run has got a copy, which it may have saved."""
     expected: dict[str, object] = field(default_factory=dict)

@@ -30,10 +30,13 @@ class Entry(TypedDict, total=False):
     before: dict[str, object]
     """The same for changed columns."""
     stale: list[str]
+    rolled_back: list[str]
     handed: list[str]
     """See `state.Marks`."""
     unloaded: list[str]
     """The columns without a value. A model of Pydantic would give them their defaults."""
+    given: list[str]
+    """Those of them that count as set in that model."""
     ticket: int
     """Its number among the rows in all arguments of a task."""
     model: str
@@ -85,6 +88,8 @@ def entry_of(row: object, number_of: Callable[[object], int], is_in_json: bool) 
             entry.setdefault("before", {})[name] = previous[name]
     if marks.stale:
         entry["stale"] = sorted(marks.stale)
+    if marks.rolled_back:
+        entry["rolled_back"] = sorted(marks.rolled_back)
     if marks.handed:
         entry["handed"] = sorted(marks.handed)
     if not is_in_json:
@@ -93,6 +98,8 @@ def entry_of(row: object, number_of: Callable[[object], int], is_in_json: bool) 
         entry["unset"] = records.unset_fields(row)
     elif not is_declarative_class(type(row)) and (unloaded := state.unloaded_columns(row)):
         entry["unloaded"] = sorted(unloaded)
+        if given := unloaded.intersection(declared_fields(type(row))).difference(records.unset_fields(row)):
+            entry["given"] = sorted(given)
     return entry
 
 
@@ -123,11 +130,13 @@ class RowLinker:
         for number in self._pending:
             _on_arrived(self._rows[number])
 
-    def _apply(self, entry: Entry, row: object) -> None:
+    def _apply(self, entry: Entry, row: Any) -> None:
         if "ticket" in entry and (known := received_tickets.get()) is not None:
             known[entry["ticket"]] = row
         for name in state.column_names(row).intersection(entry.get("unloaded", ())):
             vars(row).pop(name, None)
+            if name in entry.get("given", ()):
+                row.__pydantic_fields_set__.add(name)
         relationships = state.relationships_of(row)
         related = {name: self.follow(link, relationships[name]) for name, link in entry.get("related", {}).items()}
         for name, value in related.items():
@@ -142,6 +151,7 @@ class RowLinker:
         state.expire(row, state.unloaded_columns(row))
         marks = state.marks_of(row)
         marks.stale = state.expirable_attributes(row).intersection(entry.get("stale", ()))
+        marks.rolled_back = set(entry.get("rolled_back", ()))
         marks.handed = set(entry.get("handed", ()))
 
     def follow(self, link: Link, relationship: Any) -> Any:

@@ -1,9 +1,11 @@
 """Operations on an account, for a comparison of workflows with plain SQLAlchemy."""
 
+import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from sqlalchemy import JSON, Engine, ForeignKey, orm, select, text
+from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import Mapped, Session, mapped_column, relationship
@@ -65,6 +67,15 @@ IN_TASK = [
     "session.add(row); seen += [row.label, row.balance, row.status, len(row.tags)]; session.commit()",
     "session.add(row); session.commit(); session.refresh(row)",
     "session.merge(row).balance -= 3; session.commit()",
+]
+FAILING_COMMIT = "session.add(row); row.status = None; session.commit()"
+ROLLBACKS = [
+    "session.add(row); row.balance = 0; session.flush(); session.rollback()",
+    "session.add(row); session.rollback(); session.refresh(row)",
+    "session.add(row); session.flush(); session.rollback(); row.status = 'failed'; session.commit()",
+    "session.add(row); session.commit(); row.tags.clear(); session.flush(); session.rollback()",
+    "session.add(row); inner = session.begin_nested(); row.balance = 0; inner.rollback(); session.commit()",
+    FAILING_COMMIT,
 ]
 BY_OTHER_WRITER = [
     "update account set balance = balance + 500",
@@ -147,6 +158,10 @@ async def take_steps(steps: list[str], row: Account, in_task: Call, in_child: Ca
                 seen.append(await by_other(step))
             elif step in IN_WORKFLOW:
                 seen.append(change(row, step))
+            elif step == FAILING_COMMIT:
+                with contextlib.suppress(IntegrityError):
+                    await in_task(row, step)
+                seen.append(None)
             elif step.startswith("child: "):
                 seen.append(await in_child(row, step.removeprefix("child: ")))
             else:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from sqlalchemy import create_engine
+from sqlalchemy import NullPool, create_engine
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from tests.durable.simulated.runs import simulate
@@ -15,8 +15,8 @@ from tests.durable.values.library_types import account_programs as programs
 from tests.durable.values.library_types.account_programs import BY_OTHER_WRITER, IN_TASK, IN_WORKFLOW, Database
 from tests.support.variants import variants
 
-SAVE, FEE = IN_TASK[:2]
-DEPOSIT, BLOCK, ADD_KEYS = BY_OTHER_WRITER[:3]
+SAVE, FEE, SET_STATUS = IN_TASK[:3]
+DEPOSIT, BLOCK, ADD_KEYS, ADD_TAG = BY_OTHER_WRITER
 SEEDS = 25
 
 
@@ -82,6 +82,26 @@ def test_generated_operations_on_a_held_row(mode: Mode) -> None:
     for seed in range(SEEDS):
         steps = steps_of(seed, has_children=seed % 2 == 0)
         is_refused(steps, asyncio.run(in_plain_python(steps)), simulate(programs.operate, steps, mode=mode))
+
+
+@pytest.mark.parametrize("rollback", programs.ROLLBACKS)
+@pytest.mark.parametrize("expires", [False, True])
+def test_a_rollback_discards_the_changes_of_the_caller(rollback: str, expires: bool) -> None:
+    Database.expires = expires
+    steps = ["count", "note", "tag", rollback, SAVE, DEPOSIT, SET_STATUS, DEPOSIT, FEE]
+    expected = asyncio.run(in_plain_python(steps))
+    assert simulate(programs.operate, steps, mode=Mode.RELOADED) == expected
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("rollback", programs.ROLLBACKS)
+async def test_an_async_session_reloads_what_a_rollback_has_expired(rollback: str) -> None:
+    Database.expires = False
+    url = Database.engine.url.set(drivername="sqlite+aiosqlite")
+    Database.async_engine = create_async_engine(url, poolclass=NullPool)
+    steps = [rollback, SAVE, DEPOSIT, ADD_TAG, SET_STATUS, "read", FEE]
+    expected = await in_plain_python(steps)
+    assert await programs.operate(steps) == expected
 
 
 @pytest.mark.parametrize(

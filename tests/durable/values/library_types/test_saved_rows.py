@@ -129,3 +129,36 @@ async def test_a_task_in_another_process(first: str, url: str, tmp_path: Path) -
         run = await client.start(main, url)
         assert await run.result(timeout=SECONDS) == [1, 1, "ada"]
     assert names(url) == ["blue", "ada", "run"]
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+@pytest.mark.parametrize(
+    ("statements", "name"),
+    [
+        ("session.rollback()", "red"),
+        ("session.rollback(); raise ConnectionError", "red"),
+        ("club.name = Club.name + '!'; session.commit()", "red!"),
+    ],
+)
+async def test_a_model_is_passed_again_after_a_required_column_has_expired(
+    statements: str, name: str, url: str, tmp_path: Path
+) -> None:
+    tasks = f"""
+@task
+def change(url: str, club: Club) -> None:
+    with session_at(url) as session:
+        session.add(club)
+        {statements}
+"""
+    body = """
+await save(url, club)
+club.name = 'draft'
+try:
+    await change(url, club)
+except ConnectionError:
+    pass
+await save(url, club)
+"""
+    await result_of(program(body, tmp_path, tasks), url)
+    assert names(url) == [name, "ada", "run"]
