@@ -7,7 +7,7 @@
 | `variables` | the annotated locals, by name |
 | `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; tasks may be `external` |
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |
-| `masked_fields`, also in a task | the paths that clients must not see, by input, and under `return` |
+| `masked_fields`, also in a task | the paths that clients must not see, by input, `return` and `event NAME` |
 | `events` | the contents of the events that it receives, by name |
 | `forms` | the answers of its user tasks, by the names of their UserTaskDefs |
 

@@ -62,7 +62,7 @@ from littlehorse.durable.compiler.spec.annotations import Annotation, helper_typ
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
-from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
+from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces, receives_secrets
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, refuse_unknown_syntax
 from littlehorse.durable.compiler.spec.places import Places
@@ -271,7 +271,8 @@ def _derivation(workflow: FrozenWorkflow, places: Places, variables: list[str]) 
     freezer = workflow.freezer
     function = workflow.definition.function
     derivation = derive(freezer, places.of_calls, function, workflow.tree, variables)
-    if any(definition.masked_fields for definition in (workflow.definition, *freezer.definitions.values())):
+    definitions = (workflow.definition, *freezer.definitions.values())
+    if any(definition.masked_fields for definition in definitions) or any(map(receives_secrets, places.all)):
         by_field = FieldInterpreter(freezer, places.of_calls, workflow.tree)
         by_field.run(function, variables)
         derivation.flows["by_field"] = by_field.flows()

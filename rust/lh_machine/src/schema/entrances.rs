@@ -266,16 +266,21 @@ pub fn event<'a>(
     declared: DeclaredType<'_>,
     version: MachineVersion,
 ) -> Result<VariableValue, Rejection> {
-    let stored = read_event(receivers, name, content, declared, version)?;
+    let receivers: Vec<_> = receivers.collect();
+    let stored = read_event(receivers.iter().copied(), name, content, declared, version)?;
     // The text of a number, which no schema has taken for a decimal (03/E-1381).
-    Ok(match &stored.value {
+    let mut stored = match &stored.value {
         Some(Value::JsonObj(text))
             if version.reads_schemas_closely() && text.starts_with(|it: char| it == '-' || it.is_ascii_digit()) =>
         {
             wire::value_of(text, None).unwrap_or(stored)
         }
         _ => stored,
-    })
+    };
+    for schemas in receivers.iter().filter_map(|spec| spec.schemas()) {
+        schemas.masked_fields.apply_to_event(name, &mut stored, version);
+    }
+    Ok(stored)
 }
 
 fn read_event<'a>(

@@ -37,6 +37,13 @@ impl MaskedFields {
         version.masks_fields() && self.0.contains_key(name)
     }
 
+    /// Masks the fields of an event that a workflow receives.
+    pub fn apply_to_event(&self, name: &str, content: &mut VariableValue, version: MachineVersion) {
+        if !self.0.is_empty() {
+            self.apply(&format!("event {name}"), content, version);
+        }
+    }
+
     /// Masks the fields of an input.
     pub fn apply(&self, name: &str, value: &mut VariableValue, version: MachineVersion) {
         if self.has(name, version) {

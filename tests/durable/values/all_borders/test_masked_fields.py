@@ -11,6 +11,7 @@ from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.model import (
     CheckpointId,
+    ListExternalEventsRequest,
     ListNodeRunsRequest,
     ListTaskRunsRequest,
     ListVariablesRequest,
@@ -26,7 +27,7 @@ pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
 
 SOURCE = """
 from pydantic import Field, SecretStr
-from littlehorse.durable import CONTEXT, Backoff
+from littlehorse.durable import CONTEXT, Backoff, on, on_request, receive, until
 from littlehorse.worker import WorkerContext
 class Card(BaseModel):
     brand: str
@@ -64,6 +65,7 @@ def seen_by_clients(run: str) -> dict[str, Any]:
         stub = config.stub()
         seen = {
             "run": stub.GetWfRun(id),
+            "events": stub.ListExternalEvents(ListExternalEventsRequest(wf_run_id=id)),
             "nodes": stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=id)),
             "tasks": stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)),
             "variables": stub.ListVariables(ListVariablesRequest(wf_run_id=id)),
@@ -130,6 +132,38 @@ async def test_a_result_with_a_masked_field_is_not_returned_with_stars(body: str
         with pytest.raises(MaskedValue):
             await run.result(timeout=SECONDS)
     seen_by_clients(run.id)
+
+
+@pytest.mark.parametrize("is_python", [True, False])
+@pytest.mark.parametrize("way", ["receive", "on", "on_request"])
+async def test_the_secret_field_of_an_event_is_masked(way: str, is_python: bool, tmp_path: Path) -> None:
+    handler = f"""
+    orders = []
+    @{way}("paid")
+    async def handle(paid: Order) -> str:
+        orders.append(paid)
+        return "thanks"
+    await until(lambda: orders)
+    order = orders[0]"""
+    body = '\n    order = await receive("paid", Order)' if way == "receive" else handler
+    body += """
+    await note(order.token.get_secret_value()[:4])
+    assert len(order.token.get_secret_value()) == 6
+    return order.number
+    """
+    flows = module_of(SOURCE + main_with(body), tmp_path)
+    order = ORDER | {"cards": []}
+    content = flows.Order(**order) if is_python else order
+    async with serving(flows.main) as client:
+        run = await client.start(flows.main)
+        if way == "on_request":
+            assert await run.request("paid", content) == "thanks"
+        else:
+            await run.send_event("paid", content)
+        assert await run.wait(SECONDS) == "COMPLETED"
+        assert "shown-1" in str(seen_by_clients(run.id)["events"])
+        if way == "receive":
+            assert await run.result() == "shown-1"
 
 
 async def test_the_input_of_a_job_is_masked_by_its_task(tmp_path: Path) -> None:

@@ -431,8 +431,7 @@ class Interpreter(Calls):
             self._note_retry_callbacks(arguments)
         place = self._places.get(node)
         if place is not None and place.kind not in (SLEEP, DEADLINE) and inspect.isfunction(callee):
-            outcome = self._operation(node, callee, arguments, options=set())
-            return {self._datum(node, [outcome], is_opaque=True)}  # `on` gives it to a handler
+            return self._result_of_primitive(node, self._operation(node, callee, arguments, options=set()))
         if (callee is any or callee is all) and node.args and isinstance(node.args[0], ast.GeneratorExp):
             return set()  # like a loop with a condition
         if callee is super:
@@ -440,6 +439,9 @@ class Interpreter(Calls):
         if callee is UNKNOWN and isinstance(node.func, ast.Attribute):
             return self._method_call(node, node.func, arguments)
         return self._apply(node, self._value(node.func), arguments)
+
+    def _result_of_primitive(self, node: ast.Call, outcome: Value) -> Value:
+        return {self._datum(node, [outcome], is_opaque=True)}  # `on` gives it to a handler
 
     def _method_call(self, node: ast.Call, method: ast.Attribute, arguments: Arguments) -> Value:
         """Interprets `x.name(...)` as each of: a method of a task, a frozen one, a stored function, a library's one."""

@@ -15,6 +15,7 @@ from collections.abc import Iterable
 from littlehorse.durable.compiler.masking.derivation import Interpreter
 from littlehorse.durable.compiler.masking.derived_values import ANY, Datum, Value, sources_of, union
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, INSIDE, ITSELF, Source
+from littlehorse.durable.format.nodes import RECEIVE
 
 _KEYS_MAX = 4
 """Number of the keys that are told apart. It ends a loop such as `node = node.next`."""
@@ -51,6 +52,9 @@ class FieldInterpreter(Interpreter):
             found.add(self._source(datum.source + FIELD_SEPARATOR + key))
             found |= {part for part in datum.parts[ANY] if not part.source}
         return found
+
+    def _result_of_primitive(self, node: ast.Call, outcome: Value) -> Value:
+        return outcome if self._places[node].kind == RECEIVE else super()._result_of_primitive(node, outcome)
 
     def _sources_of(self, value: Value) -> list[Source]:
         whole = {datum for datum in value if datum.source and FIELD_SEPARATOR not in datum.source}

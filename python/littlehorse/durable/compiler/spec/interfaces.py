@@ -22,7 +22,7 @@ from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition, AnyWorkflow, TaskDefinition
-from littlehorse.durable.format.nodes import HANDLE
+from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.primitives import on_request
 from littlehorse.model import (
     PutExternalEventDefRequest,
@@ -34,7 +34,9 @@ from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.notes.annotations import full_codec_for
+from littlehorse.values.notes.secrets import Path
 from littlehorse.values.passing.contents import form_name
+from littlehorse.values.passing.masked_fields import masked_paths
 from littlehorse.values.passing.types import Kind
 from littlehorse.values.readers.schema_values import field_type, json_types
 from littlehorse.values.schemas import any_schema, attributes_of_structs, function_schemas, record_schema_of, schema_of
@@ -137,6 +139,15 @@ class Interfaces:
                 found[name] = inspect.cleandoc(text)
         return found
 
+    def _masked_event_fields(self) -> dict[str, list[Path]]:
+        """Returns the paths of the secrets in events, under the keys that they have in `masked_fields` (03/E-3110)."""
+        found = {}
+        for name, contents in sorted(self._contents.items()):
+            around = ["content"] if name in self._request_events else []
+            if paths := [around + path for annotation in contents for path in masked_paths(annotation, name, ())]:
+                found[f"event {name}"] = paths
+        return found
+
     def schemas(self, workflow: AnyWorkflow, variables: Mapping[str, Annotation], decimals: Iterable[str]) -> Schema:
         """Returns the schemas of a workflow whose events and forms were added.
 
@@ -145,6 +156,8 @@ class Interfaces:
         schemas = (
             function_schemas(workflow.signature, input_name) | {"tasks": {}, "children": {}} | workflow.masked_fields
         )
+        if in_events := self._masked_event_fields():
+            schemas["masked_fields"] = schemas.get("masked_fields", {}) | in_events
         attributes = attributes_of_structs(workflow.signature.return_annotation)
         if attributes:
             schemas["attributes"] = attributes
@@ -185,6 +198,14 @@ def _form_request(name: str, schema: Schema) -> PutUserTaskDefRequest:
             required=field in schema["required"] and not allows_null,
         )
     return request
+
+
+def receives_secrets(place: Place) -> bool:
+    """Returns whether a place is a `receive` whose annotation has a secret type in it."""
+    if place.kind != RECEIVE or place.call is None or place.unit is None:
+        return False
+    annotation = evaluated(next(iter(place.call.args[1:]), None), place.unit, with_bounds=True)
+    return annotation not in (UNKNOWN, None) and bool(masked_paths(annotation, "content", ()))
 
 
 def _expected(callee: AnyDefinition) -> Schema:
