@@ -35,7 +35,7 @@ _CONTAINERS: dict[str, Any] = {it.__name__: it for it in (list, tuple, set, froz
 _log = Log("worker")
 
 
-def _annotation_of(shape: Any) -> Any:
+def _annotation_of(shape: Any) -> object:
     """Returns the type for MODULE:NAME, or for a container with its parts. Raises KeyError or AttributeError."""
     if isinstance(shape, list):
         parts = (... if it == "..." else reduce(or_, map(_annotation_of, it)) if it else Any for it in shape[1:])

@@ -117,11 +117,11 @@ def _annotations_of_part(members: Sequence[Any], step: Step) -> list[Any]:
     return found or [Any]
 
 
-def _is_any(members: Sequence[Any]) -> bool:
+def _is_any(members: Sequence[object]) -> bool:
     return Any in members or object in members
 
 
-def _names(members: Sequence[Any], value: object) -> bool:
+def _names(members: Sequence[object], value: object) -> bool:
     """Returns whether an annotation names the class of a value itself."""
     return any(
         type(value) in (map(type, get_args(each)) if get_origin(each) is Literal else (get_origin(each) or each,))
@@ -129,7 +129,7 @@ def _names(members: Sequence[Any], value: object) -> bool:
     )
 
 
-def _is_conversion(found: Difference, members: Sequence[Any]) -> bool:
+def _is_conversion(found: Difference, members: Sequence[object]) -> bool:
     path, before, after = found
     if type(before) is type(after) or after is None or after is MISSING:
         return False
@@ -153,7 +153,7 @@ def _is_conversion(found: Difference, members: Sequence[Any]) -> bool:
     return type(before) in JSON_CLASSES and type(after) not in JSON_CLASSES and not _is_any(members)
 
 
-def _reason(found: Difference, members: Sequence[Any]) -> str:
+def _reason(found: Difference, members: Sequence[object]) -> str:
     path, before, after = found
     name, records = type(before).__qualname__, [step for step in path if is_record(step.owner)]
     if isinstance(before, float) and not math.isfinite(before):

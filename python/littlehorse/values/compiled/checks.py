@@ -219,7 +219,7 @@ class Checks:
             conditions.append(_CONDITIONS[cls].format(name))
         source.require(" and ".join(conditions))
 
-    def _choice(self, choices: list[Any], name: str) -> None:
+    def _choice(self, choices: list[object], name: str) -> None:
         source = self._source
         written = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
         classes = set(map(type, choices))
@@ -271,7 +271,7 @@ class Checks:
         self._enclosing.append(cls)
         return True
 
-    def _dataclass(self, cls: Any, name: str) -> NoteVariable:
+    def _dataclass(self, cls: type, name: str) -> NoteVariable:
         source = self._source
         if not self._enter_record(cls, name):
             return None

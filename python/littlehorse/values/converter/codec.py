@@ -64,7 +64,7 @@ class TypeCodec(ABC):
     """Whether `from_json` changes JSON data. Containers skip elements that it leaves unchanged."""
 
     @abstractmethod
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         """Converts JSON data that is not null, or the result of `extract_value`. Raises ValueMismatch."""
 
     @abstractmethod
@@ -85,7 +85,7 @@ class TypeCodec(ABC):
         return []
 
 
-def item_from_json(codec: TypeCodec, data: object, name: object) -> Any:
+def item_from_json(codec: TypeCodec, data: object, name: object) -> object:
     """Converts an element of a container; null is None, like NULL."""
     if data is None:
         return None
@@ -105,7 +105,7 @@ class JsonCodec(TypeCodec):
         self.kinds = kinds
         self.stands_alone = bool(kinds)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         return data
 
     def matches(self, data: object) -> bool:
@@ -140,7 +140,7 @@ class FloatCodec(JsonCodec):
     def read(self, value: VariableValue) -> Any:
         return float(value.int) if value.HasField("int") else super().read(value)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         return float(data) if type(data) is int and not keeps_integers.get() else data
 
 
@@ -154,7 +154,7 @@ class TextCodec(TypeCodec):
         self._parse = parse
         self._write = TEXT_WRITERS[kind]
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if isinstance(data, self.kind):
             return data
         try:
@@ -194,7 +194,7 @@ class DatetimeCodec(TypeCodec):
             return value.utc_timestamp.ToDatetime(tzinfo=UTC)
         return super().read(value)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: Any) -> object:
         if isinstance(data, datetime):
             return data.replace(tzinfo=UTC)  # `extract_value` returns UTC without a zone
         try:
@@ -217,7 +217,7 @@ class BytesCodec(TypeCodec):
 
     definition = TypeDefinition(primitive_type=VariableType.BYTES)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: Any) -> object:
         if isinstance(data, bytes):
             return data
         try:
@@ -237,7 +237,7 @@ class WfRunIdCodec(TypeCodec):
 
     definition = TypeDefinition(primitive_type=VariableType.WF_RUN_ID)
 
-    def from_json(self, data: Any) -> Any:
+    def from_json(self, data: Any) -> object:
         if isinstance(data, WfRunId):
             return data
         try:
@@ -261,7 +261,7 @@ class ChoiceCodec(TypeCodec):
         self._parse = parse
         self.definition = TypeDefinition(primitive_type=_type_of(name, [data for data, _value in members]))
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         try:
             if (type(data), data) in self.members:
                 return self.members[type(data), data]
@@ -278,7 +278,7 @@ class ChoiceCodec(TypeCodec):
         return tuple(dict.fromkeys(map(type, self.members.values())))
 
 
-def _type_of(name: str, values: list[Any]) -> VariableType:
+def _type_of(name: str, values: list[object]) -> VariableType:
     """Returns the common type of the values: STR, INT or BOOL."""
     kinds = {bool if isinstance(value, bool) else int if isinstance(value, int) else type(value) for value in values}
     if values and all(isinstance(value, str) for value in values):

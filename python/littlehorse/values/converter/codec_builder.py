@@ -127,7 +127,7 @@ class CodecBuilder:
             return self._class(plain, kind, arguments)
         raise UnsupportedAnnotation(f"Type {plain} not supported")
 
-    def _union(self, arguments: tuple[Any, ...]) -> TypeCodec:
+    def _union(self, arguments: tuple[object, ...]) -> TypeCodec:
         members = [self.codec(argument) for argument in arguments if argument is not types.NoneType]
         if ANYTHING in members:
             return ANYTHING
@@ -156,14 +156,14 @@ class CodecBuilder:
             self._with_fields(plain, _record(kind), type_arguments_of(kind, arguments))
         return self._classes[plain]
 
-    def _named_tuple(self, kind: Any) -> TypeCodec:
+    def _named_tuple(self, kind: type) -> TypeCodec:
         """Returns the codec of a NamedTuple, which is represented by an array, as in other JSON libraries."""
         required = sum(field.is_required for field in record_fields(kind).values())
         codec = self._classes[kind] = TupleCodec(kind, [], required)
         codec.elements += [self._field(name, each) for name, each in row_of(kind).items()]
         return codec
 
-    def _with_fields(self, plain: object, codec: ObjectCodec, type_arguments: dict[Any, Any]) -> TypeCodec:
+    def _with_fields(self, plain: object, codec: ObjectCodec, type_arguments: dict[object, object]) -> TypeCodec:
         """Adds the fields of a class after registering its codec, because fields may refer to the class itself."""
         self._classes[plain] = codec
         hints = self._field_annotations(codec.kind)
@@ -173,12 +173,12 @@ class CodecBuilder:
             codec.fields[name] = self._record_field(codec, name, substitute(annotation, type_arguments))
         return codec
 
-    def _field_annotations(self, kind: Any) -> dict[str, Any]:
+    def _field_annotations(self, kind: type) -> dict[str, object]:
         hints = hints_of(kind)
         return {name: hints.get(name, Any) for name in self._field_names(kind, hints)}
 
     @staticmethod
-    def _field_names(kind: Any, hints: dict[str, Any]) -> list[str]:
+    def _field_names(kind: type, hints: dict[str, object]) -> list[str]:
         """Returns the names of the fields that are converted, in order."""
         if is_lh_struct(kind):
             return [field.python_name for field in fields_of(kind)]
@@ -208,7 +208,7 @@ class CodecBuilder:
             del self._unions[count:]
 
 
-def _literal(values: tuple[Any, ...]) -> TypeCodec:
+def _literal(values: tuple[object, ...]) -> TypeCodec:
     """Returns the codec of a Literal. One with values of several types is a union."""
     by_type: dict[type, list[tuple[Any, Any]]] = {}
     for value in values:
@@ -219,7 +219,7 @@ def _literal(values: tuple[Any, ...]) -> TypeCodec:
     return codecs[0] if len(codecs) == 1 else UnionCodec(codecs)
 
 
-def type_arguments_of(kind: object, arguments: tuple[Any, ...]) -> dict[Any, Any]:
+def type_arguments_of(kind: object, arguments: tuple[object, ...]) -> dict[Any, Any]:
     """Returns the types that replace the type variables of a generic class and its bases."""
     known = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
     for base in getattr(kind, "__orig_bases__", ()):
@@ -239,7 +239,7 @@ def substitute(annotation: Any, known: dict[Any, Any]) -> Any:
     return annotation[tuple(known.get(each, each) for each in parameters)] if parameters and known else annotation
 
 
-def _record(kind: Any) -> RecordCodec:
+def _record(kind: type) -> RecordCodec:
     """Returns the codec of a dataclass or a TypedDict, without its fields."""
     if is_typeddict(kind):
         return RecordCodec(kind, dict, keeps_unknown=True)
@@ -274,7 +274,7 @@ def _record(kind: Any) -> RecordCodec:
     return record
 
 
-def _validated_by_names(kind: Any, arguments: dict[str, Any]) -> Any:
+def _validated_by_names(kind: Any, arguments: dict[str, Any]) -> object:
     """Creates a dataclass of Pydantic, whose constructor would ignore the name of a field that has an alias."""
     from pydantic_core import ArgsKwargs
 

@@ -37,7 +37,7 @@ class ListCodec(TypeCodec):
             return self.make([self.element.read(item) for item in value.array.items])
         return super().read(value)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if not self.changes_data or not isinstance(data, list):
             return data  # values of another type stay unchanged, as everywhere
         return self.make([item_from_json(self.element, item, index) for index, item in enumerate(data)])
@@ -66,7 +66,7 @@ class TupleCodec(TypeCodec):
         """Returns the tuple with these items."""
         return tuple(items) if self.kind is tuple else self.kind(*items)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if not isinstance(data, list):
             return data
         if len(data) < self._required:
@@ -104,12 +104,12 @@ class DictCodec(TypeCodec):
             return {self.key.read(entry.key): self.value.read(entry.value) for entry in value.map.entries}
         return super().read(value)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if not self.changes_data or not isinstance(data, dict):
             return data
         return {self.key_from_json(key): item_from_json(self.value, item, key) for key, item in data.items()}
 
-    def key_from_json(self, key: object) -> Any:
+    def key_from_json(self, key: object) -> object:
         """Converts a key of a JSON object. Raises ValueMismatch."""
         if self._key_is_text or not isinstance(key, str):
             return item_from_json(self.key, key, key)

@@ -136,7 +136,7 @@ def _step_of(cls: type) -> Callable[[Any], Any]:
     return _attributes
 
 
-def _attributes(value: object) -> dict[str, Any]:
+def _attributes(value: object) -> dict[str, object]:
     if not isinstance(value, type) and isinstance(attributes := getattr(value, "__dict__", None), dict):
         return attributes
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")

@@ -37,13 +37,13 @@ class ObjectCodec(TypeCodec):
         self.aliases: dict[str, str] = {}
         """The names of fields by their other ones."""
 
-    def _renamed(self, data: dict[str, Any]) -> dict[str, Any]:
+    def _renamed(self, data: dict[str, object]) -> dict[str, object]:
         if not self.aliases:
             return data
         return {self.aliases[name]: data[name] for name in self.aliases.keys() & data.keys()} | data
 
     @abstractmethod
-    def from_json(self, data: object) -> Any: ...
+    def from_json(self, data: object) -> object: ...
 
     def matches(self, data: object) -> bool:
         return (
@@ -85,7 +85,7 @@ class RecordCodec(ObjectCodec):
         self._make = make
         self._keeps_unknown = keeps_unknown
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if not isinstance(data, dict):
             return data
         data = self._renamed(data)
@@ -129,10 +129,10 @@ class PydanticCodec(ObjectCodec):
         text = value.json_obj
         return self._from_text(text) if text.startswith("{") else super().read(value)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         return self._from_text(None, data)
 
-    def _from_text(self, text: str | None, data: object = None) -> Any:
+    def _from_text(self, text: str | None, data: object = None) -> object:
         try:
             # Parsed as JSON, because strict models accept text as dates in JSON only.
             return self._read(text or json.dumps(data), by_alias=True, by_name=True)
@@ -156,7 +156,7 @@ def definition_of_model(kind: object) -> TypeDefinition:
     return TypeDefinition(primitive_type=VariableType.JSON_ARR if written_as == "array" else VariableType.JSON_OBJ)
 
 
-def _checked_schema(kind: Any) -> dict[str, Any]:
+def _checked_schema(kind: Any) -> dict[str, object]:
     """Returns the JSON schema of a model. Raises UnsupportedAnnotation if pydantic cannot write and read a field."""
     from pydantic import TypeAdapter  # must be installed, because the caller passes a model
     from pydantic.errors import PydanticUserError

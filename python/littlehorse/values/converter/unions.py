@@ -47,7 +47,7 @@ class UnionCodec(TypeCodec):
             data = data[WRAPPER]  # data without the wrapper, as a workflow may pass it, is accepted, too
         return None if data is None else self.from_json(data)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         candidates = [member for member in self.members if member.matches(data)]
         if not candidates:  # data of other programs may have another format, e.g. 2026-12-20T10:00:00Z
             return self._first_convertible(data)
@@ -55,7 +55,7 @@ class UnionCodec(TypeCodec):
             candidates.sort(key=lambda member: member.distance(data) if isinstance(member, ObjectCodec) else (0, 0))
         return candidates[0].from_json(data)
 
-    def _first_convertible(self, data: object) -> Any:
+    def _first_convertible(self, data: object) -> object:
         for member in self.members:
             try:
                 value = member.from_json(data)

@@ -83,7 +83,7 @@ class FormCodec(TypeCodec):
         data = data_of_message(value)
         return None if data is None else self.from_json(data)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if isinstance(data, self.form.cls) and type(data) not in (str, int, float, list, dict):
             return data
         simpler = self.simpler.from_json(data)
@@ -118,7 +118,7 @@ class EnumCodec(TypeCodec):
             with contextlib.suppress(ValueError):  # such a member cannot be passed
                 self._by_text.setdefault(json.dumps(json_data(member)), member)
 
-    def from_json(self, data: object) -> Any:
+    def from_json(self, data: object) -> object:
         if not self.matches(data):
             raise ValueMismatch(f"{data!r} is not of type {self.kind.__qualname__}")
         return self._by_text[json.dumps(data)]
@@ -198,7 +198,7 @@ class _Builder(CodecBuilder):
                 return self._form(form, ())
             raise
 
-    def _union(self, arguments: tuple[Any, ...]) -> TypeCodec:
+    def _union(self, arguments: tuple[object, ...]) -> TypeCodec:
         """Leaves out the members that cannot be passed, if others can."""
         members = []
         errors = []
@@ -260,14 +260,14 @@ class _Builder(CodecBuilder):
             "or describe the class with register_type()"
         )
 
-    def _form(self, form: TypeForm, arguments: tuple[Any, ...]) -> TypeCodec:
+    def _form(self, form: TypeForm, arguments: tuple[object, ...]) -> TypeCodec:
         simpler = form.data_annotation
         if form.cls is collections.Counter and arguments:
             arguments = (*arguments, int)
         is_container = form.cls.__module__ == "collections" and bool(arguments)
         return FormCodec(form, self.codec(GenericAlias(simpler, arguments) if is_container else simpler))
 
-    def _model(self, plain: Any, kind: Any) -> TypeCodec:
+    def _model(self, plain: object, kind: Any) -> TypeCodec:
         """Pydantic is the authority on a model. Its fields have codecs only for the parts that need notes."""
         require_pydantic(kind)
         codec = self._classes[plain] = PydanticCodec(kind, TypeDefinition(primitive_type=VariableType.JSON_OBJ))
@@ -284,7 +284,7 @@ class _Builder(CodecBuilder):
                 codec.fields[name] = ANYTHING
         return codec
 
-    def _record(self, plain: Any, kind: Any, arguments: tuple[Any, ...]) -> TypeCodec:
+    def _record(self, plain: object, kind: type, arguments: tuple[object, ...]) -> TypeCodec:
         declared = declared_fields(kind)
         if not is_attrs_class(kind):
             try:
@@ -301,7 +301,7 @@ class _Builder(CodecBuilder):
         )
         return self._with_fields(plain, codec, type_arguments_of(kind, arguments))
 
-    def _field_annotations(self, kind: Any) -> dict[str, Any]:
+    def _field_annotations(self, kind: type) -> dict[str, object]:
         hints = _readable_hints(kind)
         if is_attrs_class(kind):
             return {name: hints.get(name, field.annotation) for name, field in declared_fields(kind).items()}
@@ -344,7 +344,7 @@ def _alias_in(annotation: object) -> Any:
     return plain if is_alias(plain) or is_alias(get_origin(plain)) else None
 
 
-def _readable_hints(kind: type) -> dict[str, Any]:
+def _readable_hints(kind: type) -> dict[str, object]:
     """Returns the annotations of a class, with Any for those whose names exist only for type checkers."""
     with contextlib.suppress(UnsupportedAnnotation):
         return hints_of(kind)
@@ -359,7 +359,7 @@ def _readable_hints(kind: type) -> dict[str, Any]:
     return hints
 
 
-def _written_annotations(cls: type) -> dict[str, Any]:
+def _written_annotations(cls: type) -> dict[str, object]:
     try:
         return dict(inspect.get_annotations(cls))
     except NameError:  # from Python 3.14 on, reading them evaluates them
@@ -367,7 +367,7 @@ def _written_annotations(cls: type) -> dict[str, Any]:
         return dict(annotationlib.get_annotations(cls, format=annotationlib.Format.STRING))
 
 
-def _plain_object(cls: type, attributes: dict[str, Any]) -> Any:
+def _plain_object(cls: type, attributes: dict[str, object]) -> object:
     instance = records.blank_record(cls)
     for name, value in attributes.items():
         records.set_field(instance, name, value)

@@ -37,7 +37,7 @@ def require_pydantic(model: Any) -> None:
         ) from error
 
 
-def schema_annotation(annotation: Any, default: Any) -> Any:
+def schema_annotation(annotation: Any, default: object) -> Any:
     """Returns the class of the JSON that Pydantic writes; Any if there are several, `default` if it cannot say."""
     from pydantic import PydanticUserError, TypeAdapter
 
@@ -48,7 +48,7 @@ def schema_annotation(annotation: Any, default: Any) -> Any:
     return dict if schema.keys() <= {"title", "description"} and default is dict else _class_of_schema(schema)
 
 
-def _class_of_schema(schema: dict[str, Any]) -> Any:
+def _class_of_schema(schema: dict[str, Any]) -> object:
     if "$ref" in schema:
         return _class_of_schema(schema["$defs"][schema["$ref"].rpartition("/")[2]])
     return _BY_SCHEMA_TYPE.get(str(schema.get("type")), Any)

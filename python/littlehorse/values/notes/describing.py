@@ -186,7 +186,7 @@ class Describer:
             return self.describe(stand_ins.object_stand_in(value), part)
         return json_data(value)  # type: ignore[no-any-return]  # raises the error for its class
 
-    def _embedded(self, value: object, codec: TypeCodec = ANYTHING) -> list[Any]:
+    def _embedded(self, value: object, codec: TypeCodec = ANYTHING) -> list[object]:
         data = json_data(value)
         note = self.describe(value, Part(data, codec, data))
         return [data] if note is None else [data, note]
@@ -403,7 +403,7 @@ class Describer:
             return _shortest(note | shared)
         return _shortest(note | {"parts": {text: inner for text, inner in notes.items() if inner}})
 
-    def _keys(self, keys: dict[str, Any], codec: TypeCodec) -> dict[str, Any]:
+    def _keys(self, keys: dict[str, object], codec: TypeCodec) -> dict[str, Any]:
         self._depends()
         embedded = {text: self._embedded(key, codec_of_key(json_data(key), codec)) for text, key in keys.items()}
         if all(_is_number_key(text, key) for text, key in embedded.items()):
@@ -412,7 +412,7 @@ class Describer:
         is_uniform = notes.count(notes[0]) == len(notes) and all(key[0] == text for text, key in embedded.items())
         return {"key": notes[0]} if is_uniform else {"keys": embedded}
 
-    def _mapping_as_record(self, value: abc.Mapping[Any, Any], part: Part) -> Note:
+    def _mapping_as_record(self, value: abc.Mapping[object, object], part: Part) -> Note:
         """Describes a dict that is converted to the annotated record. Its validators decide about all but the zones."""
         cls = type(part.current)
         whole = part.as_record(cls)
@@ -452,7 +452,7 @@ class Describer:
         note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)
         return _shortest(note)
 
-    def _fields(self, record: object, whole: Part, read_fields: dict[str, Any] | None) -> dict[str, Any]:
+    def _fields(self, record: object, whole: Part, read_fields: dict[str, object] | None) -> dict[str, Any]:
         notes: dict[str, Note] = {}
         own: dict[str, list[Any]] = {}
         for name, value in records.fields_of(record).items():
@@ -489,7 +489,7 @@ class Describer:
         return found
 
 
-def _is_number_key(text: str, embedded: list[Any]) -> bool:
+def _is_number_key(text: str, embedded: list[object]) -> bool:
     """Returns whether a key is the number, the boolean or the null that its text spells."""
     data, *note = embedded
     return not note and type(data) not in (str, list, dict) and compact(data) == text

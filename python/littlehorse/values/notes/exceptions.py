@@ -47,11 +47,11 @@ def _is_data(value: Any, depth: int = 0) -> bool:
     return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)
 
 
-def _data(error: BaseException) -> dict[str, Any]:
+def _data(error: BaseException) -> dict[str, object]:
     return {"type": errors.original_classes(error)[0], "message": errors.shown_text(error)}
 
 
-def _details(error: BaseException) -> list[Any]:
+def _details(error: BaseException) -> list[object]:
     own = errors.state_of(error)
     attributes = {name: value for name, value in own.items() if not name.startswith("_") and _is_data(value)}
     if isinstance(error, BaseExceptionGroup):
@@ -71,7 +71,7 @@ def _new_exception(cls: type, attributes: dict[str, Any]) -> BaseException:
     return error
 
 
-def _rebuild(names: list[str], text: str, attributes: dict[str, Any]) -> BaseException:
+def _rebuild(names: list[str], text: str, attributes: dict[str, object]) -> BaseException:
     """Returns an instance of the loaded class, or else of a stand-in that derives from the nearest loaded base."""
     for name in names:
         cls = loaded_class(name) or vars(builtins).get(name)

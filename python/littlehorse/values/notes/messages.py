@@ -152,10 +152,10 @@ class JsonWriter:
             "or describe the class with register_type()"
         )
 
-    def _simpler(self, form: TypeForm, value: object) -> Any:
+    def _simpler(self, form: TypeForm, value: object) -> object:
         return form.details(value) if form.is_secret and self._shows_secrets else simpler_value(form, value)
 
-    def _item(self, item: object, key: object, depth: int) -> Any:
+    def _item(self, item: object, key: object, depth: int) -> object:
         try:
             return self.data(item, depth)
         except Unpassable as error:
@@ -166,13 +166,13 @@ class JsonWriter:
         data = self.data(key)
         return data if type(data) is str else dump_json(data)
 
-    def _entries(self, mapping: abc.Mapping[Any, Any], depth: int) -> dict[str, Any]:
+    def _entries(self, mapping: abc.Mapping[object, object], depth: int) -> dict[str, object]:
         entries = {self.key_text(key): self._item(item, key, depth) for key, item in mapping.items()}
         if len(entries) < len(mapping):
             raise Unpassable("two of its keys look the same in JSON, as 1 and '1' do: use keys of one type")
         return entries
 
-    def _record(self, record: Any, depth: int) -> Any:
+    def _record(self, record: Any, depth: int) -> object:
         cls = type(record)
         try:
             fields = records.fields_of(record)

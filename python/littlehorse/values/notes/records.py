@@ -128,7 +128,7 @@ def unset_fields(record: Any) -> list[str]:
     return [name for name in declared_fields(cls) if name not in record.__pydantic_fields_set__]
 
 
-def set_field(record: Any, name: str, value: Any) -> None:
+def set_field(record: Any, name: str, value: object) -> None:
     """Assigns a field, also of a frozen record. A name that the class has no place for is ignored."""
     cls = type(record)
     if is_pydantic_model(cls):
@@ -162,7 +162,7 @@ def blank_record(cls: Any) -> Any:
     return record
 
 
-def _private_defaults(cls: Any) -> Iterator[tuple[str, Any]]:
+def _private_defaults(cls: Any) -> Iterator[tuple[str, object]]:
     from pydantic_core import PydanticUndefined
 
     for name, attribute in cls.__private_attributes__.items():
@@ -183,7 +183,7 @@ def add_missing_defaults(record: object) -> None:
             set_field(record, name, field.default_for(record))
 
 
-def construct(cls: Any, fields: dict[str, Any]) -> Any:
+def construct(cls: type, fields: dict[str, Any]) -> Any:
     """Calls the constructor of a dataclass or an attrs class with those of the fields that it takes."""
     given = (field for field in declared_fields(cls).values() if field.name in fields)
     return cls(**{field.parameter: fields[field.name] for field in given if field.parameter})

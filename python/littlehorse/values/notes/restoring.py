@@ -110,7 +110,7 @@ class _Restorer:
         self._embedded_bytes = 0
         self._rows: dict[int, Any] = {}
 
-    def restore_whole(self, note: Any, part: Part) -> Any:
+    def restore_whole(self, note: Any, part: Part) -> object:
         """Returns a whole value, whose note may have the table of its rows."""
         if isinstance(note, dict) and "rows" in note and received_tickets.get():
             self._rows = earlier_rows(self._table(note))
@@ -223,7 +223,7 @@ class _Restorer:
             reason = f"it is a {cls.__qualname__}, but must be a {named[0].__qualname__}"
             raise ValueMismatch(f"{reason}: convert it, or change the annotation")
 
-    def _embedded(self, embedded: list[Any], codec: TypeCodec = ANYTHING) -> Any:
+    def _embedded(self, embedded: list[object], codec: TypeCodec = ANYTHING) -> Any:
         text = json.dumps(embedded[0])  # each item gets a copy of its own
         self._embedded_bytes += len(text)
         if self._embedded_bytes > _EMBEDDED_BYTES_MAX:
@@ -259,13 +259,13 @@ class _Restorer:
             return cls(self._items(list, note, part._replace(current=list(part.current))), part.current.maxlen)
         return _as_read(part)
 
-    def _part(self, note: object, part: Part, key: object) -> Any:
+    def _part(self, note: object, part: Part, key: object) -> object:
         try:
             return self.restore(note, part)
         except ValueMismatch as mismatch:
             raise mismatch.inside(key) from mismatch.__cause__
 
-    def _items(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+    def _items(self, cls: type, note: dict[str, Any], part: Part) -> object:
         count = len(part.data)
         if "each" not in note:
             notes = [note.get("parts", {}).get(str(index)) for index in range(count)]
@@ -284,7 +284,7 @@ class _Restorer:
             raise ValueMismatch(f"{cls.__qualname__} needs {', '.join(missing)}, which the data does not have")
         return tuple.__new__(cls, [*items[: len(fields)], *(field.default for field in fields[count:])])
 
-    def _mapping(self, cls: object, note: dict[str, Any], part: Part) -> Any:
+    def _mapping(self, cls: object, note: dict[str, Any], part: Part) -> object:
         key_codec = part.key_codec()
         restored = {}
         for text, (key, inner) in part.entries().items():
@@ -304,7 +304,7 @@ class _Restorer:
             part.current[key] = item
         return part.current
 
-    def _record(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+    def _record(self, cls: type, note: dict[str, Any], part: Part) -> object:
         whole = part.as_record(cls)
         # The fields of another class of the same shape are only hints.
         is_raw = bool(note.get("raw")) and "class" in note and note["class"] == name_of_class(cls)
@@ -334,7 +334,7 @@ class _Restorer:
             return self._shared_row(record, *note["row"])
         return record
 
-    def _shared_row(self, row: object, number: int) -> Any:
+    def _shared_row(self, row: object, number: int) -> object:
         """Returns the first row that has been read with a number."""
         first = self._rows.setdefault(number, row)
         if type(first) is not type(row):
@@ -388,7 +388,7 @@ def _keys_of(data: object) -> list[str]:
     return list(data) if type(data) is dict else []
 
 
-def _class_of(target: Any, data: Any) -> type:
+def _class_of(target: Any, data: object) -> type:
     if isinstance(target, TypeForm):
         return target.cls
     if isinstance(target, str):

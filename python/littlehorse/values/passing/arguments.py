@@ -25,7 +25,7 @@ _JSON_CLASSES = (bool, int, float, str, list, dict)
 _COLLECTIONS = (list, tuple, set, frozenset)
 
 
-def received(value: Any, annotation: Any) -> Any:
+def received(value: object, annotation: object) -> Any:
     """Returns a value as another program receives it. What no run could pass, such as a mock, stays as it is."""
     try:
         codec = full_codec_for(Any if annotation in (Signature.empty, None) else annotation)
@@ -34,7 +34,7 @@ def received(value: Any, annotation: Any) -> Any:
     return _received(value, codec, is_native=True)
 
 
-def _received(value: Any, codec: TypeCodec, is_native: bool) -> Any:
+def _received(value: object, codec: TypeCodec, is_native: bool) -> object:
     if codec.definition.HasField("primitive_type"):
         is_native = is_native and codec.definition.primitive_type not in (VariableType.JSON_OBJ, VariableType.JSON_ARR)
     part = partial(_received, is_native=is_native)
@@ -70,7 +70,7 @@ def _received(value: Any, codec: TypeCodec, is_native: bool) -> Any:
     return copy.deepcopy(value) if is_record(value) else value
 
 
-def _has(member: TypeCodec, value: Any) -> bool:
+def _has(member: TypeCodec, value: object) -> bool:
     """Returns whether a record or a container belongs to this member of a union."""
     if isinstance(member, (ListCodec, TupleCodec)):
         return isinstance(value, _COLLECTIONS)

@@ -37,7 +37,7 @@ def _codec(annotation: object) -> TypeCodec:
         return codec_for(Any)
 
 
-def _with_numbers(value: object, codec: TypeCodec | None) -> Any:
+def _with_numbers(value: object, codec: TypeCodec | None) -> object:
     """Returns the same object if nothing changes. A record brings its own annotations."""
     members = codec.members if isinstance(codec, UnionCodec) else [codec] if codec else []
     if isinstance(value, bool):

@@ -49,7 +49,7 @@ def flattened(metadata: Iterable[Any]) -> Iterator[Any]:
             yield from flattened(each.metadata if is_field_info(each) else ())
 
 
-def storable_bounds(metadata: Iterable[Any]) -> tuple[Any, ...]:
+def storable_bounds(metadata: Iterable[object]) -> tuple[Any, ...]:
     """Returns the bounds and patterns among metadata as one item that a run can store; empty if there are none."""
     own = [it for it in flattened(metadata) if type(it).__module__.startswith(("annotated_types", "pydantic"))]
     found = [(name, bound) for it in own for name in _BOUNDS if (bound := getattr(it, name, None)) is not None]
@@ -132,7 +132,7 @@ def _is_condition(metadata: object) -> bool:
     return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC
 
 
-def _adapter_of_row(plain: object, conditions: list[Any]) -> Any:
+def _adapter_of_row(plain: object, conditions: list[object]) -> Any:
     """Returns the adapter for a tuple with one such value, because a record itself would refuse the `config`."""
     from pydantic import TypeAdapter
 

@@ -100,7 +100,7 @@ def field_names(cls: Any) -> tuple[str, ...] | None:
     return tuple(record_fields(cls)) if is_dataclass or is_pydantic_model(cls) else None
 
 
-def _attributes(before: object, after: object, names: Iterable[str]) -> Iterator[tuple[str, Any, Any]]:
+def _attributes(before: object, after: object, names: Iterable[str]) -> Iterator[tuple[str, object, object]]:
     """Yields the fields of two records, and the extra fields and private attributes of models."""
     for name in names:
         yield name, getattr(before, name, MISSING), getattr(after, name, MISSING)
@@ -111,14 +111,16 @@ def _attributes(before: object, after: object, names: Iterable[str]) -> Iterator
                 yield name, one.get(name, MISSING), other.get(name, MISSING)
 
 
-def _entries(before: Mapping[Any, Any], after: Mapping[Any, Any]) -> Iterator[tuple[Any, Any, Any]]:
+def _entries(
+    before: Mapping[object, object], after: Mapping[object, object]
+) -> Iterator[tuple[object, object, object]]:
     for key, other in _pairs(before, after):
         yield MEMBER, key, other
         if key is not MISSING and other is not MISSING:
             yield key, before[key], after[other]
 
 
-def _pairs(before: Collection[Any], after: Collection[Any]) -> Iterator[tuple[Any, Any]]:
+def _pairs(before: Collection[object], after: Collection[object]) -> Iterator[tuple[object, object]]:
     """Yields each member of a set or key of a dict with its copy. Those without an equal one are paired in order."""
     left = {each: each for each in after}
     changed = []

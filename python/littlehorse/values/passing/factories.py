@@ -33,7 +33,7 @@ def _complete(stored: VariableValue, value: object) -> bool:
     return sum(map(_complete, parts, _items(value))) > 0
 
 
-def _items(value: object) -> Iterable[Any]:
+def _items(value: object) -> Iterable[object]:
     return value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
 
 
@@ -48,7 +48,7 @@ def _complete_json(data: Any, value: Any) -> bool:
     return is_changed
 
 
-def _omitted(data: dict[str, Any], record: object) -> Iterator[tuple[str, object]]:
+def _omitted(data: dict[str, object], record: object) -> Iterator[tuple[str, object]]:
     """Yields the fields that a factory has filled, with the result of another call."""
     given = {*data, *getattr(record, "__pydantic_fields_set__", ())}
     for name, field in declared_fields(type(record)).items():

@@ -61,5 +61,5 @@ def classes_with_validators(annotation: object) -> set[Any]:
 
 
 @functools.lru_cache(maxsize=1024)
-def _classes_with_validators(type: Type) -> set[Any]:
+def _classes_with_validators(type: Type) -> set[object]:
     return set(filter(has_validators, classes_in(type)))

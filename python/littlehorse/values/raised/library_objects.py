@@ -32,7 +32,7 @@ _RESPONSE_ATTRIBUTES = (
 _SIMPLE = (int, float, enum.Enum, type(None))
 
 
-def library_attributes(value: Any, attributes: Mapping[str, Any], error_text: str) -> dict[str, Any]:
+def library_attributes(value: object, attributes: Mapping[str, object], error_text: str) -> dict[str, Any]:
     """Returns the attributes of an object that may leave the task, given its own ones and the exception's text."""
     sent = {name: part for name, part in attributes.items() if not name.startswith("_") and isinstance(part, _SIMPLE)}
     own_attributes = load_library(type(value).__module__.partition(".")[0]).error_attributes
@@ -45,7 +45,7 @@ def library_attributes(value: Any, attributes: Mapping[str, Any], error_text: st
     return sent
 
 
-def _response_attributes(response: Any, error_text: str) -> dict[str, Any]:
+def _response_attributes(response: Any, error_text: str) -> dict[str, object]:
     """Returns those of a response of httpx or requests. A body that nobody has read is not fetched."""
     found = {name: getattr(response, name) for name in _RESPONSE_ATTRIBUTES if hasattr(response, name)}
     form = form_of(type(response.headers))  # that of a passed response refuses to list what has stayed behind

@@ -134,7 +134,7 @@ def _is_private(name: str) -> bool:
     return name.startswith("_") and (not name.endswith("__") or name == "__pydantic_private__")
 
 
-def _public(attributes: dict[str, Any]) -> dict[str, Any]:
+def _public(attributes: dict[str, object]) -> dict[str, Any]:
     """Returns attributes with `_WITHHELD` for the private ones, which may be secrets."""
     return {name: _WITHHELD if _is_private(name) and it is not None else it for name, it in attributes.items()}
 
@@ -222,7 +222,7 @@ class _Writer:
             found[self._spend(class_name(cls))] = self._fields(values)
         return {owner: members for owner, members in found.items() if members}
 
-    def _spend(self, data: Any) -> Any:
+    def _spend(self, data: object) -> Any:
         self._remaining -= len(json.dumps(data)) + 4
         if self._remaining < 0:
             raise _TooLarge
@@ -294,7 +294,7 @@ class _Writer:
         return [*self._spend(["object", class_name(cls)]), self._fields(attributes)]
 
 
-def _sent_attributes(value: Any, error_text: str) -> dict[str, Any]:
+def _sent_attributes(value: object, error_text: str) -> dict[str, Any]:
     """Returns the attributes of an object, as far as they may leave the task."""
     cls = type(value)
     if is_record_type(cls) and isinstance(value, tuple):

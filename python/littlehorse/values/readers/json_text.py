@@ -61,7 +61,7 @@ def json_of(text: str, expected: type) -> str:
     return trimmed(text)
 
 
-def _content(text: str) -> Any:
+def _content(text: str) -> object:
     return _DECODER.decode(text)
 
 
@@ -74,7 +74,7 @@ def _float(text: str) -> WrittenFloat:
     return number
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     content = dict(pairs)
     if len(content) < len(pairs):
         counts = Counter(name for name, _ in pairs)
@@ -82,7 +82,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return content
 
 
-def _no_number(name: str) -> Any:
+def _no_number(name: str) -> object:
     raise ValueError(f"JSON has no {name}")
 
 

@@ -27,7 +27,7 @@ def schema_of(annotation: object, has_defaults: bool = True) -> Schema:
     return builder.complete(builder.schema(annotation))
 
 
-def any_schema(annotations: Iterable[Any], field: str | None = None) -> Schema:
+def any_schema(annotations: Iterable[object], field: str | None = None) -> Schema:
     """Returns the schema of a value that is read by one of these annotations. It may be a `field` of an object."""
     builder, members = SchemaBuilder(), list[Schema]()
     for annotation in annotations:

@@ -135,7 +135,7 @@ class SchemaBuilder:
             return self._single(annotation) if annotation in _SINGLE else self._class(annotation)
         return {}
 
-    def field(self, annotation: Any, default: Any, metadata: abc.Iterable[Any] = ()) -> Schema:
+    def field(self, annotation: object, default: object, metadata: abc.Iterable[object] = ()) -> Schema:
         """Returns the schema of a field or a parameter. One whose default is None allows it, as in `x: str = None`."""
         schema = self._annotated(annotation, metadata)
         if default is None and not self._config and not _allows_null(schema):
@@ -147,7 +147,7 @@ class SchemaBuilder:
         except (TypeError, ValueError, RecursionError):  # e.g. an infinity, which the reader supplies
             return schema
 
-    def _annotated(self, annotation: Any, metadata: abc.Iterable[Any]) -> Schema:
+    def _annotated(self, annotation: object, metadata: abc.Iterable[object]) -> Schema:
         schema, metadata = self.schema(annotation), list(flattened(metadata))
         for tag in (getattr(each, "discriminator", None) for each in metadata):
             schema = self._with_tag(schema, tag) if isinstance(tag, str) else schema
@@ -194,7 +194,7 @@ class SchemaBuilder:
             {"uniqueItems": True} if container.cls in (set, frozenset) else {}
         )
 
-    def _row(self, annotations: abc.Sequence[Any], required: int) -> Schema:
+    def _row(self, annotations: abc.Sequence[object], required: int) -> Schema:
         items = [self.schema(each) for each in annotations]
         return {"type": "array", "prefixItems": items, "minItems": required, "maxItems": len(items)}
 
@@ -219,7 +219,7 @@ class SchemaBuilder:
             self._definitions[name] = {"title": cls.__name__, **self._definition(cls, hints)}
         return {"$ref": f"#/$defs/{self._names[cls]}"}
 
-    def _definition(self, cls: Any, hints: dict[str, Any]) -> Schema:
+    def _definition(self, cls: type, hints: dict[str, object]) -> Schema:
         if is_validated(cls):
             outer = self._config
             self._config = {"title": "", **getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))}
@@ -233,7 +233,7 @@ class SchemaBuilder:
             return self._row(list(row.values()), required) | {FIELDS: list(row)}
         return self._typed_dict(cls, hints) if is_typeddict(cls) else self._dataclass(cls, hints)
 
-    def _typed_dict(self, cls: Any, hints: dict[str, Any]) -> Schema:
+    def _typed_dict(self, cls: type, hints: dict[str, object]) -> Schema:
         required = required_keys(cls, hints)
         schema = _record({name: self.schema(each) for name, each in hints.items()}, required)
         return schema | ({PARTIAL: True} if len(required) < len(hints) else {})
@@ -292,7 +292,7 @@ class SchemaBuilder:
         return field.name, [] if paths == [[field.name]] else paths
 
 
-def _container_in_model(annotation: Any) -> Container | None:
+def _container_in_model(annotation: object) -> Container | None:
     """Returns a container of `collections`, which only Pydantic reads, as the one with the same JSON."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (collections.OrderedDict, collections.defaultdict) and arguments:
@@ -312,7 +312,7 @@ def _requiring(record: Schema, name: str) -> Schema:
     return record | {"properties": record["properties"] | {name: field}, "required": required}
 
 
-def _choices(values: list[Any]) -> Schema:
+def _choices(values: list[object]) -> Schema:
     return {"enum": values} if all(isinstance(each, (str, int, type(None))) for each in values) else {}
 
 
@@ -333,11 +333,11 @@ def _enum(cls: Any) -> Schema:
     return schema | ({UNCHECKED: True} if _has_own_lookup(cls) else {})
 
 
-def _has_own_lookup(cls: Any) -> bool:
+def _has_own_lookup(cls: type) -> bool:
     return any("_missing_" in vars(each) for each in cls.__mro__ if each.__module__ != "enum")
 
 
-def is_completed_by_reader(annotation: Any) -> bool:
+def is_completed_by_reader(annotation: object) -> bool:
     """Returns whether only code gives some values their final form: a setting, a default's factory, or `_missing_`."""
     pending, seen = [annotation], set()
     while pending:

@@ -132,7 +132,7 @@ def members_of(schema: Schema, root: Schema) -> Iterator[Schema]:
         yield schema
 
 
-def _member_names(schema: Schema, root: Schema) -> dict[Any, set[str]]:
+def _member_names(schema: Schema, root: Schema) -> dict[object, set[str]]:
     """Returns the names that the enums among the alternatives of a schema have for each value, in capitals."""
     schema, found = resolved(schema, root), dict[Any, set[str]]()
     for each in schema.get("anyOf", ()):
@@ -144,7 +144,7 @@ def _member_names(schema: Schema, root: Schema) -> dict[Any, set[str]]:
     return found
 
 
-def _misread_members(ours: dict[Any, set[str]], theirs: dict[Any, set[str]]) -> Iterator[Difference]:
+def _misread_members(ours: dict[object, set[str]], theirs: dict[object, set[str]]) -> Iterator[Difference]:
     """Yields the values that mean another member to the reader (04/E-1360).
 
     A text may get a new name. A number may not, because `auto()` gives that of a removed member to the next one.

@@ -37,7 +37,7 @@ _NARROWING = ("AfterValidator", "Discriminator", "PlainSerializer", "Tag", "Uuid
 """Metadata that changes a schema of Pydantic without making it accept more."""
 
 
-def constrained(schema: Schema, metadata: list[Any], config: Mapping[str, Any]) -> Schema:
+def constrained(schema: Schema, metadata: list[Any], config: Mapping[str, object]) -> Schema:
     """Returns a schema with the keywords for flattened metadata, under the configuration of the model around it."""
     names = [type(each).__name__ for each in metadata]
     # Later constraints apply to the result of the validator.
@@ -63,7 +63,7 @@ def notes(title: object, description: object, is_multiline: object) -> Schema:
     return found | ({MULTILINE: True} if is_multiline else {})
 
 
-def _bounded(schema: Schema, metadata: list[Any], strips: bool, has_patterns: bool) -> Schema:
+def _bounded(schema: Schema, metadata: list[object], strips: bool, has_patterns: bool) -> Schema:
     if "anyOf" in schema:
         return {**schema, "anyOf": [_bounded(each, metadata, strips, has_patterns) for each in schema["anyOf"]]}
     kind = schema.get("format", "string") if schema.get("type") == "string" else schema.get("type", "")
@@ -84,7 +84,7 @@ def _bounded(schema: Schema, metadata: list[Any], strips: bool, has_patterns: bo
     return schema | ({BOUNDS: schema.get(BOUNDS, {}) | bounds} if kind == "decimal" and bounds else bounds)
 
 
-def _format_bounds(format: str, metadata: list[Any]) -> Schema:
+def _format_bounds(format: str, metadata: list[object]) -> Schema:
     if format == "uuid":
         return next(({"version": each.uuid_version} for each in metadata if hasattr(each, "uuid_version")), {})
     return {
