@@ -49,7 +49,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "machine",
         "replacements",
         "mock_calls",
-        "discovery shells",
+        "discovery services",
         "definitions primitives",
         "decorated decorator_arguments",
         "declarations task_defaults",

@@ -17,7 +17,7 @@
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
 | `replacements.py`, `mock_calls.py` | execute a mock as the task that it replaces |
 | `debugging.py` | shows every line to debuggers |
-| `shells.py` | divides a setting that holds code between the version and the worker |
+| `services.py` | gives an object of the worker the frozen code in which a run waits |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
 | `deploying/` | registers a workflow with everything that it uses, and checks what that does to open runs |
 | `compiler/` | freezes a function with the code that it reaches, and builds its WfSpec |

@@ -63,11 +63,13 @@ SHARED_MODULES = {"__init__": "", "kit": KIT, "live": 'LEVEL = "live"', "trial":
 _HEAD = """
 import enum
 import functools
+import logging
 import os
+import types
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from littlehorse.durable import task, workflow
 from shop import kit
@@ -112,17 +114,28 @@ SETTINGS = {
 
 _PAY = "    async def pay(self): return await show(self.key)"
 _BANK = f"class Bank:\n    def __init__(self, key): self.key = key\n{_PAY}"
+_FAKE = 'class Fake:\n    async def pay(self): return "fake"'
+_CONFIGURABLE = f'class Bank:\n    key = ""\n    @classmethod\n    def configure(cls, key): cls.key = key\n{_PAY}'
 
 HOLDERS = {
     "object": (f"{_BANK}\nbank = Bank({_READ})", "await bank.pay() + bank.key"),
     "record": (f"@dataclass\nclass Bank:\n    key: str\n{_PAY}\nbank = Bank({_READ})", "await bank.pay() + bank.key"),
-    "slots": (f"@dataclass(frozen=True, slots=True)\nclass B:\n    key: str\n{_PAY}\nb = B({_READ})", "await b.pay()"),
+    "slots": (f"@dataclass(frozen=True, slots=True)\nclass S:\n    key: str\n{_PAY}\ns = S({_READ})", "await s.pay()"),
     "inner": (f'{_BANK}\nBANKS = {{"main": [Bank({_READ})]}}', 'await BANKS["main"][0].pay()'),
     "shared": (f"{_BANK}\nbank = Bank({_READ})\nshop = Bank(bank)", "await shop.key.pay() + str(shop.key is bank)"),
     "keyword": (f"pay = functools.partial(show, value={_READ})", "await pay()"),
     "argument": (f"pay = functools.partial(show, {_READ})", "await pay()"),
     "rebound": (f"async def pay(key): return await show(key)\npay = functools.partial(pay, {_READ})", "await pay()"),
     "closure": (f"def make(key):\n    return lambda: show(key)\npay = make({_READ})", "await pay()"),
+    "logger": (f"{_BANK}\nbank = Bank({_READ})\nbank.log = logging.getLogger()", "await bank.pay()"),
+    "configured": (f'{_BANK}\nbank = Bank("")\nkit.override_attribute(bank, "key", "VARIABLE")', "await bank.pay()"),
+    "optional": (f"{_BANK}\nbank = Bank({_READ}) if {_IS_LIVE} else None", 'await bank.pay() if bank else "none"'),
+    "fake": (f"{_BANK}\n{_FAKE}\nbank = Bank({_READ}) if {_IS_LIVE} else Fake()", "await bank.pay()"),
+    "several": (f'{_BANK}\nALL = list(map(Bank, {_READ}.split("-")))', "str([await bank.pay() for bank in ALL])"),
+    "namespace": (f"{_BANK}\napp = types.SimpleNamespace(bank=Bank({_READ}))", "await app.bank.pay()"),
+    "named": (f"class Bank(NamedTuple):\n    key: str\n{_PAY}\nbank = Bank({_READ})", "await bank.pay()"),
+    "method": (f"{_BANK}\npay = Bank({_READ}).pay", "await pay()"),
+    "class": (f"{_CONFIGURABLE}\nBank.configure({_READ})", "await Bank().pay()"),
     "pair": (f"STEP = show, {_READ}", "await STEP[0](STEP[1])"),
 }
 """The same for settings that hold code which a workflow awaits (03/E-3314)."""

@@ -220,6 +220,21 @@ def test_the_method_of_a_library_is_a_task(lh_server: Server) -> None:
         asking_directly.compile()
 
 
+web = httpx.Client(transport=httpx.MockTransport(lambda request: httpx.Response(200, text=request.url.query.decode())))
+get = task(web.get, name="get")
+
+
+@workflow
+async def fetching() -> str:
+    response = await get("http://mock.invalid/", params={"page": 2}, auth=("ada", "word"))
+    return response.text
+
+
+def test_a_parameter_of_such_a_method_may_also_accept_functions(lh_server: Server) -> None:
+    with lh_server.workers(fetching), Client() as client:
+        assert client.start(fetching).result() == "page=2"
+
+
 def test_the_runs_of_a_decorated_workflow_do_not_share_a_default(lh_server: Server) -> None:
     with lh_server.workers(collect), Client() as client:
         assert [client.start(collect, item).result() for item in "ab"] == [["a"], ["b"]]

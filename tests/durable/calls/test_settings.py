@@ -90,10 +90,16 @@ def test_an_object_with_an_awaited_method_has_the_data_of_each_release_of_its_wo
     assert "stores" not in company.deploy(KEY="planted-secret")
     with company.client() as client:
         with company.working(KEY="first"):
-            run = client.start("pay")
-            assert run.event("begun") == "first"
+            run, moved = client.start("pay"), client.start("pay")
+            assert run.event("begun") == moved.event("begun") == "first"
+        company.write({"app": BANK.replace("return await note(self.key)", 'return await note(self.key + "!")')})
+        company.deploy()
+        with company.working(KEY="new"):
+            assert moved.migrate()
+            moved.send_event("go")
+            assert moved.result() == "new!"
         company.write({"app": BANK.replace("self.key", "self.token")})
-        with pytest.raises(AssertionError, match=r"variable shop\.app\.bank\.key"):
+        with pytest.raises(AssertionError, match=r"attribute shop\.app\.Bank\.key"):
             company.deploy()
         company.write({"app": BANK.replace("await bank.pay()", 'await note("no bank")')})
         company.deploy()

@@ -51,6 +51,7 @@ from littlehorse.durable.format.units import (
 from littlehorse.durable.machine import corrections, runtime, tape
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.services import ServiceCopies
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.table import Table
 from littlehorse.values.errors import stand_in_class
@@ -108,6 +109,7 @@ class Entries(Table):
         self._codes: dict[int, tuple[CodeType, Namespace]] = {}
         self.await_places: dict[tuple[int, int | None], int] = {}
         """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
+        self._services = ServiceCopies()
         self._loading: set[Entry] = set()
         self._bindings: dict[Entry, list[tuple[Namespace, str]]] = {}
         """The global names of each entry."""
@@ -312,6 +314,12 @@ class Entries(Table):
                 return self._live[entry]
             case "member":
                 return getattr(self.entry(unit["owner"]), unit["name"])
+            case "value" if "service" in unit:
+                original = self._live[unit["service"]]
+                copies = self._services.copy(original, entry, self._value(unit["rows"], f"{entry}.code"))
+                if copies[entry] is not original:
+                    self._share(copies)
+                return copies[entry]
             case "value":
                 return self._value(self.settings.get(entry) or unit.get("rows") or self.bundle.data[entry], entry)
             case "decorated":

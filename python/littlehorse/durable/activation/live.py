@@ -34,7 +34,6 @@ from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, Bundle
 from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.shells import namespace_with
 from littlehorse.durable.state.instances import described, is_plain_instance
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
@@ -200,7 +199,7 @@ class LiveVariables:
         if entry not in self._bindings:
             module, name = self._units[entry]["module"], self._units[entry]["name"]
             with contextlib.suppress(ImportError, ValueError):
-                if name in (namespace := namespace_with(name, vars(module_named(module)))):
+                if name in (namespace := vars(module_named(module))):
                     self._bindings[entry] = namespace, name
             if self._units[entry].get("is_logger"):
                 self._bindings.setdefault(entry, ({name: logging.getLogger(module)}, name))

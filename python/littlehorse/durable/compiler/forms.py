@@ -33,8 +33,8 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     newest = forms[0]
     has_worker = _has_worker(definition, newest)
     is_spelled = any(callee.call_rules.is_spelled for callee in (definition, *newest.tasks, *newest.children))
-    stores_too_much = newest.stored_choices or newest.stored_defaults or newest.embeds_mutable or newest.shells
-    if is_spelled or (has_worker and stores_too_much):
+    stores_too_much = newest.stored_choices or newest.stored_defaults or newest.embeds_mutable
+    if is_spelled or (has_worker and (stores_too_much or any(form.awaits_services for form in forms))):
         choices = FreezingChoices(
             replaces_decorators=bool(newest.replaced_packages), follows_worker=True, may_stand_alone=not has_worker
         )
@@ -48,14 +48,26 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
 
 def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     """Returns the form that leaves all that it can to the worker."""
-    storing = apply_passes(definition, choices)
+    try:
+        storing = apply_passes(definition, choices)
+    except CompileError:  # the reason may be a service that cannot be stored
+        if (compiled := _with_services(definition, choices)) is None:
+            raise
+        return compiled
     if not _has_worker(definition, storing):
         return storing
-    if storing.shells:
-        divided = replace(choices, shells=storing.shells)
-        with contextlib.suppress(CompileError):  # they are then treated like other settings
-            return _with_live_settings(definition, apply_passes(definition, divided), divided)
-    return _with_live_settings(definition, storing, choices)
+    compiled = _with_services(definition, choices) if storing.awaits_services else None
+    return compiled or _with_live_settings(definition, storing, choices)
+
+
+def _with_services(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow | None:
+    """Returns the form in which workers supply the services; None if it has none, or would be refused."""
+    choices = replace(choices, has_services=True, may_stand_alone=False)
+    try:
+        storing = apply_passes(definition, choices)
+    except CompileError:
+        return None
+    return _with_live_settings(definition, storing, choices) if storing.awaits_services else None
 
 
 def _earlier_forms(definition: AnyWorkflow) -> list[CompiledWorkflow]:
@@ -81,8 +93,6 @@ def _forms(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWo
     compiled = storing
     if storing.stored_settings and _has_worker(definition, storing):
         compiled = _with_live_settings(definition, storing, choices)
-    if compiled is not storing:
-        compiled = replace(compiled, shells=storing.shells)
     if storing.differs_from_folders:  # the releases that stored settings went by folders
         return [replace(compiled, differs_from_folders=True)]
     return [storing] if compiled is storing else [compiled, storing]

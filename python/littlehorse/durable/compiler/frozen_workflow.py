@@ -39,8 +39,8 @@ class FreezingChoices:
     """Whether calls keep their spelling, and workers supply the settings in defaults and classes (decision 077)."""
     live_choices: frozenset[VariableKey] = frozenset()
     """As `live_settings`, for the variables of `freezing/choices.py`."""
-    shells: frozenset[VariableKey] = frozenset()
-    """The settings that hold code, so that only their other parts can be live."""
+    has_services: bool = False
+    """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
     may_stand_alone: bool = True
 
 
@@ -77,7 +77,7 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
             shared_packages=set(shared),
             settings=choices.live_settings,
             choices=choices.live_choices,
-            shells=choices.shells,
+            has_services=choices.has_services,
             replaces_decorators=choices.replaces_decorators,
         )
         workflow = _freeze_project(definition, project, revisions)

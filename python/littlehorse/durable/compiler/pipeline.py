@@ -31,8 +31,8 @@ from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
 from littlehorse.durable.compiler.freezing.choices import Choice, frozen_choices, settings_in_definitions
 from littlehorse.durable.compiler.freezing.constants import call_rules
-from littlehorse.durable.compiler.freezing.origins import VariableKey
-from littlehorse.durable.compiler.freezing.settings import Setting, settings_with_shells, stored_settings
+from littlehorse.durable.compiler.freezing.services import find_services
+from littlehorse.durable.compiler.freezing.settings import Setting, stored_settings
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
     FreezingChoices,
@@ -116,8 +116,8 @@ class CompiledWorkflow:
     """The exception classes of the project that it names."""
     stored_settings: tuple[Setting, ...] = ()
     """The variables whose values it stores, although they may differ between machines."""
-    shells: frozenset[VariableKey] = frozenset()
-    """The settings that hold its code, so that they should be neither stored nor live as a whole."""
+    awaits_services: bool = False
+    """Whether a setting holds its code, and should therefore be neither stored nor live as a whole."""
     stored_choices: tuple[Choice, ...] = ()
     stored_defaults: tuple[str, ...] = ()
     """The defaults and enum values that it stores, although they may differ between machines."""
@@ -146,7 +146,7 @@ class _Analysis:
     guessed_types: dict[str, Annotation]
     stated_types: dict[str, Annotation]
     choices: tuple[Choice, ...]
-    shells: frozenset[VariableKey]
+    awaits_services: bool
     places: Places
     flow: set[tuple[Stop, Stop]]
     survey: Survey
@@ -211,7 +211,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         code=code,
         exceptions=_exception_classes(workflow),
         stored_settings=stored_settings(freezer),
-        shells=analysis.shells,
+        awaits_services=analysis.awaits_services,
         stored_choices=analysis.choices,
         stored_defaults=() if choices.follows_worker else tuple(defaults),
         embeds_mutable=shortcuts.embeds_mutable,
@@ -251,7 +251,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         guessed_types={} if workflow.is_wrapped else guess_types(tree, annotations | parameters),
         stated_types={} if workflow.is_wrapped else stated_annotations(tree, freezer.main),
         choices=tuple(frozen_choices(freezer)),
-        shells=settings_with_shells(freezer),
+        awaits_services=bool(freezer.revisions.services) or any(find_services(freezer)),
         places=places,
         flow=find_flow(places, tree),
         survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
@@ -470,6 +470,8 @@ def _bundle(
             key = call_key(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name)
             code.setdefault("calls", {})[key] = callee.call_rules.to_stored()
             code["machine"] = runtime.VERSION
+    if freezer.revisions.services:
+        code["machine"] = runtime.VERSION
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)
     lines = Lines(

@@ -14,6 +14,7 @@ from types import ModuleType
 from littlehorse.definitions.spec_extensions import class_name, stable_module_name
 from littlehorse.durable.compiler.freezing.constants import is_annotation
 from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.freezing.origins import contradicts
 from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.trees import walk
@@ -21,7 +22,6 @@ from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
-from littlehorse.durable.shells import shell_of
 from littlehorse.values.classes import declared_fields, is_installed, is_library_module
 
 
@@ -33,19 +33,14 @@ def provenance_of(freezer: Freezer, in_wf_spec: Set[str]) -> Provenance:
         _, entry = freezer.read_variables[variable.key]
         if not entry.startswith(UNIT_PREFIX) or freezer.unit(entry).kind in ("import", "live"):
             continue
+        if "service" in freezer.unit(entry).stored:
+            continue
         is_fixed = module == main_module and name in in_wf_spec
         for attribute, value in _parts(freezer.unit(entry), variable.value):
-            is_shell = freezer.unit(entry).is_shell
-            digest = digest_of(value, is_shell)
+            digest = digest_of(value)
             found.append(
                 FrozenGlobal(
-                    module=module,
-                    name=name,
-                    attribute=attribute,
-                    entry=entry,
-                    digest=digest,
-                    is_fixed=is_fixed,
-                    is_shell=is_shell,
+                    module=module, name=name, attribute=attribute, entry=entry, digest=digest, is_fixed=is_fixed
                 )
             )
     sources = {stable_module_name(name): module.digest for name, module in freezer.project.read_modules.items()}
@@ -62,13 +57,13 @@ def _parts(unit: Unit, value: object) -> Iterator[tuple[str, object]]:
     yield "", value
     for name, expression in unit.statement.values.items() if unit.statement else ():
         if name != "model_config" and not any(isinstance(node, ast.Name) for node in walk(expression)):
-            yield name, vars(value)[name]
+            present = vars(value)[name]
+            # The frozen statement gives the literal, whatever a method of this program has assigned since.
+            yield name, ast.literal_eval(expression) if contradicts(expression, present) else present
 
 
-def digest_of(value: object, is_shell: bool) -> str:
+def digest_of(value: object) -> str:
     """Returns a text that is the same for equal data, and for the same code, in all processes with the same source."""
-    if is_shell:
-        value = shell_of(value, "", lambda name, part: None)
     return hashlib.sha256(ascii(_described(value, frozenset())).encode()).hexdigest()[:16]
 
 

@@ -109,8 +109,6 @@ class FrozenGlobal(TypedDict):
     digest: str
     is_fixed: bool
     """Whether a shortcut contains its value, so that no worker can replace it."""
-    is_shell: NotRequired[bool]
-    """Whether the digest leaves out its parts, which are live."""
 
 
 class Provenance(TypedDict):
@@ -138,6 +136,8 @@ class Lines(TypedDict):
     """By the names of the classes."""
     live_parameters: NotRequired[dict[str, list[list[str]]]]
     """The positional and the keyword-only parameters of the live functions and classes, by `MODULE.NAME`."""
+    service_attributes: NotRequired[dict[str, list[str]]]
+    """What the code may read of the objects in its services, by the names of their classes."""
     provenance: NotRequired[Provenance | None]
 
 

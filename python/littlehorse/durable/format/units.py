@@ -61,6 +61,10 @@ class ValueUnit(_Unit):
     kind: Literal["value"]
     rows: NotRequired[ConstantRows]
     """Those of a computed constant are in the bundle's `data` instead."""
+    service: NotRequired[Entry]
+    """For a service (`durable/services.py`): its live variable. The rows then have its frozen code, by name."""
+    name: NotRequired[str]
+    """The name of that variable, by which a migration tells services apart."""
 
 
 @final

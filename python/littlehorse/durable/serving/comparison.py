@@ -97,7 +97,7 @@ def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) ->
         value = namespace[name]
         if frozen["attribute"]:
             value = getattr(value, frozen["attribute"], None)
-        if not is_mock(value) and digest_of(value, frozen.get("is_shell", False)) != frozen["digest"]:
+        if not is_mock(value) and digest_of(value) != frozen["digest"]:
             yield frozen, value
 
 

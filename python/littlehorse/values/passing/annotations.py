@@ -243,6 +243,8 @@ def plain_annotation(annotation: Any, known: dict[Any, Any], keeps_bounds: bool 
         return known[annotation]
     if origin is None or origin is typing.Literal or not arguments:
         return Any if annotation is inspect.Signature.empty else annotation
+    if isinstance(arguments[0], list):  # the parameters of a `Callable`, whose values are never passed
+        return origin
     plain = tuple(plain_annotation(each, known, keeps_bounds) for each in arguments)
     origin = typing.Union if is_union(annotation) else origin
     return known.setdefault((origin, *map(id, plain)), origin[plain])

@@ -125,11 +125,12 @@ class Checks(Lookup):
         is_own = self._table.project.has_function(inspect.unwrap(function))
         if (is_own and not self._table.is_live(entry)) or entry in self._table.definitions:
             return
-        why = "has a decorator from a package" if is_own and function is value else "is not deployed with the workflow"
+        is_decorated = is_own and function is value and hasattr(function, "__wrapped__")
+        why = "has a decorator from a package" if is_decorated else "is not deployed with the workflow"
         advice = "use it in a task"
         if isinstance(operand, ast.Call) and not is_context and inspect.iscoroutinefunction(inspect.unwrap(function)):
             advice += f", or make it one with `{task_line(ast.unparse(callee))}`"
-        if not is_own or function is value:
+        if not is_own or is_decorated:
             advice += ". If it only awaits what a workflow can, name its package in @workflow(packages=...)"
         self._refuse(f"{ast.unparse(callee)} {why}, so a run cannot wait for it: {advice}", operand)
 

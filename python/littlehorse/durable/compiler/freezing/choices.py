@@ -40,6 +40,8 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
         if table.is_live(entry) or table.project.is_foreign(variable.namespace):
             continue
         unit = table.unit(entry) if entry.startswith(UNIT_PREFIX) else None
+        if unit is not None and "service" in unit.stored:
+            continue
         if isinstance(variable.namespace, Cells):
             is_choice = variable.namespace.is_configured and unit is not None and unit.data is not None
         else:

@@ -13,7 +13,6 @@ import functools
 import re
 import typing
 from collections.abc import Collection
-from dataclasses import dataclass
 from inspect import Parameter
 from types import BuiltinFunctionType, FunctionType, MappingProxyType, ModuleType
 
@@ -25,10 +24,8 @@ from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.format.rows import ConstantRows
-from littlehorse.durable.format.units import Entry
 from littlehorse.durable.machine import operations
 from littlehorse.durable.options import task_overrides
-from littlehorse.durable.shells import shell_of
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.instances import INSTANCE, MAPPED_MODEL, built_in_shape
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable, Shape
@@ -129,13 +126,6 @@ def _stand_in(definition: AnyDefinition) -> operations.Definition:
     return stand_in
 
 
-@dataclass(eq=False)
-class _Part:
-    """Stands in a shell for what each worker takes from its own program."""
-
-    entry: Entry
-
-
 class ConstantTable(Table):
     """Writes the rows of the constant of a unit. `variable` is where that was defined."""
 
@@ -157,16 +147,6 @@ class ConstantTable(Table):
         rows = heap.write_all([value])
         return None if heap.lost else [rows[number] for number in sorted(rows)]
 
-    def shell_rows(self, variable: Global) -> ConstantRows | None:
-        """Returns the rows of the shell of a setting, and adds a live unit for each of its parts."""
-
-        def live_part(name: str, part: object) -> _Part:
-            namespace = {"__name__": variable.module, name: part}
-            return _Part(self._units.live(Global(namespace, name), part).entry)
-
-        self._units.live(variable, variable.value)  # its statement leads to the classes of the parts
-        return self.rows(shell_of(variable.value, variable.name, live_part, self._siblings))
-
     def signature_rows(self, definition: AnyDefinition) -> ConstantRows:
         """Returns the rows that stand for a task or a workflow. A default that is no data is left to the function."""
         stand_in = _stand_in(definition)
@@ -180,8 +160,6 @@ class ConstantTable(Table):
 
     def own_name(self, value: object) -> str | None:
         """Returns the entry of code, or of another constant of the same module."""
-        if type(value) is _Part:
-            return value.entry
         is_builtin = isinstance(value, BuiltinFunctionType) and isinstance(value.__self__, (ModuleType, type(None)))
         is_special_form = is_annotation(value) and not typing.get_origin(value)
         if value is self._unit.value:

@@ -27,6 +27,7 @@ from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.origins import Global, Origin
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
+from littlehorse.durable.compiler.freezing.services import code_to_freeze, find_services
 from littlehorse.durable.compiler.freezing.settings import is_configured, place_of_wrapper
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
 from littlehorse.durable.compiler.freezing.sources import Module, Namespace, Project, attribute, globals_of
@@ -100,6 +101,8 @@ class Freezer(UnitTable):
                 self._rewrite(self._postponed.pop())
         self.methods.finish()
         self.packages = review(self)
+        if self.revisions.has_services:
+            self.revisions.services.update(find_services(self))
 
     def entry_of(
         self, value: object, variable: Global | None, user: Unit | None, is_needed: bool = False, line: int = 0
@@ -109,7 +112,8 @@ class Freezer(UnitTable):
         if replacement is not value:
             value = replacement
             variable = None
-        entry = runtime_name(value)
+        entry = self._service_entry(variable) if variable and self.revisions.services else None
+        entry = entry or runtime_name(value)
         if entry is None:
             unit = self._unit_of(value, variable, user, is_needed, line)
             unit.is_needed |= is_needed
@@ -134,6 +138,24 @@ class Freezer(UnitTable):
             if line and not user.is_library:
                 unit.callers = (*user.callers, Location(user.file, line))
         return self._code_unit(unit) or self._value_unit(unit)
+
+    def _service_entry(self, variable: Global) -> Entry | None:
+        """Returns the entry of a service, which is live if none of its code can be frozen; None for other globals."""
+        service = self.origins.defining(variable)
+        if service.key not in self.revisions.services:
+            return None
+        key = "service", service.key
+        if key not in self._known:
+            unit = self._add(Unit(service.value, variable=service, is_needed=True), key)
+            original = self.live(service, service.value)
+            code = code_to_freeze(service, self)
+            frozen = {name: code[name] for name in code if not self.is_live(self.entry_of(code[name], None, unit))}
+            rows = ConstantTable(self, unit).rows(frozen)
+            assert rows is not None
+            unit.stored = ValueUnit(kind="value", rows=rows, service=original.entry, name=service.name)
+            if not frozen:
+                self._known[key] = original
+        return self._known[key].entry
 
     def _is_rebound(self, variable: Global, user: Unit | None) -> bool:
         """Returns whether functions declare a variable in order to assign it."""
@@ -382,12 +404,10 @@ class Freezer(UnitTable):
         unit.origin = min(origin, Origin.COMPUTED)
         if is_type and source and self._freeze_assignment(unit, source):
             return unit
-        table = ConstantTable(self, unit, source)
-        unit.is_shell = source is not None and source.key in self.revisions.shells
-        rows = table.shell_rows(source) if source and unit.is_shell else table.rows(value)
+        rows = ConstantTable(self, unit, source).rows(value)
         if rows is None:
             return self._make_live(unit)
-        if origin is Origin.LITERAL or is_code or unit.is_shell:
+        if origin is Origin.LITERAL or is_code:
             unit.stored = ValueUnit(kind="value", rows=rows)
         else:
             unit.data = rows

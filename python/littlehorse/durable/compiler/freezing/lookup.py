@@ -183,7 +183,7 @@ class Lookup(ScopedTransformer):
         if outer.variable is None or self._table.origins.of(outer.variable) is not Origin.COMPUTED:
             return False
         key = self._table.origins.defining(outer.variable).key
-        if key in self._table.revisions.shells:
+        if key in self._table.revisions.services:
             return False
         is_live = key in self._table.revisions.settings
         return not is_live or holds_coroutines(outer.value)

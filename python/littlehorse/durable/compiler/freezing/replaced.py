@@ -165,11 +165,19 @@ def _gives_other_value(expression: ast.expr, variable: Global) -> bool:
             return False
     code = compile(ast.Expression(expression), "<constant>", "eval")
     try:
-        value = eval(code, dict(variable.namespace))
-        # Objects without `__eq__` never equal their copies.
-        return bool(value != variable.value and value == eval(code, dict(variable.namespace)))
+        value = _comparable(eval(code, dict(variable.namespace)))
+        if value == _comparable(variable.value):
+            return False
+        # Members without `__eq__` never equal their copies.
+        return bool(value == _comparable(eval(code, dict(variable.namespace))))
     except Exception:  # an operand has changed since the import, and is examined itself
         return False
+
+
+def _comparable(value: object) -> object:
+    """Returns the attributes of an object that equals only itself, and any other value as it is."""
+    has_equality = any("__eq__" in vars(base) for base in type(value).__mro__[:-1])
+    return value if has_equality or callable(value) else getattr(value, "__dict__", value)
 
 
 def follows_from_source(expression: ast.expr, namespace: Namespace) -> bool:

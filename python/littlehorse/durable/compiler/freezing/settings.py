@@ -8,8 +8,6 @@ from types import FunctionType
 from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.compiler.freezing.choices import needs_machine
-from littlehorse.durable.compiler.freezing.constants import holds_coroutines
 from littlehorse.durable.compiler.freezing.origins import (
     PURE_MODULES,
     Global,
@@ -27,7 +25,6 @@ from littlehorse.durable.compiler.syntax.trees import children, path_of
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.durable.policies import RETRY_FACTORIES
 from littlehorse.durable.policy_settings import Place
-from littlehorse.durable.shells import has_shell
 
 _OPTION_MODULES = frozenset((*RETRY_FACTORIES, "logging", "loguru", "opentelemetry"))
 """These make the options of decorators. They only hold the functions and classes that they are given."""
@@ -51,20 +48,6 @@ def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
             if is_computed_global or is_settings(type(variable.value)):
                 settings[variable.key] = Setting(variable.key, variable.name)
     return tuple(settings.values())
-
-
-def settings_with_shells(table: UnitTable) -> frozenset[VariableKey]:
-    """Returns the stored settings that hold code in which a run may wait. Call it before lowering."""
-    holders = {
-        table.origins.defining(_outermost(unit.variable, table)).key
-        for unit in table.units
-        if unit.data is not None and unit.variable is not None
-        if has_shell(unit.value) and needs_machine(unit, table)
-    }
-    for record in table.computed_records.values():
-        if holds_coroutines(record.value):
-            holders.add(table.origins.defining(_outermost(record, table)).key)
-    return frozenset(holders and holders & {setting.key for setting in stored_settings(table)})
 
 
 def _outermost(variable: Global, table: UnitTable) -> Global:

@@ -36,14 +36,16 @@ class Revisions:
     """The computed variables that stay live although a coroutine reads them."""
     choices: frozenset[VariableKey] = frozenset()
     """The variables that stay live whatever they hold, by their `lasting_key`."""
-    shells: frozenset[VariableKey] = frozenset()
-    """The settings of which only the shells are frozen."""
+    services: set[VariableKey] = field(default_factory=set)
+    """The settings of which only the code is frozen."""
+    has_services: bool = False
+    """As in `FreezingChoices`."""
     replaces_decorators: bool = True
     """As in `FreezingChoices`."""
 
     def count(self) -> int:
         """Returns a number that grows with each revision."""
-        return len(self.live_ids) + len(self.changing_variables) + self.reads_annotations
+        return len(self.live_ids) + len(self.changing_variables) + len(self.services) + self.reads_annotations
 
 
 class UnitTable(abc.ABC):

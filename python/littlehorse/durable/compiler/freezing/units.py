@@ -34,8 +34,6 @@ class Unit:
     """Its form in the bundle. That of a definition gets its tree last."""
     data: ConstantRows | None = None
     """The rows of a computed constant, which are no part of the code."""
-    is_shell: bool = False
-    """Whether it is a setting whose parts are live (`durable/shells.py`)."""
     uses: set[Entry] = field(default_factory=set)
 
     # How the workflow has reached it

@@ -65,7 +65,7 @@ def survey(
     rebound = _rebound(nodes, parameters)
     raising = [node for node in nodes if isinstance(node, ast.Raise) and is_standalone]
     return Survey(
-        computed={name for name, unit in units.items() if unit.data is not None or unit.is_shell},
+        computed={name for name, unit in units.items() if unit.data is not None or "service" in unit.stored},
         errors={node.name for node in nodes if isinstance(node, ast.ExceptHandler) and node.name},
         captured=set(names_in(definitions)),
         of_comprehensions=_comprehension_variables(nodes),

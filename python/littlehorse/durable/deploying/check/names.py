@@ -22,8 +22,8 @@ from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, RELIED_ON, Bundle, ReliedOn
-from littlehorse.durable.format.units import LiveUnit, unit_entry
-from littlehorse.durable.shells import namespace_with
+from littlehorse.durable.format.units import LiveUnit, unit_entry, unit_index
+from littlehorse.durable.services import attributes_in
 from littlehorse.values.classes import former_names, is_record_type
 from littlehorse.values.raised.writer import attributes_of
 
@@ -127,6 +127,17 @@ def record_live(bundle: Bundle, package: str) -> None:
                 parameters[f"{unit['module']}.{unit['name']}"] = parameters_of(signature)
     if parameters:
         bundle.lines[LIVE_PARAMETERS] = parameters
+    if attributes := _service_attributes(bundle):
+        words = _words_of_bundle(bundle)
+        bundle.lines["service_attributes"] = {name: sorted(names & words) for name, names in attributes.items()}
+
+
+def _service_attributes(bundle: Bundle) -> dict[str, set[str]]:
+    """Returns `attributes_in` the services of a version, as this process has them."""
+    units = bundle.code["units"]
+    entries = [unit["service"] for unit in units if unit["kind"] == "value" and "service" in unit]
+    variables = [cast(LiveUnit, units[unit_index(entry)]) for entry in entries]
+    return attributes_in([space.get(unit["name"]) for unit in variables for space in _namespaces(unit["module"])])
 
 
 def _without_module(name: str) -> str:
@@ -216,7 +227,7 @@ class ProgramNames:
 
     def _has_variable(self, module: str, name: str) -> bool:
         """Returns False only if it is known to be missing. A worker may import a module that a deployment does not."""
-        namespaces = [namespace_with(name, variables) for variables in _namespaces(module)]
+        namespaces = _namespaces(module)
         return (module, name) in self._live or not namespaces or any(name in namespace for namespace in namespaces)
 
     def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
@@ -248,6 +259,10 @@ class ProgramNames:
                 elif not _takes(signature, *parameters):
                     text = f"the run calls its worker's one, with the old parameters ({', '.join(chain(*parameters))})"
                     yield Problem(f"function {path}", text, "Keep these, and add new ones at the end with defaults")
+        for name, present in _service_attributes(bundle).items():
+            for attribute in sorted(set(bundle.lines.get("service_attributes", {}).get(name, ())) - present):
+                text = "the run takes it from its worker, and the new code does not set it"
+                yield Problem(f"attribute {name}.{attribute}", text, "Keep setting it")
         for unit in _live_units(bundle):
             if "is_logger" not in unit and not self._has_variable(unit["module"], unit["name"]):
                 text = "the run takes it from its worker, and the new code does not have it"

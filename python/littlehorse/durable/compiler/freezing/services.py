@@ -1,0 +1,62 @@
+"""Finds the settings that hold code in which a run waits, and the code to freeze for them (`durable/services.py`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from types import MethodType, ModuleType
+
+from littlehorse.durable.compiler.freezing.choices import needs_machine
+from littlehorse.durable.compiler.freezing.classes import functions_of, has_async_methods, is_async_function
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_annotation, is_table
+from littlehorse.durable.compiler.freezing.live import Reach
+from littlehorse.durable.compiler.freezing.origins import Global, Origin, VariableKey
+from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
+from littlehorse.durable.compiler.freezing.sources import LIBRARY
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.discovery import is_mock
+from littlehorse.durable.services import code_of, name_of_code, objects_in
+
+
+def find_services(table: UnitTable) -> Iterator[VariableKey]:
+    """Yields the services among the globals that are stored or live as a whole. Call it before lowering."""
+    origins = VerifiedOrigins(table.project)
+    own = [
+        (unit, unit.variable) for unit in table.units if unit.variable and not unit.variable.module.startswith(LIBRARY)
+    ]
+    candidates = [variable for unit, variable in own if _is_awaited(unit, variable, table)]
+    candidates += [record for record in table.computed_records.values() if holds_coroutines(record.value)]
+    for variable in map(origins.defining, candidates):
+        is_setting = variable.module and origins.of(variable) is Origin.COMPUTED
+        if is_setting and variable.key not in table.revisions.changing_variables:
+            yield variable.key
+
+
+def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
+    value = variable.value
+    if code_of(value) is value or type(value) in (bool, int, float, str, bytes, ModuleType) or is_mock(value):
+        return False
+    if unit.kind not in ("live", "value") or "is_rebound" in unit.stored or is_annotation(value) or is_table(value):
+        return False
+    if unit.kind == "value" and needs_machine(unit, table):
+        # A worker could not tell which frozen function a closure or a lambda stands for.
+        return all(name_of_code(code_of(member)) for member in objects_in(value)) and not hasattr(value, "__wrapped__")
+    classes = Reach([variable], table.project, table.origins).classes.values()
+    methods = {method.__name__ for cls in classes for method in functions_of(cls) if is_async_function(method)}
+    return not methods.isdisjoint(table.methods.awaited) or (type(value) is MethodType and bool(methods))
+
+
+def code_to_freeze(service: Global, table: UnitTable) -> dict[str, object]:
+    """Returns the code in this machine's service, and the classes that another environment may choose, by name."""
+    objects = objects_in(service.value)
+    table.methods.named.update(member.__name__ for member in objects if type(member) is MethodType)
+    in_source = Reach([service], table.project, table.origins).classes.values()
+    named = {name_of_code(code): code for code in (*in_source, *map(code_of, objects)) if _may_wait(code, table)}
+    return {name: named[name] for name in sorted(filter(None, named))}
+
+
+def _may_wait(code: object, table: UnitTable) -> bool:
+    if isinstance(code, type):
+        return table.project.has_class(code) and has_async_methods(code)
+    return isinstance(code, DEFINITION_CLASSES) or table.project.has_function(code) or is_async_function(code)
