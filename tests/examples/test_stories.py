@@ -131,7 +131,7 @@ def test_a_return_is_paid_back_once_or_refused(world: World) -> None:
 
 
 async def refunding_model(messages: list[ModelMessage], info: AgentInfo) -> ModelResponse:
-    script = [
+    script: list[ToolCallPart | TextPart] = [
         ToolCallPart("find_order", {"number": "7"}),
         ToolCallPart("refund", {"number": "7", "amount": 9.9}),
         TextPart("Done"),

@@ -67,7 +67,7 @@ class KnownResults:
 
     def _add_state(self, change: StateChange) -> bytes:
         header, rows = content_after(self._states[change.base], change)
-        content = marshal.dumps((header, rows), _WITHOUT_REFERENCES)
+        content = marshal.dumps((header, rows), _WITHOUT_REFERENCES)  # type: ignore[arg-type]  # all is JSON data
         state_id = hashlib.blake2b(content, digest_size=16).digest()
         if self._states.setdefault(state_id, rows) is rows:
             self._bytes += len(content)
