@@ -54,7 +54,7 @@ async def check_rescue(company: Company, program: PlantedBug, run: AsyncRun[Any]
         await run.rescue(migrate=True, force=True)
     fresh = await start(company, program, f"fresh{seed}", seed, 0 if program.ignores_correction else bonus)
     assert await result_of(run) == await result_of(fresh), refusal
-    return check_effects(seed, refusal)
+    return check_effects(program, seed, refusal)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -145,7 +145,7 @@ def effects(name: str) -> Counter[tuple[str, int]]:
     return Counter((label.rstrip("!"), value) for label, value, _ in LEDGER[name])
 
 
-def check_effects(seed: int, refusal: str) -> str:
+def check_effects(program: PlantedBug, seed: int, refusal: str) -> str:
     """Compares the rescued and the fresh run of an input, and says whether the rescue has taken force."""
     name = f"rescued{seed}"
     assert not effects(f"fresh{seed}") - effects(name)
@@ -154,7 +154,8 @@ def check_effects(seed: int, refusal: str) -> str:
     assert len({token for _, value, token in LEDGER[name] if value}) == 1
     if not refusal:
         return "rescued"
-    # The only other reason is a child run whose arguments the fix has changed.
-    assert re.search("has begun (or cancelled )?(note|part)", refusal), refusal
+    # The reasons are a cleanup, a child run with other arguments, or an edited step that may have used the wrong value.
+    may_have_used_value = "early = «" in program.text and "differs at note" in refusal
+    assert may_have_used_value or re.search("has begun (or cancelled )?(note|part)", refusal), refusal
     assert "has begun part" in refusal or all(label.startswith("cleanup") for label in repeated)
     return "forced after a cleanup" if any(label.startswith("cleanup") for label in repeated) else "forced"

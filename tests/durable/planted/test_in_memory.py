@@ -71,7 +71,7 @@ def check_seed(seed: int, program: PlantedBug, wrong: Release, fixed: Release) -
     run.proceed()
     expected = asyncio.run(plain_result(fixed.workflow, number, 0 if program.ignores_correction else bonus))
     assert run.result == expected, refusal
-    return check_effects(number, refusal)
+    return check_effects(program, number, refusal)
 
 
 @pytest.mark.timeout(120 + 5 * len(SEEDS))
