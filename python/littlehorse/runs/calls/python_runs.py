@@ -239,7 +239,7 @@ class PythonRun:
     def _add_operation(self, step: StepRecord, branch: Branch, batch: Batch) -> None:
         source = self._source_of(step.version)
         earlier = self._unfinished.pop((step.branch, step.operation), None)
-        if earlier is not None and earlier[0].name != source.info(step).title:  # a replay numbers operations anew
+        if earlier is not None and earlier[0].name != source.info(step).title:  # a replay renumbers operations
             earlier = None
         if earlier is not None and earlier[0].parent is not None and not source.is_standalone:
             parent = earlier[0].parent
