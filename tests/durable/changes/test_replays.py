@@ -8,7 +8,7 @@ import pytest
 
 from littlehorse.client import AsyncRun, Conflict, repairs
 from littlehorse.runs.story.run_data import fetch_history
-from tests.durable.changes.company import WORLD, Company, failure_of, result_of
+from tests.durable.changes.company import WORLD, Company, failure_of, result_of, until_it_says
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = pytest.mark.anyio
@@ -17,7 +17,7 @@ TASKS = """
 import os
 import secrets
 import uuid
-from littlehorse.durable import each, finish_handlers
+from littlehorse.durable import Backoff, each, finish_handlers
 
 RATE = 190
 
@@ -388,3 +388,29 @@ async def test_further_keywords_count_as_arguments(company: Company, edit: dict[
         await run.rescue(migrate=True)
         assert await result_of(run) == (119 if edit == FIX else 191)
     assert (WORLD.subjects("bank"), len(WORLD.keys["bank"])) == ([190, 119 if edit == FIX else 190], keys)
+
+
+async def test_the_fix_reaches_a_task_that_waits_for_its_retry(company: Company) -> None:
+    """03/E-3003"""
+    write(company, "return sum(await asyncio.gather(patient_N(RATE), later()))")
+    company.program += dedent("""
+        @task(retries=3, backoff=Backoff(initial=600))
+        async def patient_N(cents: int) -> int:
+            WORLD.call("bank", cents)
+            return cents
+
+        async def later() -> int:
+            await receive("go", bool)
+            return await pay_N(RATE)
+    """)
+    WORLD.down.add("bank")
+    async with await company.release():
+        run = await company.start()
+        await until_it_says(run, "failed once")
+        await run.send_event("go", True)
+        await failure_of(run)
+    WORLD.down.clear()
+    async with await company.release(FIX):
+        await run.rescue(migrate=True)
+        assert await result_of(run) == 238
+    assert WORLD.subjects("bank") == [190, 190, 119, 119]

@@ -105,6 +105,11 @@ fn describe(
             let has_output =
                 attempts.any(|attempt| matches!(attempt.result, Some(pb::task_attempt::Result::Output(_))));
             step.has_late_result = failure.is_some() && has_output;
+            // A failed run withholds the next attempt, so a fix can still replace the task.
+            let is_pending = record.task_run.iter().any(|task_run| task_run.status() == TaskStatus::TaskPending);
+            if is_pending && !has_output && run.wf_run.status() == LhStatus::Error {
+                step.is_running = false;
+            }
             Kind::Task
         }
         NodeType::RunChildWf(started) => {
