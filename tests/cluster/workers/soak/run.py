@@ -22,6 +22,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -41,8 +42,6 @@ WORKERS = 2
 SHARDS_MAX = 6
 STUCK_SECONDS = 180.0
 """Longest time without progress."""
-RETRY_SECONDS = 0.25
-"""Pause of a customer between two attempts."""
 DELAY_SECONDS = 0.005
 """Latency between a worker and a server, during which a reset loses a delivery."""
 BEYOND_HEARTBEATS_SECONDS = 20
@@ -126,7 +125,6 @@ class _Soak:
             "moved leader or runs": self._move,
             "restarted worker": lambda: self._replace_worker(signal.SIGTERM),
         }
-        self._undisturbed_since = time.monotonic()
         self._is_cut_off = False
         self._open_orders: set[str] = set()
         self._failed_orders: set[str] = set()
@@ -159,11 +157,7 @@ class _Soak:
             with (self._folder / "faults.log").open("a") as log:
                 print(f"{datetime.now(UTC):%H:%M:%S} fault {number} after {len(self._orders)} orders: {name}", file=log)
             self._outcome.faults[name] += 1
-            self._undisturbed_since = math.inf
-            try:
-                self._faults[name]()
-            finally:
-                self._undisturbed_since = time.monotonic()
+            self._faults[name]()
         self._is_closing.set()
         for customer in self._customers:
             customer.result()
@@ -201,22 +195,13 @@ class _Soak:
                 order = f"order-{customer}-{number}"
                 self._open_orders.add(order)
                 try:
-                    steps = self._complete_order(client, order)
+                    steps = eventually(partial(self._attempt_order, client, order), f"{order} ends", STUCK_SECONDS)
                 except ClientError as error:
                     steps = [str(error)]
                 if steps != ledger.STEPS:
                     self._outcome.violations.append(f"{order} has ended with {steps}")
                 self._orders.append(order)
                 self._open_orders.remove(order)
-
-    def _complete_order(self, client: Client, order: str) -> list[str]:
-        """Returns the result of an order. Its time counts from the end of the latest fault, which may take minutes."""
-        began = time.monotonic()
-        while (steps := self._attempt_order(client, order)) is None:
-            waited = time.monotonic() - max(began, self._undisturbed_since)
-            assert waited < STUCK_SECONDS, f"{order} has not ended in {STUCK_SECONDS} s without a fault"
-            time.sleep(RETRY_SECONDS)
-        return steps
 
     def _attempt_order(self, client: Client, order: str) -> list[str] | None:
         """Returns the result of an order; None if there is none yet. Its keys make it safe to repeat."""
