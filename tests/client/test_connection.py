@@ -137,13 +137,14 @@ def test_only_reads_are_repeated_after_they_were_sent(lh_server: Server, monkeyp
 
 def test_waiting_bears_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A client that waits for a run gets its result although the server was killed in the meantime."""
+    monkeypatch.setattr("littlehorse.client.waiting.OUTAGE_SECONDS_MAX", 90.0)  # for a busy machine
     server = ServerProcess(tmp_path / "data", "--shards", "1")
     lead_to(server.start(), monkeypatch)
     try:
         deploy()
         with Client() as client, ThreadPoolExecutor(1) as threads:
             run = client.start("payment", key="p", inputs={"reference": "r-1"})
-            result = threads.submit(run.result, variable="amount", timeout=90)
+            result = threads.submit(run.result, variable="amount")
             server.kill()
             with pytest.raises(Unreachable):
                 run.status()

@@ -6,7 +6,7 @@ import pytest
 
 from littlehorse.client import Client, ClientError, Run, TimedOut, Unreachable
 from littlehorse.client.synchronous.completion import UNFINISHED_READS_PER_SECOND
-from littlehorse.client.waiting import POLL_SECONDS_MAX
+from littlehorse.client.waiting import OUTAGE_SECONDS_MAX, POLL_SECONDS_MAX
 from tests.client.simulated import READ_SECONDS, SimulatedConnection
 
 
@@ -71,15 +71,23 @@ def test_no_ended_run_is_reported_as_late(connection: SimulatedConnection) -> No
 
 
 @pytest.mark.parametrize("error", [Unreachable, TimedOut])
-@pytest.mark.parametrize("timeout", [None, 700])
 def test_an_outage_is_borne_until_the_timeout(
-    connection: SimulatedConnection, caplog: pytest.LogCaptureFixture, error: type[ClientError], timeout: float | None
+    connection: SimulatedConnection, caplog: pytest.LogCaptureFixture, error: type[ClientError]
 ) -> None:
     """09/E-2850: whether the server refuses connections or is silent."""
     connection.outage_error = error
     connection.outage_end = 600
-    assert len(list(Client().as_completed([connection.run(end=0)], timeout=timeout))) == 1
+    assert len(list(Client().as_completed([connection.run(end=0)], timeout=700))) == 1
     assert caplog.text.count("No server answers. The client keeps waiting") == 10
     connection.outage_end = connection.now + 600
     with pytest.raises(error, match="No server answers"):
         list(Client().as_completed([connection.run(end=0)], timeout=500))
+
+
+def test_a_short_outage_is_borne(connection: SimulatedConnection) -> None:
+    """Without a timeout, a long one is an error."""
+    connection.outage_end = OUTAGE_SECONDS_MAX - 1
+    assert len(list(Client().as_completed([connection.run(end=0)]))) == 1
+    connection.outage_end = connection.now + OUTAGE_SECONDS_MAX + 5
+    with pytest.raises(Unreachable):
+        list(Client().as_completed([connection.run(end=0)]))

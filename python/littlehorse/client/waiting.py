@@ -36,6 +36,9 @@ POLL_SECONDS_MAX = 2.0
 LIST_SECONDS_MIN = 0.01
 """Minimum delay before a list of events is read again, which costs the server more than a status."""
 
+OUTAGE_SECONDS_MAX = 30.0
+"""How long a server may be unreachable, e.g. during a restart, before a wait without a timeout fails."""
+
 OUTAGE_WARNING_SECONDS = 10.0
 """Length of an outage from which a waiting client warns. A restart is shorter, so the address may be wrong."""
 
@@ -95,8 +98,8 @@ class ServerWaits:
 class Wait:
     """One waiting call of a client, which ends at the time `end` of the monotonic clock (09/E-2850).
 
-    A `with` block around its reads suppresses the errors of an absent or silent server until the time is over. It
-    raises ClientError if the client was closed since the wait began.
+    A `with` block around its reads suppresses the errors of an absent or silent server until the time is over, or
+    for OUTAGE_SECONDS_MAX if it has no end. It raises ClientError if the client was closed since the wait began.
     """
 
     def __init__(self, waits: ServerWaits, end: float = math.inf) -> None:
@@ -122,9 +125,9 @@ class Wait:
         if isinstance(error, Unreachable):
             ChannelCache.generation += 1
         now = time.monotonic()
-        if now >= self._end:
-            return False
         self._outage_began = min(self._outage_began, now)
+        if now >= (self._outage_began + OUTAGE_SECONDS_MAX if self._end == math.inf else self._end):
+            return False
         if now - self._outage_began >= OUTAGE_WARNING_SECONDS:
             self._waits.warn_of_outage(error)
         return True

@@ -41,7 +41,7 @@ class AsyncRunFollower:
         self._is_over = False
 
     async def batches(self) -> AsyncIterator[list[StepChange | Progress]]:
-        """Yields what happens until the run has ended. Continues after an outage."""
+        """Yields what happens until the run has ended. Raises Unreachable after an outage of half a minute."""
         wait = Wait(self._connection.waits)
         while not self._is_over:
             if news := await self._connection.persist(wait, self._next):

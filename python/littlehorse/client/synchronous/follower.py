@@ -44,7 +44,7 @@ class RunFollower:
         self._is_over = False
 
     def batches(self) -> Iterator[list[StepChange | Progress]]:
-        """Yields what happens until the run has ended. Continues after an outage."""
+        """Yields what happens until the run has ended. Raises Unreachable after an outage of half a minute."""
         wait = Wait(self._connection.waits)
         while not self._is_over:
             if news := self._connection.persist(wait, self._next):
