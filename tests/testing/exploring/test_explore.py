@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import inspect
 import itertools
+import logging
 import random
 import re
 import sys
@@ -308,3 +309,20 @@ async def stamped() -> float:
 def test_stories_do_not_share_what_has_read_another_time(world: World) -> None:
     world.allow(refund)
     assert world.run(stamped).result() == world.now().timestamp()
+
+
+log = logging.getLogger(__name__)
+
+
+@workflow
+async def announced() -> None:
+    log.warning("refunding")
+    await refund()
+
+
+@explore(faults=1)
+def test_a_workflow_logs_in_every_story(world: World, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.clear()
+    world.allow(refund)
+    world.run(announced)
+    assert caplog.messages.count("refunding") == 1

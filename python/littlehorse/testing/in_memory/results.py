@@ -2,12 +2,16 @@
 
 That is exact only if the workflow's own code neither reads nor changes anything outside its run. So a version that
 reaches a live global, a mock, or a library that is not listed here, executes every activation.
+An activation that logs is not shared either, because a test may read the log.
 """
 
 from __future__ import annotations
 
 import hashlib
+import logging
 import marshal
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable.activation.program import Program
@@ -39,6 +43,28 @@ def is_closed(program: Program) -> bool:
     return not any(map(program.mentions, _OPEN_NAMES))
 
 
+class LogWatcher(logging.Handler):
+    """Notes whether a record has reached the root logger, where `caplog` listens."""
+
+    has_records = False
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Notes the record."""
+        self.has_records = True
+
+
+@contextmanager
+def watching_log() -> Iterator[LogWatcher]:
+    """Watches the root logger during a block."""
+    watcher = LogWatcher()
+    if logging.root.handlers:  # otherwise it would displace the handler of last resort
+        logging.root.addHandler(watcher)
+    try:
+        yield watcher
+    finally:
+        logging.root.removeHandler(watcher)
+
+
 class KnownResults:
     """The results of the activations of a version, by their requests.
 
@@ -56,14 +82,15 @@ class KnownResults:
         """Returns the result of an equal activation, which the caller must not change. `request` has no time."""
         return self._results.get((request, None)) or self._results.get((request, now_ms))
 
-    def add(self, request: bytes, now_ms: int, result: ActivationResult) -> None:
-        """Keeps a result while there is room, and gives its state another id."""
+    def add(self, request: bytes, now_ms: int, result: ActivationResult, *, has_logged: bool) -> None:
+        """Keeps the result of a silent activation while there is room, and gives its state another id."""
         self._bytes += len(request) + result.ByteSize()
         if self._bytes > _BYTES_MAX:
             return
         if result.HasField("change"):
             result.change.id = self._add_state(result.change)
-        self._results[request, now_ms if self._has_timers or result.tape else None] = result
+        if not has_logged:
+            self._results[request, now_ms if self._has_timers or result.tape else None] = result
 
     def _add_state(self, change: StateChange) -> bytes:
         header, rows = content_after(self._states[change.base], change)

@@ -20,6 +20,7 @@ from littlehorse.testing.in_memory.agenda import Attempt, Timer
 from littlehorse.testing.in_memory.catalog import Version
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import Failure
+from littlehorse.testing.in_memory.results import watching_log
 
 if TYPE_CHECKING:
     from littlehorse.testing.in_memory.engine import Engine
@@ -163,8 +164,9 @@ class ServedRun(MemoryRun):
         request.now_ms = now_ms
         result = known.get(key, now_ms)
         if result is None:
-            result = super().execute(request)
-            known.add(key, now_ms, result)
+            with watching_log() as log:
+                result = super().execute(request)
+            known.add(key, now_ms, result, has_logged=log.has_records)
             if self._state is not None:
                 self._state.id = result.change.id
         return result
