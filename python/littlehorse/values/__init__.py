@@ -2,16 +2,16 @@
 
 The argument of `await charge(order)` takes this way:
 
-1. The activation asks `compiled/converters.py` for the writer of the parameter's annotation. That writer handles the
-   usual values itself, and gives any other one to `Sender` in `passing/sending.py`.
+1. The activation (`durable/activation/plan.py`) asks `compiled/converters.py` for the writer of the parameter's
+   annotation. That writer handles the usual values itself, and gives any other one to `Sender` in `passing/sending.py`.
 2. `notes/messages.py` writes the JSON. `registry/` has the forms of the classes that JSON lacks, and loads those of a
    library from `littlehorse.integrations`.
 3. `notes/describing.py` reads the JSON as the task will, and writes what is missing as *type notes*. `Sender` tries the
    notes, and refuses a value that would not arrive as it is.
-4. The server stores both, and the worker asks `compiled/converters.py` for the reader. `converter/` reads the JSON by
-   the annotation, and `notes/restoring.py` applies the notes.
+4. The server stores both, and the worker (`worker/task_arguments.py`) asks `compiled/converters.py` for the reader.
+   `converter/` reads the JSON by the annotation, and `notes/restoring.py` applies the notes.
 
-Results, events, checkpoints and progress take the same way.
+Results, events, checkpoints and progress take the same way. The answers to a form have no notes (`client/forms.py`).
 
 | Also here | Contents |
 |---|---|
