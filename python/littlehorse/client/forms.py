@@ -14,6 +14,8 @@ from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
 from littlehorse.utils import to_type
 from littlehorse.values.converter import json_text
 from littlehorse.values.converter.json_values import to_json_step
+from littlehorse.values.notes.messages import JsonWriter
+from littlehorse.values.passing.answers import holds_secret, with_real_secrets
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.schemas import record_schema_of
 
@@ -99,14 +101,16 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
         if isinstance(it, VariableValue) or (isinstance(it, str) and form.takes_no_text(name))
     }
     try:
-        return ready | form.read(read_json(json_text({name: it for name, it in answers.items() if name not in ready})))
+        others = {name: with_real_secrets(it) for name, it in answers.items() if name not in ready}
+        return ready | form.read(read_json(json_text(others)))
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidRequest(f"The answers cannot be sent: {error}") from error
 
 
 def answers_of(instance: Any, fields: tuple[Field, ...]) -> dict[str, Any]:
     """Returns the values of an instance, without the defaults of fields that an earlier form lacks (09/E-1396)."""
-    values, names = to_json_step(instance), {field.name for field in fields}
+    values = JsonWriter(shows_secrets=True).data(instance) if holds_secret(instance) else to_json_step(instance)
+    names = {field.name for field in fields}
     if values.keys() <= names:
         return dict(values)
     declared, written = record_schema_of(type(instance)).get("properties", {}), json.loads(json_text(values))

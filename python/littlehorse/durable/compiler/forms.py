@@ -29,7 +29,7 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     try:
         forms = _earlier_forms(definition)
     except CompileError:  # the reason may be a default that only these would store
-        return _following_worker(definition, FreezingChoices(follows_worker=True))
+        return _following_worker(definition, FreezingChoices(follows_worker=True, masks_secret_answers=True))
     newest = forms[0]
     has_worker = _has_worker(definition, newest)
     is_spelled = any(callee.call_rules.is_spelled for callee in (definition, *newest.tasks, *newest.children))
@@ -39,6 +39,9 @@ def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
             replaces_decorators=bool(newest.replaced_packages), follows_worker=True, may_stand_alone=not has_worker
         )
         forms.insert(0, _following_worker(definition, choices))
+    if forms[0].asks_for_secrets:  # earlier releases left these answers readable
+        assert forms[0].choices is not None
+        forms.insert(0, apply_passes(definition, replace(forms[0].choices, masks_secret_answers=True)))
     code = None
     for form in reversed(forms):
         assert form.code is not None

@@ -42,6 +42,8 @@ class FreezingChoices:
     has_services: bool = False
     """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
     may_stand_alone: bool = True
+    masks_secret_answers: bool = False
+    """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""
 
 
 @dataclass(frozen=True)

@@ -47,6 +47,7 @@ from littlehorse.durable.compiler.masking.derivation import Derivation, derive
 from littlehorse.durable.compiler.masking.fields import FieldInterpreter
 from littlehorse.durable.compiler.masking.masked_sources import (
     MaskedSources,
+    asks_for_secret,
     find_masked_sources,
     handled_nodes,
     mark_returns,
@@ -134,6 +135,10 @@ class CompiledWorkflow:
     forgotten_awaits: tuple[CompileError, ...] = ()
     """They refuse a new version. Workers still serve one that an earlier release has deployed."""
     warnings: tuple[str, ...] = ()
+    asks_for_secrets: bool = False
+    """Whether the form of one of its user tasks has a secret type."""
+    choices: FreezingChoices | None = None
+    """Those with which it was compiled."""
 
 
 @dataclass(frozen=True)
@@ -178,7 +183,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     interfaces = Interfaces(freezer)
     graph = Graph(definition, analysis.places.all, interfaces)
     freezer.refusals.check()
-    masks = find_masked_sources(definition, graph, analysis.derivation)
+    masks = find_masked_sources(definition, graph, analysis.derivation, choices.masks_secret_answers)
     _require_masked_names(workflow, graph, analysis.derivation)
     shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion)
     interface = _final_interface(workflow, analysis, shortcuts)
@@ -221,6 +226,8 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         replaced_packages=frozenset(freezer.replaced_packages),
         forgotten_awaits=forgotten,
         warnings=tuple(dict.fromkeys(readable_events(graph, masks))),
+        asks_for_secrets=any(map(asks_for_secret, graph.steps)),
+        choices=choices,
     )
 
 

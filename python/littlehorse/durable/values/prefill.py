@@ -8,6 +8,7 @@ from typing import Any
 
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.json_values import json_text, to_json_value
+from littlehorse.values.passing.answers import holds_secret
 from littlehorse.values.readers.json_text import read_json
 from littlehorse.values.readers.schema_values import allows_null, answer_value
 from littlehorse.values.schemas import record_schema_of
@@ -29,6 +30,8 @@ def prefilled_results(form: Any, prefill: Any) -> dict[str, VariableValue]:
         if value is None and not allows_null(fields[name], schema):
             continue
         try:
+            if holds_secret(value if isinstance(prefill, Mapping) else getattr(prefill, name, None)):
+                continue  # the user must not see it, and stars would come back as the answer
             results[name] = answer_value(read_json(json_text(value)), fields[name], schema)
         except (TypeError, ValueError, RecursionError):
             raise TypeError(f"{form.__name__}.{name} cannot be filled in with this {type(value).__name__}") from None

@@ -18,6 +18,7 @@ from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
 from littlehorse.text.definition_names import event_name
 from littlehorse.values.converter import json_text
+from littlehorse.values.passing.answers import with_real_secrets
 from littlehorse.values.passing.contents import form_name
 
 R = TypeVar("R")
@@ -29,7 +30,8 @@ def answer_of(form: object, user: str | None) -> Event:
     """Returns a filled-in form as a run gets it. Raises TypeError."""
     if isinstance(form, (type, dict)):
         raise TypeError(f"An answer is an instance of its form, such as Approval(approved=True), not {form!r}")
-    return Event(form_name(type(form)), VariableValue(json_obj=json_text(form)), user or "", is_answer=True)
+    content = VariableValue(json_obj=json_text(with_real_secrets(form)))
+    return Event(form_name(type(form)), content, user or "", is_answer=True)
 
 
 class WorldRun(Generic[R]):

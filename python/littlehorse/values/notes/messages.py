@@ -100,7 +100,7 @@ class ComputedFields(Enum):
 class JsonWriter:
     """Turns values into JSON data. Numbers that JSON lacks become null or text.
 
-    Only an external task gets a value that `shows_secrets` and `uses_aliases`.
+    Only a value without notes `shows_secrets`, and only one for an external task `uses_aliases`.
     """
 
     def __init__(

@@ -4,6 +4,7 @@
 |---|---|
 | `sending.py` | writes and reads any value with its type notes |
 | `contents.py` | does the same for events and forms, whose senders do not know the annotation |
+| `answers.py` | writes the secrets in the answers to a form |
 | `masked_fields.py` | finds the paths of the fields that the server must mask |
 | `saved_rows.py` | tells a caller which of its database rows a task has saved |
 | `arguments.py` | converts a value to its annotation |
