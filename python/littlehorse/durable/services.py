@@ -160,5 +160,6 @@ def _rebuilt(original: object, cls: type, members: dict[object, object]) -> obje
         return getattr(members["self"], original.__name__, original)
     if cls is partial:
         args = [member for key, member in members.items() if isinstance(key, int)]
-        return cls(*args, **{key: member for key, member in members.items() if isinstance(key, str)})
+        keywords = {key: member for key, member in members.items() if isinstance(key, str)}
+        return partial(cast("Callable[..., object]", args[0]), *args[1:], **keywords)
     return tuple.__new__(cls, members.values()) if issubclass(cls, tuple) else original
