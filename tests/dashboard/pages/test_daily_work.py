@@ -1,6 +1,7 @@
 """An operator finds an order, reads which bug has ended runs, and pauses and purges a queue."""
 
 import inspect
+import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -35,6 +36,11 @@ class Order:
 @task
 def charge(rate: int) -> None:
     pass
+
+
+@task
+def parse(text: str) -> None:
+    json.loads(text)
 
 
 @workflow(searchable="order")
@@ -102,6 +108,21 @@ def test_the_start_page_names_a_bug_by_its_exception_and_line(site: Site, lh_ser
     page = site.open("")
     page.get_by_role("heading", name=f"KeyError at {place(checkout)} has ended 2 runs of checkout since").wait_for()
     page.get_by_role("link", name=f"{place(refund)} in refund").wait_for()
+
+
+def test_the_start_page_names_the_exception_and_line_of_failed_jobs(site: Site, lh_server: Server) -> None:
+    """The line is that of the task, although a library has raised the exception."""
+
+    def fail() -> None:
+        with lh_server.workers(parse):
+            jobs = [site.client.run_task(parse, "") for _ in range(2)]
+            assert {job.wait(SECONDS) for job in jobs} == {"ERROR"}
+
+    with ThreadPoolExecutor(1) as thread:  # the browser has the event loop of this thread
+        thread.submit(fail).result()
+    place = f"test_daily_work.py:{inspect.getsourcelines(parse.function)[1] + 2}"
+    headline = site.open("").get_by_role("heading", name="parse since").inner_text()
+    assert f"JSONDecodeError at {place} has ended 2 jobs of parse since" in headline
 
 
 def test_a_queue_is_paused_purged_and_resumed(site: Site) -> None:

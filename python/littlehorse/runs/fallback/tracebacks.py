@@ -5,14 +5,17 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from itertools import dropwhile
+from pathlib import PureWindowsPath
 from typing import Any
 
 _BEGIN = "Traceback (most recent call last):"
-_FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line \d+')
+_FRAME = re.compile(r'\s*(?:\| +)?File "(?P<file>[^"]+)", line (?P<line>\d+)')
 # Modules that call a task function: this SDK, wherever it is installed, and the threads and event loops of Python.
 _CALLERS = re.compile(
     r"[/\\](?:littlehorse[/\\]worker|(?:site-packages|python)[/\\]littlehorse|asyncio|concurrent[/\\]futures)[/\\]\w+\.py$"
 )
+# Installed packages, Python's own modules, and generated code.
+_LIBRARIES = re.compile(r"[/\\](?:site-packages|dist-packages|lib(?:64)?/python3\.\d{1,2}t?|Lib)[/\\]|^<")
 # The server prepends this text to the error of a task's last attempt. The name of the step already implies it.
 _SERVERS_PREFIX = "Task execution failed: "
 # Pydantic adds this line to each invalid field.
@@ -46,6 +49,20 @@ def exception_class_path(message: str) -> str:
     if not name.replace(".", "_").isidentifier():
         return "builtins.RuntimeError"
     return name if "." in name else f"builtins.{name}"
+
+
+def place_in_task(message: str, task: str) -> str:
+    """Returns where a task has failed, such as `shop.py:42`; nothing if the text has no such frame.
+
+    It is the innermost frame outside libraries. The application may be installed like one, so the file that has a
+    function with the task's name always counts.
+    """
+    lines = own_part(message[max(message.rfind(_BEGIN), 0) :]).splitlines()
+    frames = [frame for line in lines if (frame := _FRAME.match(line))]
+    task_files = {it["file"] for it in frames if it.string.endswith(f", in {task.replace('-', '_')}")}
+    own = [it for it in frames if it["file"] in task_files or not _LIBRARIES.search(it["file"])] or frames
+    # This class of path accepts the separators of any worker's system.
+    return f"{PureWindowsPath(own[-1]['file']).name}:{own[-1]['line']}" if own else ""
 
 
 def in_one_line(text: str) -> str:

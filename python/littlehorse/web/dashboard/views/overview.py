@@ -16,10 +16,21 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.connection.admin.run_outcome_pb2 import OriginalFailure
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, if_permitted, ignoring
-from littlehorse.model import ERROR, EXCEPTION, HALTED, RUNNING, LHStatus, SearchWfRunRequest, WfSpecId
+from littlehorse.model import (
+    ERROR,
+    EXCEPTION,
+    HALTED,
+    RUNNING,
+    LHStatus,
+    ListTaskRunsRequest,
+    SearchWfRunRequest,
+    WfRunId,
+    WfSpecId,
+)
 from littlehorse.runs import failed_handlers
 from littlehorse.runs.calls.statements import Statements
-from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.fallback.names import is_job_workflow, node_title
+from littlehorse.runs.fallback.tracebacks import place_in_task
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.program import Program
 from littlehorse.text.run_ids import run_id_of, run_name
@@ -45,6 +56,8 @@ from littlehorse.web.dashboard.views.tasks import abandoned, paused
 DAYS = 7
 # Maximum number of causes in a list.
 CAUSES_MAX = 50
+# Maximum number of TaskRuns that are read of a job, which gets another one with each rescue.
+_JOB_TASKS_MAX = 100
 _OLDEST = 5
 _RECENT = 8
 # If child runs are among the latest runs, this many are read to find their parents.
@@ -82,6 +95,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         cause = incident.cause
         return cause_row(cause) | {
             "bug": _bug(client, cause),
+            "isJob": is_job_workflow(cause.wf_spec, cause.step),
             "isCurrent": is_current(cause, now),
             "parents": [cause_row(parent) for parent in incident.parents],
             "versions": sorted(versions.get((cause.wf_spec, cause.step), ())),
@@ -110,15 +124,26 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
 
 
 def _bug(client: ServerClient, cause: FailureCount) -> dict[str, str] | None:
-    """Returns the exception and the place of a failure in a workflow's own code; None if a step has failed."""
-    if cause.step != cause.wf_spec:
+    """Returns the exception and the place of a failure in a job or in a workflow's own code; otherwise None."""
+    is_job = is_job_workflow(cause.wf_spec, cause.step)
+    if cause.step != cause.wf_spec and not is_job:
         return None
     run = client.find("GetWfRun", run_id_of(cause.last_run), PERMISSION_DENIED)
     if run is None:
         return None
     original = outcome_of(run).original
-    place = _place_of(original, client.program(run.wf_spec_id))
+    place = _place_in_job(client, run.id) if is_job else _place_of(original, client.program(run.wf_spec_id))
     return {"exception": original.exception.rpartition(".")[2] or original.name, "place": place} if place else None
+
+
+def _place_in_job(client: ServerClient, run_id: WfRunId) -> str:
+    """Returns where the last attempt of a job has raised an exception; nothing if that is unknown."""
+    request = ListTaskRunsRequest(wf_run_id=run_id)
+    tasks = if_permitted(lambda: list(client.results("ListTaskRuns", request, _JOB_TASKS_MAX)), otherwise=None)
+    if not tasks:
+        return ""
+    last = max(tasks, key=lambda task: task.scheduled_at.ToNanoseconds())
+    return place_in_task(last.attempts[-1].error.message, last.task_def_id.name) if last.attempts else ""
 
 
 def _place_of(original: OriginalFailure, program: Program | None) -> str:

@@ -22,7 +22,7 @@ export interface Failures {
   count: number; first: number; last: number; sample: string; acknowledged: { at: number; by: string } | null;
 }
 /** `parents`: the runs that failed only because they waited for these. */
-export interface Incident extends Failures { bug: { exception: string; place: string } | null; isCurrent: boolean; parents: Failures[]; versions: string[] }
+export interface Incident extends Failures { bug: { exception: string; place: string } | null; isJob: boolean; isCurrent: boolean; parents: Failures[]; versions: string[] }
 /** Of the `runs` of a version and later ones, `failed` failed at a step; at least as many, unless `isExact`. */
 export interface VersionShare { version: string; failed: number; runs: number; isExact: boolean }
 

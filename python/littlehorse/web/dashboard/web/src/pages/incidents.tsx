@@ -19,14 +19,16 @@ const PERCENT_RUNS_MIN = 10;
 
 /** Returns the sentence about the main incident: "charge-card has failed in 67 % of checkout runs since version 0.14". */
 export function incidentSentence(main: Incident, { share, failures, known, leftOut }: Now): string {
-  const { bug, step, workflow, count: runs, first } = main;
+  const { bug, isJob, step, workflow, count: runs, first } = main;
   const subject = bug ? `${bug.exception} at ${bug.place} has ended` : `${step || "A step"} has failed in`;
-  if (share) return `${subject} ${shareText(share)} ${workflow} runs since version ${share.version}`;
-  if (leftOut) return `${subject} at least ${count(runs, "run")} of ${workflow}`;
+  const ofTask = bug ? ` of ${step}` : "";
+  const failed = isJob ? count(runs, "job") + ofTask : `${count(runs, "run")} of ${workflow}`;
+  if (share) return `${subject} ${shareText(share)} ${isJob ? `jobs${ofTask}` : `${workflow} runs`} since version ${share.version}`;
+  if (leftOut) return `${subject} at least ${failed}`;
   // The sentence names a step, which may have failed with other causes as well.
   const hasOthers = !bug && [...failures, ...known].some((one) => one !== main && one.workflow === workflow && one.step === step && one.last >= first);
   const since = dayOf(first) === dayOf(Date.now()) ? minuteOf(first) : clock(first);
-  return `${subject} ${hasOthers ? "at least " : ""}${count(runs, "run")} of ${workflow} since ${since}`;
+  return `${subject} ${hasOthers ? "at least " : ""}${failed} since ${since}`;
 }
 
 function shareText({ failed, runs, isExact }: VersionShare): string {
