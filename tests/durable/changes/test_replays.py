@@ -134,6 +134,72 @@ async def test_the_same_call_keeps_its_uuid_and_its_key_behind_a_new_step(compan
     assert (first, len(WORLD.keys["bank"]), WORLD.subjects("mail")) == (second, 1, ["soon"])
 
 
+async def test_an_input_with_an_outdated_default_needs_a_decision(company: Company) -> None:
+    """03/E-3004"""
+    corrected, forced = await failed_runs(company, "return await pay_N(net * RATE)", 2)
+    WORLD.down.add("bank")
+    async with await company.release():
+        explicit = await company.failed_run(net=3)
+    WORLD.down.clear()
+    async with await company.release({"net: int = 1": "net: int = 2"}):
+        with pytest.raises(Conflict, match="default of net has changed"):
+            await corrected.rescue(migrate=True)
+        await corrected.set_variable("net", 2)
+        await corrected.rescue(migrate=True)
+        await forced.rescue(migrate=True, force=True)
+        await explicit.rescue(migrate=True)
+        assert [await result_of(run) for run in (corrected, forced, explicit)] == [380, 190, 570]
+
+
+COLLECTING = """
+results = await asyncio.gather(mail_N("Hi"), pay_N(RATE), return_exceptions=True)
+pass
+return results[1] + 1
+"""
+
+
+@pytest.mark.parametrize("check", ["pass", 'assert isinstance(results[1], int), "a payment has failed"'])
+async def test_a_collected_failure_is_retried_with_the_fix(company: Company, check: str) -> None:
+    """03/E-3004"""
+    [run] = await failed_runs(company, COLLECTING.replace("pass", check))
+    async with await company.release(FIX):
+        await run.rescue(migrate=True)
+        assert await result_of(run) == 120
+    assert (WORLD.subjects("mail"), WORLD.subjects("bank")) == (["Hi"], [190, 119])
+
+
+@pytest.mark.parametrize(("later_work", "result"), [("pass", 119), ('await mail_N("Bye")', 0)])
+async def test_a_fix_that_tolerates_a_collected_failure_retries_or_names_it(
+    company: Company, later_work: str, result: int
+) -> None:
+    """03/E-3004"""
+    [run] = await failed_runs(company, COLLECTING.replace("pass", later_work))
+    async with await company.release(FIX | {"results[1] + 1": "results[1] if isinstance(results[1], int) else 0"}):
+        shown = await company.lh("runs", "rescue", run.id, "--migrate")
+        assert await result_of(run) == result
+    assert ("The caught error of pay" in shown) == (result == 0)
+
+
+async def test_work_after_a_collected_failure_needs_force(company: Company) -> None:
+    """03/E-3004"""
+    [run] = await failed_runs(company, COLLECTING.replace("pass", 'await mail_N("Bye")'))
+    async with await company.release(FIX):
+        with pytest.raises(Conflict, match="has begun mail"):
+            await run.rescue(migrate=True)
+
+
+async def test_the_row_of_a_retried_call_has_its_own_line(company: Company) -> None:
+    [run] = await failed_runs(
+        company, 'await asyncio.gather(mail_N("a"), asyncio.sleep(0.01))\nreturn await pay_N(RATE)'
+    )
+    async with await company.release(FIX):
+        await run.rescue(migrate=True)
+        await result_of(run)
+        shown = await company.lh("runs", "describe", run.id)
+    failed, retried = (row.partition(" line ")[2].split()[0] for row in shown.split("(cents=")[1:])
+    assert retried == failed
+
+
 async def test_a_value_that_was_not_recorded_is_not_paid_twice(company: Company) -> None:
     """03/E-3005"""
     [run] = await failed_runs(company, "return await pay_N(net, secrets.token_hex()) * RATE")

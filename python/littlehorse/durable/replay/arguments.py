@@ -81,13 +81,18 @@ def given_of(inputs: Iterable[ActivationVariable]) -> Arguments:
 
 def without_defaults(arguments: Arguments, called: Definition, kept: Collection[str]) -> Arguments:
     """Removes the arguments that equal the defaults of their parameters, except those named in `kept`."""
-    defaults = {
+    defaults = defaults_of(called, {argument.name for argument in arguments}.difference(kept))
+    return [argument for argument in arguments if defaults.get(argument.name) != canonical(argument.value)]
+
+
+def defaults_of(called: Definition, names: Collection[str]) -> dict[str, str]:
+    """Returns the canonical defaults of these inputs, except those that a worker fills in."""
+    return {
         name: canonical(VariableValue.FromString(converter_for(annotation).write_parameter_variable(default[0])))
         for _, _, name, annotation, *default in called.parameters
         if default and default != [WORKER_DEFAULT]
-        if name not in kept and any(argument.name == name for argument in arguments)
+        if name in names
     }
-    return [argument for argument in arguments if defaults.get(argument.name) != canonical(argument.value)]
 
 
 def canonical(value: VariableValue) -> str:

@@ -27,6 +27,7 @@ from littlehorse.durable.format.nodes import DEADLINE, HANDLE
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.durable.migration.objects import CannotMove
+from littlehorse.durable.replay.arguments import canonical, defaults_of
 from littlehorse.durable.replay.matching import PlayedCall
 from littlehorse.durable.replay.play import Moment, MustBackdate, Play, Script, can_adopt
 from littlehorse.durable.replay.record import WORK, Place, RecordedCall
@@ -52,8 +53,53 @@ class Verdict:
     notes: list[str] = field(default_factory=list)
 
 
+class _FailsAgain(CannotMove):
+    """The new code fails too. It has made the `changed` calls with other arguments, but has got their old errors."""
+
+    def __init__(self, play: Play) -> None:
+        super().__init__(f"It would fail again: {_failure_text(play)}")
+        self.changed = _outdated_failures(play)
+
+
+def _outdated_failures(play: Play) -> set[RecordedCall]:
+    """Returns the calls whose errors a play has got, although it has made them with other arguments."""
+    counterparts = (call.recorded for call in play.calls.values() if call.differs and call.recorded)
+    return {call for call in counterparts if call.error} - play.script.withheld - play.script.skipped
+
+
 def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> Verdict:
     """Returns how a run continues with the new code. Raises CannotMove."""
+    is_rerun = common.request.migration.replay.is_rerun
+    try:
+        verdict = _choose_verdict(common, read_state)
+    except _FailsAgain as refusal:
+        if not refusal.changed or is_rerun:
+            raise
+        # The workflow has collected these errors, and has failed only later.
+        verdict = _choose_verdict(replace(common, collected=refusal.changed), read_state)
+    outdated = _outdated_failures(verdict.play)
+    if outdated and not (is_rerun or verdict.play.script.withheld):
+        with contextlib.suppress(CannotMove):  # the first verdict stands, with the note below
+            retrying = _choose_verdict(replace(common, collected=outdated), read_state)
+            verdict = verdict if retrying.doubts else retrying
+    if kept := sorted(call.target for call in _outdated_failures(verdict.play)):
+        verdict.notes.append(f"The caught error of {_listed(kept)} stays, although the new code has other arguments.")
+    verdict.doubts += _doubts_about_defaults(common)
+    return verdict
+
+
+def _doubts_about_defaults(script: Script) -> Iterator[str]:
+    """Yields the inputs with an outdated default. The record does not show whether the start has omitted them."""
+    corrected = {variable.name for step in script.record.corrections for variable in step.inputs}
+    inputs = {given.name: given for given in script.record.inputs or () if given.name not in corrected}
+    old = defaults_of(script.old.signature, inputs)
+    for name, default in defaults_of(script.new.signature, old).items():
+        # The answer must not depend on a masked value.
+        if default != old[name] and (inputs[name].is_masked or canonical(inputs[name].value) == old[name]):
+            yield f"The default of {name} has changed, but the run keeps its value unless you correct that variable."
+
+
+def _choose_verdict(common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> Verdict:
     refusals = []
     verdict = None
     for search in _searches(common, read_state):
@@ -218,7 +264,7 @@ class _Search:
 
     def _withhold_causes(self) -> None:
         original = self._original
-        causes = self._record.causes | _fatal_calls(original)
+        causes = self._record.causes | _fatal_calls(original) | self.script.collected
         for event, (_, error) in original.handler_errors.items():
             if event in self._replay.held_events:
                 causes |= _recorded(original, failure_data(error)[1])
@@ -261,7 +307,7 @@ class _Search:
                 break
             self._withhold(further)
         if play.failure is not None or play.postponed:
-            raise CannotMove(f"It would fail again: {_failure_text(play)}")
+            raise _FailsAgain(play)
         held = self._replay.held_events
         if held and not self._original.has_ended and all(event in play.paused_messages for event in held):
             raise CannotMove(f"Its handler would fail again: {play.paused_messages[held[0]]}")

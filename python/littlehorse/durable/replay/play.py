@@ -68,6 +68,8 @@ class Script:
     changes: Sequence[StateChange]
     withheld: set[RecordedCall] = field(default_factory=set)
     """The calls whose failures the new code does not get, so that they are retried."""
+    collected: set[RecordedCall] = field(default_factory=set)
+    """The failed calls that count as causes, although the workflow has caught their errors."""
     skipped: set[RecordedCall] = field(default_factory=set)
     """The failed calls that an earlier rescue has skipped."""
     invented: dict[tuple[Place, str], list[float]] = field(default_factory=dict)

@@ -244,6 +244,9 @@ class PythonRun:
         if earlier is not None and earlier[0].parent is not None and not source.is_standalone:
             parent = earlier[0].parent
             branch.calls = earlier[1]
+            # The trace of a replay has moved these calls back to earlier statements.
+            for resumed, own_site in zip(branch.calls, source.sites_of_path(step.call_path), strict=False):
+                resumed.site = own_site
         elif (call := self._move(step, branch, batch)) is None:
             parent = branch.base
         elif branch.is_main and step.thread and call.site is not None:
