@@ -17,6 +17,7 @@ from pydantic import BaseModel, Field
 
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
+from littlehorse.values.classes import is_installed
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.format import notes_of, with_notes
 from tests.durable.values.borders import as_argument, parameter_type
@@ -113,6 +114,7 @@ def _loaded_table() -> None:
     """A name in the table may load its own library."""
     importlib.import_module("littlehorse.integrations.loguru")
     importlib.import_module("importlib.readers")  # with which Python looks for a time zone
+    assert is_installed(BaseModel)  # the first such question reads the records of the installer
 
 
 @pytest.mark.parametrize("annotation", [Any, dict[str, Any], Transfer])
