@@ -87,6 +87,9 @@ impl ScriptScenario {
         let id = self.runs[at].id.clone();
         let before = self.client().wf_run(&id);
         let is_accepted = self.command(operation, &id, kind(Some(id.clone()))).is_ok();
+        if is_accepted && before.as_ref().is_some_and(|run| run.status() == LhStatus::Error) {
+            self.runs[at].repair_times.push(self.shards.now_ms);
+        }
         let is_unchanged = || self.client().wf_run(&id) == before;
         require(is_accepted || is_unchanged(), "a rejected command changes nothing", || operation.to_owned())?;
         Ok(is_accepted)

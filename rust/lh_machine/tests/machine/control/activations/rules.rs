@@ -25,6 +25,8 @@ pub struct RunFacts {
     pub corrections: Vec<(i64, i64)>,
     /// Number of its rescues after tasks have stopped failing.
     pub last_rescues: usize,
+    /// The times of the commands that it has accepted as a failed run. Each withdraws a pending replay (03/E-3001).
+    pub repair_times: Vec<i64>,
     /// The accepted results of its tasks, by their places in the script.
     results: BTreeMap<i64, String>,
     /// Guids of the activations that workers have claimed. Any other one that has succeeded was an early one.
@@ -119,13 +121,19 @@ impl ScriptScenario {
 fn check_activations(run: &RunFacts, activations: &[&pb::TaskRun]) -> Checked {
     for activation in activations {
         let describe = || format!("{activation:?} of {}", run.name());
-        let mut results = activation.attempts.iter().filter_map(|attempt| attempt.result.as_ref());
+        let attempts = activation.attempts.iter().filter(|attempt| !is_withdrawn_replay(run, attempt));
+        let mut results = attempts.filter_map(|attempt| attempt.result.as_ref());
         let is_reported =
             |result: &task_attempt::Result| matches!(result, task_attempt::Result::Error(it) if it.message == "broken");
         require(activation.input_variables.len() == 1, "a request is hidden", describe)?;
         require(results.all(is_reported), "a valid result is accepted and hidden", describe)?;
     }
     Ok(())
+}
+
+fn is_withdrawn_replay(run: &RunFacts, attempt: &pb::TaskAttempt) -> bool {
+    let Some(task_attempt::Result::Error(error)) = &attempt.result else { return false };
+    error.message == "The step was cancelled." && run.repair_times.contains(&milliseconds(attempt.end_time.as_ref()))
 }
 
 /// Checks that no task was started without knowing of a correction (03/E-1111). A retry has the inputs of the first call.
