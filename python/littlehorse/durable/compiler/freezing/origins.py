@@ -133,8 +133,8 @@ class Origins:
     def __init__(self, project: Project, pure_modules: frozenset[str] = PURE_MODULES) -> None:
         self._project = project
         self._pure_modules = pure_modules
-        self._sees_rebinding = not stores_settings.get()
-        """Whether `pay = partial(pay, key=KEY)` counts after `def pay`. The forms of earlier releases ignore it."""
+        self._is_strict = not stores_settings.get()
+        """False in the forms of earlier releases, which ignore a lambda's defaults and a rebound `def`."""
         self._visited: set[tuple[VariableKey, bool]] = set()
 
     def statements(self, variable: Global) -> list[ast.stmt]:
@@ -202,7 +202,7 @@ class Origins:
         is_code = type(variable.value) is ModuleType or self._is_definition(variable)
         if is_code and not is_evaluated:
             assignments = [node for node in self.statements(variable) if isinstance(node, ast.Assign)]
-            rebinding = [node for node in assignments if self._sees_rebinding and isinstance(node.targets[0], ast.Name)]
+            rebinding = [node for node in assignments if self._is_strict and isinstance(node.targets[0], ast.Name)]
             return all(self._is_literal(node, variable.namespace, False) for node in rebinding)
         if not is_code and self.changers(variable):
             return False
@@ -224,7 +224,7 @@ class Origins:
             case ast.Set() | ast.SetComp() if is_evaluated:  # its order differs between processes
                 return False
             case ast.Lambda() if not is_evaluated:
-                return True
+                parts = [(node.args, False)] if self._is_strict else []
             case ast.AsyncFunctionDef():
                 return True
             case ast.FunctionDef():

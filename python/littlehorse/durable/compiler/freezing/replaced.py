@@ -35,7 +35,7 @@ class VerifiedOrigins(Origins):
 
     def __init__(self, project: Project) -> None:
         super().__init__(project, PURE_MODULES | FURTHER_PURE_MODULES)
-        self._sees_rebinding = True
+        self._is_strict = True
         self._selected: dict[VariableKey, bool] = {}
 
     def is_replaced(self, variable: Global) -> bool:
