@@ -115,7 +115,11 @@ def combinations(repository: Path) -> list[Combination]:
     ranges = project["dependencies"] + [line for extra in EXTRAS for line in project["optional-dependencies"][extra]]
     libraries = tuple(library.requirement for library in LIBRARIES.values() if library.distribution)
     of_libraries = partial(
-        Combination, tests=INTEGRATION_TESTS, has_server=True, packages=(*WORKFLOW_PACKAGES, "attrs"), extras=()
+        Combination,
+        tests=INTEGRATION_TESTS,
+        has_server=True,
+        packages=(*WORKFLOW_PACKAGES, "attrs"),
+        extras=("pydantic-ai",),
     )
     return [
         Combination(

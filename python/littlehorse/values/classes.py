@@ -177,7 +177,7 @@ class ValidatedField(Field):
 
 def record_fields(cls: type) -> Mapping[str, Field]:
     """Returns the fields of a dataclass, a model, an attrs class or a named tuple by name; else nothing."""
-    return _record_fields(cls, getattr(cls, "__pydantic_complete__", None) is True)
+    return _record_fields(cls, getattr(cls, "__dict__", {}).get("__pydantic_validator__"))
 
 
 def declared_fields(cls: type) -> Mapping[str, Field]:
@@ -187,7 +187,7 @@ def declared_fields(cls: type) -> Mapping[str, Field]:
 
 def validated_fields(cls: type) -> Mapping[str, ValidatedField]:
     """Returns the fields of a class that `is_validated`, including the `InitVar`s of a dataclass; else nothing."""
-    return _validated_fields(cls, getattr(cls, "__pydantic_complete__", None) is True)
+    return _validated_fields(cls, getattr(cls, "__dict__", {}).get("__pydantic_validator__"))
 
 
 def required_keys(typed_dict: type, hints: Mapping[str, object]) -> list[str]:
@@ -198,8 +198,8 @@ def required_keys(typed_dict: type, hints: Mapping[str, object]) -> list[str]:
 
 
 @functools.lru_cache(maxsize=4096)
-def _record_fields(cls: type, _is_complete: bool) -> Mapping[str, Field]:
-    """Pydantic replaces the fields of a class when it has resolved their annotations, so that is part of the key."""
+def _record_fields(cls: type, _validator: object) -> Mapping[str, Field]:
+    """Pydantic replaces the fields of a class together with its validator, so the validator is part of the key."""
     if is_pydantic_model(cls):
         return validated_fields(cls)
     if is_attrs_class(cls):
@@ -210,7 +210,7 @@ def _record_fields(cls: type, _is_complete: bool) -> Mapping[str, Field]:
 
 
 @functools.lru_cache(maxsize=4096)
-def _validated_fields(cls: type, _is_complete: bool) -> Mapping[str, ValidatedField]:
+def _validated_fields(cls: type, _validator: object) -> Mapping[str, ValidatedField]:
     return {name: _validated_field(name, info) for name, info in getattr(cls, "__pydantic_fields__", {}).items()}
 
 

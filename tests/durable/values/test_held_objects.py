@@ -61,7 +61,8 @@ def test_a_logger_and_the_context_of_structlog(tmp_path: Path) -> None:
     log.info("after")
     """
     module = loaded("import structlog\nlogger = structlog.get_logger()", body, tmp_path)
-    with structlog.testing.capture_logs([structlog.contextvars.merge_contextvars]) as entries:
+    with structlog.testing.capture_logs() as entries:
+        structlog.get_config()["processors"].insert(0, structlog.contextvars.merge_contextvars)
         simulate(module.main, mode=Mode.RELOADED)
     common = {"order": 7, "user": "ada", "log_level": "info"}
     assert entries == [common | {"part": 1, "event": "inside"}, common | {"event": "after"}]

@@ -35,6 +35,8 @@ def find_services(table: UnitTable) -> Iterator[VariableKey]:
 
 def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
     value = variable.value
+    if unit.entry in table.definitions:  # a test may have put a fake into its variable
+        return False
     if code_of(value) is value or type(value) in (bool, int, float, str, bytes, ModuleType) or is_mock(value):
         return False
     if unit.kind not in ("live", "value") or "is_rebound" in unit.stored or is_annotation(value) or is_table(value):
