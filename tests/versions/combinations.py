@@ -87,7 +87,8 @@ INTEGRATION_TESTS = (
     "tests/durable/values/test_rows.py",
 )
 # The first two programs use what the oldest tenacity lacks. There, a run cannot hold the condition of the third.
-OF_NEWER_LIBRARIES = ("judges", "enabled", "(strategy and variable)")
+# Pydantic AI cannot be installed beside the oldest OpenTelemetry.
+OF_NEWER_LIBRARIES = ("judges", "enabled", "(strategy and variable)", "result_of_pydantic_ai")
 
 
 @dataclass(frozen=True)
@@ -119,7 +120,7 @@ def combinations(repository: Path) -> list[Combination]:
         tests=INTEGRATION_TESTS,
         has_server=True,
         packages=(*WORKFLOW_PACKAGES, "attrs"),
-        extras=("pydantic-ai",),
+        extras=(),
     )
     return [
         Combination(
@@ -139,7 +140,7 @@ def combinations(repository: Path) -> list[Combination]:
             pins=tuple(map(lowest, libraries)),
             selection=f"not ({' or '.join(OF_NEWER_LIBRARIES)})",
         ),
-        of_libraries("newest-libraries", pythons[-1], pins=libraries),
+        of_libraries("newest-libraries", pythons[-1], pins=libraries, extras=("pydantic-ai",)),
     ]
 
 
