@@ -50,6 +50,7 @@ FIRST = WfSpecId(name="bill")
 SOURCE = """
 import logging
 import os
+from dataclasses import dataclass
 
 from littlehorse.durable import receive, workflow
 
@@ -58,20 +59,21 @@ log = logging.getLogger("billing")
 def fee(cents: int, rate: int) -> int:
     return cents * rate // 100
 
+@dataclass
 class Tariff:
-    def __init__(self, rate: int) -> None:
-        self.rate = rate
+    rate: int
+    event: str = "paid"
 
     async def total(self, cents: int) -> int:
         return fee(cents, self.rate)
 
-tariff = Tariff(int(os.environ.get("BILLING_RATE", "10")))  # a computed constant, which is stored for its async method
+tariff = Tariff(int(os.environ.get("BILLING_RATE", "10")))  # computed, but stored because the WfSpec needs its event
 
 @workflow
 async def bill() -> int:
     cents = [fee(1000, 1)]
     for _ in range(2):
-        cents.append(await receive("paid", int))
+        cents.append(await receive(tariff.event, int))
         log.info("paid")
     return await tariff.total(sum(cents))
 
@@ -309,7 +311,7 @@ def test_moved_lines_update_the_code_and_it_ends_with_its_version(load: Load) ->
 
 async def test_a_renamed_child_continues_on_the_workers_of_its_parent(load: Load) -> None:
     """04/TW-82"""
-    deploy(load({'await receive("paid", int)': "495"}).parent)
+    deploy(load({"await receive(tariff.event, int)": "495"}).parent)
     async with AsyncClient() as client:
         run = await client.start("parent")
         deploy((renamed := load({"bill(": "invoice("})).parent)
