@@ -11,15 +11,18 @@ import weakref
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 from unittest import mock
 
 import grpc
+import grpc._channel
 import grpc.aio
 import pytest
 
 from littlehorse.client_interceptors import AccessToken, OAuthCredentialsProvider
 from littlehorse.config import LHConfig
+from littlehorse.connection.real_time import protect_deadlines
 from littlehorse.model import LittleHorseStub
 from tests.sdk.test_config import REQUEST, Served, loaded, self_signed
 
@@ -194,3 +197,27 @@ def test_a_given_keepalive_timeout_applies_to_pings() -> None:
     assert "grpc.http2.ping_timeout_ms" not in dict(config._channel_options("localhost:1"))
     config.load({"LHC_GRPC_KEEPALIVE_TIMEOUT_MS": "3000"})
     assert dict(config._channel_options("localhost:1"))["grpc.http2.ping_timeout_ms"] == 3000
+
+
+def test_modules_may_be_imported_while_a_channel_opens(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A garbage collection lets other threads run, even in the middle of `list(sys.modules.items())`."""
+    imported: list[str] = []
+
+    def import_module(phase: str, details: object) -> None:
+        imported.append(f"imported_meanwhile_{len(imported)}")
+        sys.modules[imported[-1]] = ModuleType(imported[-1])
+
+    with monkeypatch.context() as patch:
+        for name in {"time_machine", *(f"library_{number}" for number in range(10_000))} - sys.modules.keys():
+            patch.setitem(sys.modules, name, ModuleType(name))
+        thresholds = gc.get_threshold()
+        gc.set_threshold(100)
+        gc.callbacks.append(import_module)
+        try:
+            protect_deadlines()
+        finally:
+            gc.callbacks.remove(import_module)
+            gc.set_threshold(*thresholds)
+            for name in imported:
+                del sys.modules[name]
+    assert vars(sys.modules["grpc._channel"])["time"] is not sys.modules["time"]

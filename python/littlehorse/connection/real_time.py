@@ -50,6 +50,6 @@ def protect_deadlines() -> None:
     """
     if "freezegun" not in sys.modules and "time_machine" not in sys.modules:
         return
-    for name, module in list(sys.modules.items()):
+    for name, module in sys.modules.copy().items():
         if name.startswith(_WAITING_PACKAGES) and name != __name__ and vars(module).get("time") is time:
             vars(module)["time"] = _real_time

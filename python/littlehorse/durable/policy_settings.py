@@ -41,7 +41,7 @@ def apply_with_settings(apply: Callable[..., object], stored: object, place: Pla
 def with_settings(stored: object, place: Place) -> object:
     """Returns a policy, or a part of one, with the data of the worker's object at a place."""
     module, *path = place
-    renamed = (loaded for name, loaded in list(sys.modules.items()) if stable_module_name(name) == module)
+    renamed = (loaded for name, loaded in sys.modules.copy().items() if stable_module_name(name) == module)
     value: object = sys.modules.get(module) or next(renamed, None)
     for name in path:
         value = inspect.getattr_static(value, name, None)

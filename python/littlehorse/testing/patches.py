@@ -94,7 +94,7 @@ def variables_of_program() -> Iterator[dict[str, Any]]:
     """Yields the variables of each module that belongs to the program or defines a task."""
     libraries = sysconfig.get_path("stdlib"), sysconfig.get_path("purelib")
     modules_of_tasks = {task.__module__ for task in declared()}
-    for module_name, module in list(sys.modules.items()):
+    for module_name, module in sys.modules.copy().items():
         variables = vars(module) if type(module) is type(sys) else {}
         is_library = str(variables.get("__file__") or libraries[0]).startswith(libraries)
         if not module_name.startswith("littlehorse.") and (not is_library or module_name in modules_of_tasks):

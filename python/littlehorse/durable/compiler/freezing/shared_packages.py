@@ -31,7 +31,7 @@ def shared_package_of(value: object, project: Project) -> str | None:
 
 
 def _uses_sdk(package: str) -> bool:
-    modules = [module for name, module in list(sys.modules.items()) if name.partition(".")[0] == package]
+    modules = [module for name, module in sys.modules.copy().items() if name.partition(".")[0] == package]
     return any(_is_of_sdk(value) for module in modules for value in list(getattr(module, "__dict__", {}).values()))
 
 
