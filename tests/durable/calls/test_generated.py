@@ -8,7 +8,12 @@ from tests.durable.calls.comparison import compare
 
 
 @pytest.mark.parametrize(
-    ("seeds", "is_installed"), [(range(25), True), pytest.param(range(25, 125), False, marks=pytest.mark.slow)]
+    ("seeds", "is_installed"),
+    [
+        (range(25), True),
+        pytest.param(range(815, 816), False, id="a setting in a closure equals a literal of the same name"),
+        pytest.param(range(25, 125), False, marks=pytest.mark.slow),
+    ],
 )
 def test_calls_and_settings_are_those_of_python(seeds: range, is_installed: bool, tmp_path: Path) -> None:
     """04/E-3300, E-3301, E-3302, 03/E-3310, E-3311, E-3312, E-3320."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_table
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_atom, is_table
 from littlehorse.durable.compiler.freezing.origins import VariableKey
 from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -43,7 +43,9 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
         if unit is not None and "service" in unit.stored:
             continue
         if isinstance(variable.namespace, Cells):
-            is_choice = variable.namespace.is_configured and unit is not None and unit.data is not None
+            # A setting is stored as a literal if the module happens to assign the same value to the same name.
+            is_value = unit is not None and (unit.data is not None or is_atom(variable.value))
+            is_choice = variable.namespace.is_configured and is_value
         else:
             is_choice = origins.is_replaced(variable) or origins.is_selected(variable)
         if not is_choice:
