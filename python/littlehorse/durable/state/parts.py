@@ -85,7 +85,7 @@ def part_without_row(table: Table, value: Any) -> Row | None:
     """Returns the part for a value that is no scalar: its inline form or its name. Returns None if it needs a row."""
     cls = type(value)
     try:
-        if cls is not type and is_inline(value):
+        if not issubclass(cls, type) and is_inline(value):
             return _inline_form(table, value)
         name = None if cls in _NAMELESS else table.name_of(value)
     except NotStorable:
