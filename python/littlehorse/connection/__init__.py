@@ -8,5 +8,6 @@
 | `proxies`, `loopback` | decide whether a connection goes through a proxy |
 | `openid/` | talks to an OpenID provider, and verifies its tokens |
 | `trace_context` | passes the OpenTelemetry context along with calls and tasks |
+| `debugger` | detects a debugger |
 | `trouble` | explains why a connection failed |
 """

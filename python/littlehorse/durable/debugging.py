@@ -15,11 +15,6 @@ omits_shortcuts: ContextVar[bool] = ContextVar("omits_shortcuts", default=False)
 """Whether the compiler leaves every line to a worker."""
 
 
-def is_debugged() -> bool:
-    """Returns whether a debugger that is built on pydevd, such as debugpy or that of PyCharm, runs this process."""
-    return "pydevd" in sys.modules
-
-
 def is_measured() -> bool:
     """Returns whether coverage.py measures this process."""
     coverage = sys.modules.get("coverage")

@@ -16,6 +16,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
+from littlehorse.connection.debugger import is_debugged
+
 if TYPE_CHECKING:
     from littlehorse.durable.definitions import AnyDefinition
     from littlehorse.durable.deploying.deployment import Deployment
@@ -157,8 +159,7 @@ class Server:
         mapping such as `TASKS` adds plain functions. `lifespan` and `hooks` are those of `Workers`. Like clients, it
         connects to the server of the environment, which the fixture `lh_server` sets; see `redirect_clients`.
         """
-        from littlehorse.durable.debugging import is_debugged  # gRPC is slow to import
-        from littlehorse.testing.patches import following_patches
+        from littlehorse.testing.patches import following_patches  # gRPC is slow to import
         from littlehorse.testing.workers import ReadyWorkers
 
         deployment = self._deploy(definitions)
@@ -174,7 +175,7 @@ class Server:
 
     def _deploy(self, definitions: Iterable[object]) -> Deployment:
         from littlehorse.config import LHConfig
-        from littlehorse.durable.debugging import is_debugged, is_measured, without_shortcuts_if
+        from littlehorse.durable.debugging import is_measured, without_shortcuts_if
         from littlehorse.durable.deploying.deployment import Deployment
         from littlehorse.durable.discovery import with_decorators
         from littlehorse.durable.replacements import record_fakes, task_behind

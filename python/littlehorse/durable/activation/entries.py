@@ -29,10 +29,10 @@ from collections.abc import Mapping
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any, cast
 
+from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable.activation.live import PLACE, LiveVariables, clear_with_original, module_named
 from littlehorse.durable.activation.new_members import add_new_members
-from littlehorse.durable.debugging import is_debugged
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.corrections import CORRECTIONS
 from littlehorse.durable.format.functions import STEP_NAME, StoredFunction

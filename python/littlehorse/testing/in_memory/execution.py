@@ -15,6 +15,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar, cast
 
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.connection.debugger import is_debugged
 from littlehorse.durable.declarations import call_in_world
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.memory.calls import OpenCall, task_inputs_of
@@ -215,7 +216,7 @@ class Executor:
 
 
 def _is_debugging() -> bool:
-    return "pydevd" in sys.modules or isinstance(getattr(sys.gettrace(), "__self__", None), Bdb)
+    return is_debugged() or isinstance(getattr(sys.gettrace(), "__self__", None), Bdb)
 
 
 def _outside_of_loops(function: Callable[[], None]) -> None:

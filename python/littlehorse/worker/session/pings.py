@@ -10,6 +10,7 @@ import contextvars
 from collections.abc import Callable
 
 import littlehorse.worker.settings as settings
+from littlehorse.connection.debugger import is_debugged
 
 _UNANSWERED_MIN = 3
 """Pings without any response after which a connection is replaced. Unlike a time, they stop while a process pauses."""
@@ -36,7 +37,8 @@ class Pings:
     def start(self) -> None:
         """Must be called when a connection has opened."""
         self._answered = self.unanswered = 0
-        self._ping()
+        if not is_debugged():  # a breakpoint would withdraw the polls, and a test's clock would stop waiting
+            self._ping()
 
     def stop(self) -> None:
         """Must be called when it has ended."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
+from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 
 if TYPE_CHECKING:
@@ -40,8 +41,6 @@ class Retirement:
         print(f"lh: Worker process {os.getpid()} is being replaced, because {reason}.", file=sys.stderr, flush=True)
 
     def _reason(self, workers: Workers) -> str:
-        from littlehorse.durable.debugging import is_debugged
-
         names = workers._clogged()
         if names and not is_debugged() and (self.is_in_group or workers._longest_attempt() < _SHORT_TASK_SECONDS):
             return f"calls of {', '.join(names)} hang after their timeouts"

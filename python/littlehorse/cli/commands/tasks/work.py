@@ -40,6 +40,7 @@ from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.parser import whole_number
 from littlehorse.cli.user_code import output_to_stderr, with_user_location, without_exit
+from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.logs import ROOT
 from littlehorse.runs.display.terminal import one_line
@@ -205,7 +206,7 @@ def _work_once(
     retirement: Retirement | None,
 ) -> bool:
     """Runs the present code; returns whether the process must start again."""
-    from littlehorse.durable.debugging import is_debugged, without_shortcuts_if
+    from littlehorse.durable.debugging import without_shortcuts_if
 
     try:
         with (
