@@ -52,13 +52,15 @@ class Scene:
 
         def matches() -> bool:
             self.write()
-            return bool(re.search(pattern, self.status()))
+            status = self.status()
+            print(status)  # for the report of a failure
+            return bool(re.search(pattern, status))
 
         eventually(matches, f"the status has {pattern!r}", 2 * DEADLINE_SECONDS, PAUSE_SECONDS)
 
     def await_recovery(self) -> None:
-        """Waits until the status has no sentence but its summary."""
-        self.await_status(r"\n1 of 3 servers may fail\.\n$")
+        """Waits until the status has no sentence but its summary and the version."""
+        self.await_status(r"\n1 of 3 servers may fail\. Version: \S+( \([^)]*\))?\.\n$")
 
     def metric(self, at: int, name: str) -> float:
         """Returns the largest value of a metric at a server; 0 if it has none."""
