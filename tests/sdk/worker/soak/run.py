@@ -53,6 +53,7 @@ ACTIVE_RUNS = 4
 # Pauses and blocked event loops: short ones, those that end just before a timeout, and those that outlast it.
 STALLS = ((0.3, 1.2), (TIMEOUT_SECONDS - 0.5, TIMEOUT_SECONDS - 0.2), (TIMEOUT_SECONDS + 0.3, TIMEOUT_SECONDS + 1))
 _ENDED = (LHStatus.COMPLETED, LHStatus.ERROR)
+_NOT_FAILED = (TaskStatus.TASK_SCHEDULED, TaskStatus.TASK_RUNNING, TaskStatus.TASK_SUCCESS)
 
 
 @dataclass(frozen=True)
@@ -276,11 +277,16 @@ class WorkerSoak:
     def _find_failures(self) -> None:
         """Only a run without retries may fail: by a timeout, by a lost server, or by the limit of hand-backs."""
         for run in [run for run, status in self._statuses.items() if status == LHStatus.ERROR]:
-            [task] = self._call("ListTaskRuns", ListTaskRunsRequest(wf_run_id=WfRunId(id=run))).results
-            error = task.attempts[-1].error.message
+            listed = self._call("ListTaskRuns", ListTaskRunsRequest(wf_run_id=WfRunId(id=run))).results
+            *overruled, last = sorted(listed, key=lambda task: task.source.task_node.node_run_id.position)
+            # A late word may have continued the run since it failed, with another TaskRun (04/E-2812).
+            assert all(task.status == TaskStatus.TASK_TIMEOUT for task in overruled), overruled
+            has_continued = bool(overruled) and last.status in _NOT_FAILED
+            error = last.attempts[-1].error.message
             is_given_up = "too often" in error or "cancelled, because no server responds" in error
-            if run in self._with_retries or not (task.status == TaskStatus.TASK_TIMEOUT or is_given_up):
-                self._outcome.violations.append(f"{run}: it has failed with {TaskStatus.Name(task.status)} {error}")
+            is_explained = has_continued or is_given_up or last.status == TaskStatus.TASK_TIMEOUT
+            if run in self._with_retries or not is_explained:
+                self._outcome.violations.append(f"{run}: it has failed with {TaskStatus.Name(last.status)} {error}")
 
     def _check(self) -> Outcome:
         outcome = self._outcome
