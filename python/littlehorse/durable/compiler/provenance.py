@@ -100,7 +100,8 @@ def _name_of_code(value: object) -> str | None:
         return (
             f"{stable_module_name(code.__module__)}.{code.__name__}:{code.__code__.co_firstlineno}{_wrappers_of(value)}"
         )
-    return code.__name__ if inspect.isroutine(code) else None
+    # On newer Pythons, a `partial` counts as a routine too, but has no name.
+    return getattr(code, "__name__", None) if inspect.isroutine(code) else None
 
 
 def _wrappers_of(function: object) -> str:
