@@ -17,7 +17,6 @@ from pathlib import Path
 from littlehorse import create_task_def, create_workflow_spec
 from littlehorse.client import AsyncClient, Limit
 from littlehorse.config import LHConfig
-from littlehorse.server.backup.archive_directory import parts_of
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from littlehorse.workflow import Workflow, WorkflowThread
@@ -96,6 +95,8 @@ async def play(folder: Path) -> None:
 
 
 async def _is_archived(archive: Path, moment_ms: int) -> bool:
+    from littlehorse.server.backup.archive_directory import parts_of  # tests of the SDK alone import this module
+
     return any(part.manifest.copies and part.manifest.last_ms >= moment_ms for part in parts_of(archive))
 
 

@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from littlehorse.own_version import COMMIT_FILE, own_commit
 from tests.versions.combinations import Combination, combinations
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -25,9 +26,12 @@ TEST_PACKAGES = (
     "psycopg[binary]",
     "coverage",
     "debugpy",
+    "flask-sqlalchemy",
+    "freezegun",
     "pydantic-settings",
     "sqlmodel",
     "tenacity",
+    "time-machine",
 )
 
 
@@ -47,6 +51,9 @@ def install(combination: Combination, wheels: Path) -> Path:
         *combination.pins,
     ]
     subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages], check=True)
+    # The server's wheel comes from maturin itself, without the backend that adds this file.
+    (package,) = folder.glob("lib/*/site-packages/littlehorse")
+    (package / COMMIT_FILE.name).write_text(own_commit())
     frozen = subprocess.run([*pip, "freeze", "--exclude", "littlehorse-engine"], check=True, stdout=subprocess.PIPE)
     print(" ".join(frozen.stdout.decode().split()), flush=True)
     return folder / "bin"

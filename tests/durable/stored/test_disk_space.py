@@ -6,7 +6,6 @@ import pytest
 
 from bench.peers.programs.business import new_order
 from bench.peers.programs.own_workflows import checkout
-from littlehorse.shard.store import Store, StoreMemory
 from tests.durable.waiting_server import site_at
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
@@ -17,6 +16,8 @@ BYTES_PER_ORDER_MAX = 3_000
 @pytest.mark.slow
 def test_a_finished_order_keeps_at_most_three_kilobytes(tmp_path: Path) -> None:
     """The store is compacted first, because a slower machine flushes more entries that are deleted afterwards."""
+    from littlehorse.shard.store import Store, StoreMemory  # the SDK alone collects this module too
+
     server = ServerProcess(tmp_path, "--shards", "1")
     server.start()
     try:
