@@ -119,6 +119,9 @@ class Journal:
 
         Raises ConversationTooLarge, grpc.RpcError, and RuntimeError if the attempt has ended.
         """
+        await self._context._attempt.write_checkpoint(self._write(log, entries))
+
+    async def _write(self, log: str, entries: tuple[Entry, ...]) -> None:
         async with self._writing:
             notes, self._notes = self._notes, []
             text = json.dumps([*notes, *entries], ensure_ascii=False, separators=(",", ":"))

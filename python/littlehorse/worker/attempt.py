@@ -7,7 +7,7 @@ import enum
 import math
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from contextvars import ContextVar
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Protocol
@@ -125,6 +125,8 @@ class RunningAttempt:
     arguments: Mapping[str, Any] = MappingProxyType({})
     """Those of the function as hooks see them, if a hook or a handler of failures needs them."""
     sent_progress: TaskProgressStream | None = None
+    checkpoint_writes: frozenset[asyncio.Task[None]] = frozenset()
+    """The writes of its checkpoints that no server has answered. They outlast its function (04/E-2802)."""
 
     # ---- its outcome
     output: bytes | None = None
@@ -256,6 +258,29 @@ class RunningAttempt:
         """Returns when a server has confirmed that the attempt may continue, or after its cancellation."""
         if self._watch is not None:
             await self._watch.confirm(self)
+
+    async def write_checkpoint(self, write: Coroutine[object, object, None]) -> None:
+        """Awaits a write, which continues if the function is cancelled: a retry would repeat the checkpoint's work."""
+        if not self.has_own_server:
+            await write
+            return
+
+        async def write_and_confirm() -> None:
+            await write
+            if self.is_overdue():  # the server has not counted its downtime
+                await self.confirm()
+
+        def on_done(task: asyncio.Task[None]) -> None:
+            self.checkpoint_writes -= {task}
+            write.close()  # a task may be cancelled before its first step
+            if not task.cancelled() and (error := task.exception()) is not None:
+                _log.about(self.task).info("a checkpoint was not stored: %s", error)
+
+        task = asyncio.create_task(write_and_confirm())
+        self.checkpoint_writes |= {task}
+        task.add_done_callback(on_done)
+        await asyncio.wait([task])
+        task.result()
 
     def progress(self) -> TaskProgressStream | None:
         """Returns the stream for its progress; None without a connection, as in unit tests of task functions."""

@@ -300,8 +300,13 @@ async def _cancel_when_overdue(attempt: RunningAttempt) -> None:
     if not attempt.has_lease:
         for _ in range(_FIRST_RESPONSE_TURNS):
             await asyncio.sleep(settings.FIRST_LEASE_SECONDS / _FIRST_RESPONSE_TURNS)
-    while (left := attempt.lease_end - time.monotonic()) > 0:  # noqa: ASYNC110  # `confirm` may extend it
-        await asyncio.sleep(min(left, settings.WATCH_MAX_SECONDS))
+    while True:
+        if (left := attempt.lease_end - time.monotonic()) > 0:  # `confirm` may extend it
+            await asyncio.sleep(min(left, settings.WATCH_MAX_SECONDS))
+        elif attempt.is_in_thread and attempt.checkpoint_writes:  # the thread is blocked until a server decides
+            await asyncio.wait(attempt.checkpoint_writes)
+        else:
+            break
     if attempt.has_lease:
         attempt.on_timeout()
     attempt.cancel(Cancellation.ENDED if attempt.has_lease else Cancellation.LOST)

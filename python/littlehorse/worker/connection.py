@@ -192,6 +192,10 @@ class LHConnection:
         """Returns those of them that have not used up their time."""
         return [] if self._dispatcher is None else self._dispatcher.open_attempts()
 
+    def has_pending_attempts(self) -> bool:
+        """See `Dispatcher.pending_attempts`."""
+        return self._dispatcher is not None and bool(self._dispatcher.pending_attempts())
+
     def stuck_functions(self) -> int:
         """Returns the number of functions that continue long after their attempts. May be called from any thread."""
         running = [] if self._dispatcher is None else list(self._dispatcher.running.values())

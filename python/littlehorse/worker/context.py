@@ -227,7 +227,7 @@ class WorkerContext(_Log):
         calls. A retry gets a result that equals the first one; if that is impossible, the first attempt warns. A retry
         raises RuntimeError if it would get other data, or if the order has changed. So does any attempt that the server
         says must end. A result that is too large for the server fails the attempt, without a retry. During an outage of
-        the server, the call waits for as long as the attempt may continue.
+        the server, the call waits, and the worker keeps the result even if the function is cancelled meanwhile.
         """
         annotation = checkpoint_values.return_annotation(callable)
         with self._calls.calling(callable, key) as call:
@@ -243,7 +243,8 @@ class WorkerContext(_Log):
                 self._calls.record_failure(call)
                 raise
             value, kind = checkpoint_values.stored_form(result, annotation, self._scheduled_task)
-            await self._in_worker_loop(self._put(call, value, kind, context.log_output))
+            write = self._put(call, value, kind, context.log_output)
+            await self._in_worker_loop(self._attempt.write_checkpoint(write))
             return result
 
     def checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
@@ -356,12 +357,16 @@ class WorkerContext(_Log):
         return await self._call_server(put)
 
     async def _call_server(self, call: Callable[[LittleHorseAsyncStub, float], Awaitable[T]]) -> T:
-        """Repeats a call, which takes a client and a timeout, until a server responds or the attempt must stop."""
+        """Repeats a call, which takes a client and a timeout, until a server responds.
+
+        Only the write of a checkpoint continues when the attempt must stop.
+        """
         while True:
             clients, timeout = [self._client, *self._attempt.other_clients()], settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
             try:
                 return await first_response(partial(call, each, timeout) for each in clients)
             except grpc.RpcError as error:
-                if error.code() not in UNREACHABLE_CODES or self.cancelled:
+                is_write = asyncio.current_task() in self._attempt.checkpoint_writes
+                if error.code() not in UNREACHABLE_CODES or (not is_write and self.cancelled):
                     raise
             await asyncio.sleep(settings.CHECKPOINT_RETRY_SECONDS)

@@ -258,6 +258,8 @@ class Dispatcher:
         """Returns an attempt whose function was interrupted or never called."""
         self.slots.release()
         report = report_of_cancelled(attempt)
+        if attempt.checkpoint_writes:  # the next attempt must find them
+            await asyncio.wait(attempt.checkpoint_writes)
         if attempt.sent_progress is not None:
             await attempt.sent_progress.flush()
         if report is None:
@@ -301,7 +303,7 @@ class Dispatcher:
 
     async def wait_for_reports(self, ignores_running: bool = False) -> None:
         """Returns when all attempts are reported. Must be called after `drain`."""
-        while len(self._unreported) > (len(self.running) if ignores_running else 0):
+        while self.pending_attempts() if ignores_running else self._unreported:
             self._has_reported.clear()
             await self._has_reported.wait()
 
@@ -324,7 +326,7 @@ class Dispatcher:
 
     async def _wait_for_server(self) -> None:
         """Keeps the last reports of tasks through an outage (04/E-2801). Another worker can repeat an activation."""
-        kept = [attempt for attempt in self._unreported - set(self.running.values()) if not attempt.is_activation]
+        kept = [attempt for attempt in self.pending_attempts() if not attempt.is_activation]
         if not kept or not (seconds := settings.DELIVERY_SECONDS):
             return
         for attempt in kept:
@@ -356,6 +358,11 @@ class Dispatcher:
         """Returns the running attempts that have not used up their time."""
         return [each for each in self.running.values() if not each.has_ended()]
 
+    def pending_attempts(self) -> set[RunningAttempt]:
+        """Returns the attempts that have time left, or a report or a checkpoint that no server has taken."""
+        overrunning = {each for each in self.running.values() if each.has_ended() and not each.checkpoint_writes}
+        return self._unreported - overrunning
+
     def running_task(self, work: object) -> ScheduledTask | None:
         """See `LHConnection.running_task`."""
         attempt = self.running.get(work)  # type: ignore[call-overload]
@@ -375,9 +382,12 @@ class Dispatcher:
             spawned.cancel()
         self.claims.release(self._servers)
         for attempt in self._unreported:
+            for write in attempt.checkpoint_writes:
+                write.cancel()
             if attempt.is_apart:
                 end_apart(attempt)
-            if attempt.has_begun and not attempt.is_activation and (attempt.output, attempt.report) != (None, None):
+            has_result = attempt.checkpoint_writes or (attempt.output, attempt.report) != (None, None)
+            if attempt.has_begun and not attempt.is_activation and has_result:
                 undelivered_counts[self._task.task_name] += 1
                 _log.about(attempt.task).error("the function has ended, but no server has confirmed its result")
         if self._heartbeats is not None:

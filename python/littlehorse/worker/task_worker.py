@@ -181,6 +181,9 @@ class LHTaskWorker:
     def _open_attempts(self) -> list[RunningAttempt]:
         return [attempt for connection in self._connection_tasks.values() for attempt in connection.open_attempts()]
 
+    def _has_pending_attempts(self) -> bool:
+        return any(connection.has_pending_attempts() for connection in self._connection_tasks.values())
+
     def _stop_connections(self) -> None:
         self._wake_up.set()
         for connection in self._connections.values():

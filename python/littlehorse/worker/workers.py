@@ -310,11 +310,11 @@ class Workers:
         return max((time.monotonic() - attempt.received for attempt in attempts), default=0)
 
     async def _retire(self) -> None:
-        """Takes no more tasks, and returns when the present ones have ended or timed out. None is cancelled."""
+        """Takes no more tasks, and returns when the present ones are reported or have timed out. None is cancelled."""
         for worker in self._all:
             worker._retire()
         await asyncio.sleep(settings.HALF_CLOSE_GRACE_SECONDS)  # tasks that are claimed still arrive
-        while any(worker._open_attempts() for worker in self._all):  # noqa: ASYNC110  # they also end by the clock
+        while any(worker._has_pending_attempts() for worker in self._all):  # noqa: ASYNC110  # the clock ends some
             await asyncio.sleep(settings.WATCH_INTERVAL_SECONDS)
 
     def load(self) -> dict[str, FunctionLoad]:

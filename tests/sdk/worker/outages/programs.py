@@ -7,7 +7,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from littlehorse.durable import each, on, receive, task, until, workflow
+from littlehorse.durable import CONTEXT, each, on, receive, task, until, workflow
+from littlehorse.worker import WorkerContext
 
 
 class Declined(Exception):
@@ -49,6 +50,19 @@ async def in_loop(path: str) -> str:
     while not order(path):  # noqa: ASYNC110
         await asyncio.sleep(0.02)
     return order(path)
+
+
+@task
+def checkpoint_in_thread(path: str, context: WorkerContext = CONTEXT) -> str:
+    receipt = context.checkpoint(lambda _: hold(path))
+    return "cancelled" if context.cancelled else receipt
+
+
+@task(retries=1)
+async def checkpoints_in_loop(path: str, context: WorkerContext = CONTEXT) -> str:
+    """The second checkpoint waits for the write of the first."""
+    calls = [context.execute_and_checkpoint(lambda _: asyncio.to_thread(hold, path), key) for key in "ab"]
+    return " ".join(await asyncio.gather(*calls))
 
 
 @task(timeout=600)

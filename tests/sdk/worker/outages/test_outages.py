@@ -84,6 +84,29 @@ async def test_functions_continue_while_the_server_is_down(site: Site, tmp_path:
         await until(lambda: workers.health().healthy, "the worker is ready")
 
 
+@pytest.mark.parametrize(
+    ("function", "checkpoints"),
+    [(programs.checkpoint_in_thread, 1), (programs.checkpoints_in_loop, 2)],
+    ids=["thread", "loop"],
+)
+async def test_a_finished_checkpoint_outlasts_an_outage(
+    site: Site, tmp_path: Path, function: Any, checkpoints: int
+) -> None:
+    """04/E-2802: the thread continues afterwards. The async function is cancelled, and its retry repeats nothing."""
+    timeout = 8
+    async with Workers([function]) as workers:
+        await workers.ready()
+        run = site.client.task(function, timeout=timeout)(str(path := tmp_path / "calls"))
+        await until(lambda: len(process_ids(path)) == checkpoints, "the checkpoints have begun")
+        site.crash()
+        release(path)
+        await asyncio.to_thread(outlast, timeout)
+        await asyncio.to_thread(site.start)
+        result = await asyncio.to_thread(site.client.run_by_id(run.id).result, timeout=SECONDS)
+    assert result.split() == ["done"] * checkpoints
+    assert len(process_ids(path)) == checkpoints
+
+
 async def test_a_worker_that_was_taken_for_dead_settles_everything(site: Site, tmp_path: Path) -> None:
     """04/E-2821, E-2810: three functions finish while it is cut off, and a fourth task has never reached it."""
     async with Workers(KINDS, in_processes=["in-process"]) as workers:

@@ -112,6 +112,41 @@ def test_a_process_is_recycled_without_cancelling_a_task(tmp_path: Path, option:
         eventually(lambda: has_ended(old), "the old process has ended", SECONDS)
 
 
+@pytest.mark.slow
+def test_a_recycled_process_keeps_its_result_through_any_outage(site: Site, tmp_path: Path) -> None:
+    """09/E-2840: nobody has stopped it, so the limit of 04/E-2801 does not apply."""
+    source = program(tmp_path, DELIVERY_SECONDS=0.1, HAND_BACK_SECONDS=0.1)
+    with lh_work(tmp_path, source, "--max-tasks=1", "--drain=0.1") as work:
+        run = site.client.run_task(programs.in_thread, str(path := tmp_path / "calls"))
+        old = begun(path)
+        site.crash()
+        release(path)
+        work.wait_for("is being replaced")
+        outlast(10)
+        site.start()
+        assert site.client.run_by_id(run.id).result(timeout=SECONDS) == "done"
+        eventually(lambda: has_ended(old), "the old process has ended", SECONDS)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lh_server")
+def test_a_process_works_until_its_successor_may_start(tmp_path: Path) -> None:
+    """09/E-2840: the first process has the only place for retiring ones."""
+    with lh_work(tmp_path, program(tmp_path), "--max-tasks=1") as work, Client() as client:
+        paths = [tmp_path / "first", tmp_path / "second"]
+        for number, path in enumerate(paths, 1):
+            work.wait_for("Working on", times=number)
+            client.task(programs.in_loop, timeout=3600)(str(path))
+            begun(path)
+            client.run_task(programs.process_id).result(timeout=SECONDS)
+            work.wait_for("is being replaced", times=number)
+        outlast(1)
+        assert client.run_task(programs.process_id).result(timeout=SECONDS) == begun(paths[1])
+        release(paths[0])
+        work.wait_for("Working on", times=3)
+        release(paths[1])
+
+
 @pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize(("send", "options"), [(os.kill, ()), (os.killpg, ("--processes=1",))], ids=["one", "group"])
 def test_a_hangup_drains(tmp_path: Path, send: Callable[[int, int], None], options: tuple[str, ...]) -> None:

@@ -88,8 +88,13 @@ class ProcessFiles:
 
     @property
     def retiring(self) -> Path:
-        """Exists once it takes no more tasks and wants to be replaced."""
+        """Exists once it wants to be replaced."""
         return self.url.with_suffix(".retiring")
+
+    @property
+    def replaced(self) -> Path:
+        """Exists once the supervisor has given its place to a successor."""
+        return self.url.with_suffix(".replaced")
 
     def add_worker(self, number: int) -> None:
         """Appends to `workers`."""
@@ -102,7 +107,7 @@ class ProcessFiles:
 
     def remove(self) -> None:
         """Deletes the files."""
-        for path in (self.url, self.workers, self.retiring):
+        for path in (self.url, self.workers, self.retiring, self.replaced):
             path.unlink(missing_ok=True)
 
 
@@ -136,11 +141,14 @@ class OwnStatus:
             os.utime(files.url)
 
     def on_retiring(self) -> None:
-        """Must be called when they stop so that another process takes their place."""
-        self._is_stopping = True
+        """Must be called when another process should take their place."""
         if self._files is not None:
             with contextlib.suppress(FileNotFoundError):  # the process is then replaced after its end
                 self._files.retiring.touch()
+
+    def awaits_successor(self) -> bool:
+        """Returns whether this process has a place in a group that no other has taken."""
+        return self._files is not None and not self._files.replaced.exists()
 
     def on_stopping(self) -> None:
         """Must be called when they begin to stop. A restart would then only cut their last tasks short."""

@@ -118,6 +118,7 @@ class ProcessGroup:
         # While the limit is reached, a process keeps its place until it ends, so that memory stays bounded.
         may_leave = code is not None or len(self._retiring) < len(self._members)
         if may_leave and member not in self._retiring and member.files.retiring.exists():
+            member.files.replaced.touch()
             self._retiring.append(member)
             self._members[member.number - 1] = self._new_member(member.number)
         if code is None:

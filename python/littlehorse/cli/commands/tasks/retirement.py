@@ -15,6 +15,7 @@ from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 
 if TYPE_CHECKING:
+    from littlehorse.cli.commands.tasks.probes import OwnStatus
     from littlehorse.worker import Workers
 
 _CHECK_SECONDS = 0.25
@@ -39,6 +40,11 @@ class Retirement:
         while not (reason := self._reason(workers)):  # noqa: ASYNC110  # nothing announces that memory has grown
             await asyncio.sleep(_CHECK_SECONDS)
         print(f"lh: Worker process {os.getpid()} is being replaced, because {reason}.", file=sys.stderr, flush=True)
+
+    async def wait_until_dispensable(self, workers: Workers, status: OwnStatus) -> None:
+        """Returns when the process has a successor or is idle. Otherwise a long task would stop all other work."""
+        while status.awaits_successor() and workers._longest_attempt():  # noqa: ASYNC110
+            await asyncio.sleep(_CHECK_SECONDS)
 
     def _reason(self, workers: Workers) -> str:
         names = workers._clogged()

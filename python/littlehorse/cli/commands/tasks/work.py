@@ -425,6 +425,8 @@ async def _work(
 async def _retire_when_due(workers: Workers, retirement: Retirement, status: OwnStatus) -> None:
     await retirement.wait_until_due(workers)
     status.on_retiring()
+    await retirement.wait_until_dispensable(workers, status)
+    status.on_stopping()
     await workers._retire()
 
 
