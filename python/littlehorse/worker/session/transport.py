@@ -145,7 +145,7 @@ class Transport:
         """Opens a new stream whenever the polls were withdrawn: on request, or while this process was paused."""
         if self._session_stream_number:  # a server that was frozen may have claimed tasks for the last stream just now
             self._claims.settle_soon()
-            await self._claims.wait_for_old_results()
+        await self._claims.wait_for_old_results()
         number = 0
         while session.is_open and not self._is_stopping:
             stream = SessionStream(

@@ -15,6 +15,7 @@ import pytest
 
 import littlehorse.worker
 from littlehorse.client import AsyncClient
+from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.model import ReportTaskRun, TaskStatus
 from littlehorse.worker import Workers
@@ -149,6 +150,26 @@ async def test_workers_that_were_cut_off_together_repeat_nothing(
             site.relay.refuses = False
             await expect_completed_once(site, {path: run.id})
     assert attempts(run)[-1].task_worker_id == "late report"
+
+
+@pytest.mark.slow
+async def test_a_new_connection_lets_old_results_precede_it(
+    site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """04/E-2832: a worker that returns may find a new leader. Here, a second worker with its configuration connects."""
+    monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_RETRIES_INTERVAL_SECONDS", 9)
+    with LHConfig() as config:
+        async with Workers([programs.in_thread], config=config) as workers:
+            await workers.ready()
+            run = site.client.task(programs.in_thread, retries=1, timeout=3600)(str(path := tmp_path / "calls"))
+            await until(lambda: process_ids(path), "the task has begun")
+            site.relay.refuses = True
+            site.relay.reset()
+            release(path)
+            await asyncio.to_thread(outlast, 11)
+            site.relay.refuses = False
+            async with Workers([programs.in_thread], config=config):
+                await expect_completed_once(site, {path: run.id})
 
 
 @pytest.mark.usefixtures("transport")
