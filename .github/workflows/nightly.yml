@@ -16,7 +16,7 @@ env:
 jobs:
   rest:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:

@@ -174,7 +174,6 @@ async def test_an_open_run_keeps_its_helpers_and_constants(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 async def test_a_worker_loads_each_of_50_open_versions_once(load: Load, monkeypatch: pytest.MonkeyPatch) -> None:
     """An activation then costs the same with many versions as with few."""
     loaded: list[str] = []
