@@ -126,8 +126,8 @@ PREFETCH_TASKS: int = 56
 PREFETCH_TASK_SECONDS: float = 0.002
 """Average duration below which tasks count as very short: about the round trip of a report and a poll."""
 
-PREFETCH_RATE_MIN: float = 300
-"""Tasks per second from which a worker polls in advance. The default concurrency is enough for fewer."""
+PREFETCH_RATE_MIN: float = 40
+"""Tasks per second from which a function polls in advance. It is low, because all functions share one processor."""
 
 PREFETCH_TIMEOUT_MIN: float = 25
 """Timeout of its tasks from which a worker polls in advance, in seconds. Their wait in the worker counts towards it."""
