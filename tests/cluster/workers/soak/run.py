@@ -328,7 +328,7 @@ class _Soak:
         """Moves half of the runs of a shard to a new one, or later only its leader."""
         servers, shard = self._servers, self._some_shard()
         if servers.run_shards < SHARDS_MAX:
-            servers.command(servers.servers[0], "split", shard)
+            eventually(lambda: self._try_split(shard), "the previous split has ended", STUCK_SECONDS, pause=0.5)
             servers.request_shards(servers.run_shards + 1)
             servers.wait_for_voters()
             return
@@ -337,6 +337,16 @@ class _Soak:
             servers.call_admin(
                 servers.servers[leader], "TransferShard", shard=shard, to=servers.number((leader + 1) % 3)
             )
+
+    def _try_split(self, shard: str) -> bool:
+        """Returns False if the runs of the previous split are still moving."""
+        try:
+            self._servers.command(self._servers.servers[0], "split", shard)
+        except AssertionError as refusal:
+            if "Runs are moving to another shard" not in str(refusal):
+                raise
+            return False
+        return True
 
     def _replace_worker(self, number: signal.Signals) -> None:
         worker = self._workers.pop(self._rng.randrange(WORKERS))
