@@ -22,6 +22,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -125,7 +126,6 @@ class _Soak:
             "restarted worker": lambda: self._replace_worker(signal.SIGTERM),
         }
         self._is_cut_off = False
-        self._downtime_seconds = 0
         self._open_orders: set[str] = set()
         self._failed_orders: set[str] = set()
         if plan.outages:
@@ -195,21 +195,13 @@ class _Soak:
                 order = f"order-{customer}-{number}"
                 self._open_orders.add(order)
                 try:
-                    steps = self._await_order(client, order)
+                    steps = eventually(partial(self._attempt_order, client, order), f"{order} ends", STUCK_SECONDS)
                 except ClientError as error:
                     steps = [str(error)]
                 if steps != ledger.STEPS:
                     self._outcome.violations.append(f"{order} has ended with {steps}")
                 self._orders.append(order)
                 self._open_orders.remove(order)
-
-    def _await_order(self, client: Client, order: str) -> list[str]:
-        """Returns the result of an order. It may meet several long outages, whose planned lengths do not count."""
-        deadline = time.monotonic() - self._downtime_seconds + STUCK_SECONDS
-        while (steps := self._attempt_order(client, order)) is None:
-            assert time.monotonic() - self._downtime_seconds < deadline, f"within {STUCK_SECONDS} s: {order} ends"
-            time.sleep(0.1)
-        return steps
 
     def _attempt_order(self, client: Client, order: str) -> list[str] | None:
         """Returns the result of an order; None if there is none yet. Its keys make it safe to repeat."""
@@ -278,7 +270,8 @@ class _Soak:
     def _kill_servers_for_long(self) -> None:
         for server in self._servers.servers:
             server.kill()
-        self._restore_servers_after(BEYOND_TIMEOUTS_SECONDS)
+        time.sleep(BEYOND_TIMEOUTS_SECONDS)
+        self._restore_servers()
 
     def _stop_everything(self) -> None:
         """Stops servers and workers at the same moment. Nothing kills the workers."""
@@ -288,7 +281,8 @@ class _Soak:
             assert set(threads.map(lambda server: server.terminate(), self._servers.servers)) == {0}
         self._stopped_workers += self._workers
         self._workers = []
-        self._restore_servers_after(self._rng.choice([BEYOND_HEARTBEATS_SECONDS, BEYOND_TIMEOUTS_SECONDS]))
+        time.sleep(self._rng.choice([BEYOND_HEARTBEATS_SECONDS, BEYOND_TIMEOUTS_SECONDS]))
+        self._restore_servers()
         for _ in range(WORKERS):
             self._start_worker()
 
@@ -314,11 +308,6 @@ class _Soak:
             relay.refuses = False
         self._finish_open_orders()
         self._is_cut_off = False
-
-    def _restore_servers_after(self, seconds: int) -> None:
-        self._downtime_seconds += seconds
-        time.sleep(seconds)
-        self._restore_servers()
 
     def _restore_servers(self) -> None:
         self._servers.start_all()
