@@ -81,7 +81,11 @@ release-pgo: $(PROFILE) ## the same, optimised by a profile as well: a tenth fas
 	@touch $(STAMPS)/quick $(STAMPS)/release
 
 wheel: $(PROFILE) ## build a wheel with the server in dist/, optimised by a profile; manylinux on Linux
-	@$(BY_PROFILE) $(PORTABLE) $(WHEEL) --wheel-dir dist .
+	@rm -rf target/pgo/unchecked
+	@$(BY_PROFILE) $(PORTABLE) $(WHEEL) --wheel-dir target/pgo/unchecked .
+	@$(PY) -m tools.pgo $(PROFILE) target/pgo/unchecked/*.whl
+	@mkdir -p dist
+	@mv -v target/pgo/unchecked/*.whl dist/
 
 wheel-plain: $(STAMPS)/prerequisites ## the same without a profile: a tenth slower, but it builds everything once
 	@$(PORTABLE) $(WHEEL) --wheel-dir dist .

@@ -3,7 +3,7 @@
 `make release-pgo` and `make wheel` run it: `python -m tools.pgo PROFILE`. It builds the extension with counters, runs a
 server, a Python worker and a client with it in a copy of the package, and merges what the counters have written. The
 package itself is not changed.
-`python -m tools.pgo PROFILE LIBRARY` checks that the profile belongs to a build.
+`python -m tools.pgo PROFILE BUILD` checks that the profile belongs to a build, which is a library or a wheel.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import sysconfig
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from zipfile import ZipFile
 
 from bench.driver import drive
 from bench.peers.python import application_on
@@ -58,6 +59,14 @@ def require_same_symbols(profile: bytes, library: bytes) -> None:
     known = present.intersection(CORE_SYMBOL.findall(profile))
     if 2 * len(known) <= len(present):
         raise PgoError(f"the profile has only {len(known)} of the {len(present)} functions of lh_core in the extension")
+
+
+def read_extension(build: Path) -> bytes:
+    """Returns the content of a library, or of the extension in a wheel."""
+    if build.suffix != ".whl":
+        return build.read_bytes()
+    with ZipFile(build) as wheel:
+        return wheel.read("littlehorse/_core.abi3.so")
 
 
 def main(profile: Path) -> None:
@@ -133,7 +142,7 @@ def _output(*command: str) -> str:
 if __name__ == "__main__":
     try:
         if len(sys.argv) > 2:
-            require_same_symbols(Path(sys.argv[1]).read_bytes(), Path(sys.argv[2]).read_bytes())
+            require_same_symbols(Path(sys.argv[1]).read_bytes(), read_extension(Path(sys.argv[2])))
         else:
             main(Path(sys.argv[1]).absolute())
     except PgoError as failure:
