@@ -1,11 +1,25 @@
 """Tests the checks of tools/pgo.py."""
 
+import os
+import subprocess
+from pathlib import Path
+from zipfile import ZipFile
+
 import pytest
 
-from tools.pgo import PgoError, llvm_version, require_same_llvm, require_same_symbols
+from tools.backend import engine_backend
+from tools.pgo import PgoError, llvm_version, read_extension, require_same_llvm, require_same_symbols
 
 RUSTC = "rustc 1.95.0 (59807616e 2026-04-14)\nhost: x86_64-unknown-linux-gnu\nLLVM version: 22.1.2\n"
 PROFDATA = "LLVM (http://llvm.org/):\n  LLVM version 22.1.8\n  Optimized build with assertions.\n"
+MANIFEST = """
+[package]
+name = "lh_core"
+edition = "2024"
+
+[profile.release]
+debug = "line-tables-only"
+"""
 
 
 def test_versions_of_llvm() -> None:
@@ -31,3 +45,29 @@ def test_a_profile_with_other_symbols_is_refused() -> None:
     require_same_symbols(symbols(b"a"), symbols(b"a"))
     with pytest.raises(PgoError, match="only 0 of the 2 functions"):
         require_same_symbols(symbols(b"a"), symbols(b"b"))
+
+
+def test_a_wheel_has_the_symbols_of_its_profile_and_no_line_numbers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Cargo builds a small program twice: with the manifest's settings, as for profiling, and with the backend's."""
+    (tmp_path / "Cargo.toml").write_text(MANIFEST)
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src" / "main.rs").write_text("fn main() { println!(); }")
+    profile = tmp_path / "empty.profdata"
+    profile.touch()
+
+    def build() -> bytes:
+        command = ["cargo", "build", "--release", "--target-dir", "target"]
+        subprocess.run(command, cwd=tmp_path, env=os.environ, check=True)
+        return (tmp_path / "target" / "release" / "lh_core").read_bytes()
+
+    profiled = build()
+    monkeypatch.setattr(os, "environ", os.environ | {"RUSTFLAGS": f"-Cprofile-use={profile}"})
+    engine_backend._omit_line_numbers()
+    with ZipFile(tmp_path / "engine.whl", "w") as wheel:
+        wheel.writestr("littlehorse/_core.abi3.so", build())
+    packaged = read_extension(tmp_path / "engine.whl")
+
+    require_same_symbols(profiled, packaged)
+    assert len(packaged) < len(profiled) / 2
