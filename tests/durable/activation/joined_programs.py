@@ -153,3 +153,14 @@ def edited(name: str) -> tuple[Any, Any]:
         return -sum(found)
 
     return workflow(name=name)(before), workflow(name=name)(after)
+
+
+@workflow
+async def cleaned_up(count: int) -> None:
+    """A cancellation reaches the `gather`, but not the task that the cleanup awaits."""
+    spared = asyncio.create_task(square(-1))
+    try:
+        await asyncio.gather(*(square(number) for number in range(count)))
+    finally:
+        await spared
+        await square(-2)

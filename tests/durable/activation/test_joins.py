@@ -126,6 +126,24 @@ def test_a_cancellation_stops_the_calls_that_the_server_has_begun(site: Site) ->
     assert (sorted(BEGUN), sorted(DONE)) == (list(range(GATE + LANES)), list(range(GATE)))
 
 
+@pytest.mark.parametrize(
+    ("name", "expected"), [("gathered", []), ("grouped", []), ("pooled", []), ("cleaned_up", [-1, -2])]
+)
+def test_cancelling_a_stopped_run_begins_no_cancelled_call(site: Site, name: str, expected: list[int]) -> None:
+    """03/E-2905: the cancellation ends the stop, while workers are waiting for tasks."""
+    queue = site.client.queue("square")
+    queue.pause()
+    try:
+        run = site.client.start(getattr(programs, name), COUNT)
+        until(lambda: len(task_runs(site, run)) > LANES)
+        run.stop()
+    finally:
+        queue.resume()
+    run.cancel()
+    assert run.wait(SECONDS) == "EXCEPTION"
+    assert expected == BEGUN
+
+
 def test_a_stopped_run_is_not_fed(site: Site) -> None:
     """03/E-2701"""
     run = held_at_gate(site, programs.pooled, COUNT)

@@ -122,6 +122,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     changed |= interrupt::start_pending(run, context);
     changed |= handler::start_pending(run, context);
     changed |= activation::resumption::resume_together(run, context);
+    activation::held_tasks::update(run, context);
     let mut exclusive = exclusive_thread(run, run.wf_run.thread_runs.iter(), context);
     run.cursor = 0;
     while run.cursor < run.wf_run.thread_runs.len() {

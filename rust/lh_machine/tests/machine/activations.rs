@@ -328,6 +328,24 @@ fn a_cancelled_run_cleans_up() {
     assert_eq!((world.claim(TASK), world.status()), (None, LhStatus::Exception));
 }
 
+/// 03/E-2905
+#[test]
+fn no_task_of_a_branch_begins_between_a_cancellation_and_its_activation() {
+    let mut world = ScriptWorld::start("undo( gather( task | task | task ) else task )");
+    world.activate();
+    let begun = world.claim(TASK).unwrap();
+    world.command(Kind::CancelWfRun(internal::CancelWfRun { wf_run_id: Some(id()), ..Default::default() })).unwrap();
+    assert_eq!(world.claim(TASK), None);
+    world.restart();
+    world.succeed(&begun);
+    assert_eq!(world.claim(TASK), None);
+    while world.activate().is_some() {}
+    let cleanup = world.claim(TASK).unwrap();
+    world.succeed(&cleanup);
+    world.activate();
+    assert_eq!((world.claim(TASK), world.status()), (None, LhStatus::Exception));
+}
+
 /// 03/E-1120, E-1121: a repeated part is ignored, and only a running attempt gets rows.
 #[test]
 fn large_rows_are_staged_and_read_in_pages() {

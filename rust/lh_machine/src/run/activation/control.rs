@@ -59,7 +59,7 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-fn is_shielded(run: &Run, thread: i32) -> bool {
+pub(super) fn is_shielded(run: &Run, thread: i32) -> bool {
     branch(run, thread).and_then(|it| it.step.as_ref()).is_some_and(|step| step.is_shielded)
 }
 
@@ -72,12 +72,17 @@ pub fn shielded_children(run: &Run) -> impl Iterator<Item = &pb::WfRunId> {
     })
 }
 
+/// Returns whether the cancellation of the run is still in the inbox.
+pub(super) fn has_undelivered_cancellation(run: &Run) -> bool {
+    let Some(activations) = run.history.activations.as_deref() else { return false };
+    let mut newest_first = activations.inbox.iter().rev().filter_map(|pending| pending.outcome.as_ref());
+    newest_first.any(|outcome| outcome.kind() == Kind::RunCancelled)
+}
+
 /// Returns whether the workflow function has returned before the cancellation was raised in it (03/E-2902).
 pub fn has_returned_first(run: &Run) -> bool {
-    let Some(activations) = run.history.activations.as_deref() else { return false };
-    let mut undelivered = activations.inbox.iter().filter_map(|pending| pending.outcome.as_ref());
     branch(run, 0).and_then(|main| main.step.as_ref()).is_some_and(|step| step.precedes_cancellation)
-        || undelivered.any(|outcome| outcome.kind() == Kind::RunCancelled)
+        || has_undelivered_cancellation(run)
         || is_in_shortcut(run) && shortcuts::has_postponed_cancellation(run)
 }
 

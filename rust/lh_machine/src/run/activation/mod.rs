@@ -11,7 +11,7 @@
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `forced` rescues a run that has reacted to its failure ·
-//! `joins` waits for a whole `gather`, and feeds an `each` ·
+//! `joins` waits for a whole `gather`, and feeds an `each` · `held_tasks` pauses tasks during a cancellation ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
 //! `replay` has a worker execute a fix against the recorded steps ·
@@ -26,6 +26,7 @@ pub mod control;
 pub mod early;
 pub(crate) mod failed_handlers;
 pub mod forced;
+pub(super) mod held_tasks;
 pub(super) mod joins;
 pub(crate) mod later_nodes;
 pub mod migration;
@@ -166,6 +167,11 @@ fn is_last(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(node_type(run, node_ref), Some(NodeType::Exit(_))) || has_mark(run, node_ref, extensions::RENEWING)
 }
 
+/// Returns whether the workflow function has ended. After a rescue, thread 0 is idle at the node at which it had failed.
+fn is_ending(run: &Run) -> bool {
+    run.current_node_ref(0).is_some_and(|main| is_last(run, main)) && branch(run, 0).is_some_and(|it| !it.is_idle)
+}
+
 /// Returns whether a NodeRun only shows where its branch waits for other branches.
 fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(node_type(run, node_ref), Some(NodeType::WaitForCondition(_)))
@@ -178,14 +184,13 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
         return has_changed;
     }
     let Some(activations) = run.history.activations.as_deref() else { return false };
-    let Some(main) = run.thread(0).filter(|main| main.status() == LhStatus::Running) else { return false };
-    let main = NodeRunRef::current(main);
+    if run.thread(0).is_none_or(|main| main.status() != LhStatus::Running) {
+        return false;
+    }
     if activations.failure.is_some() {
         return commit::fail_run(run, context);
     }
-    // After a rescue, thread 0 is idle at the node at which it had failed.
-    let is_ending = is_last(run, main) && branch(run, 0).is_some_and(|it| !it.is_idle);
-    if activations.current.is_some() || is_ending {
+    if activations.current.is_some() || is_ending(run) {
         return false;
     }
     migration::drop_if_superseded(run, context);

@@ -10,7 +10,7 @@ use crate::{
     mutants::{self, Mutant},
     node::task,
     pb::{self, LhStatus, TaskStatus},
-    run::{Run, TaskRunRef, halt, is_terminal},
+    run::{Run, TaskRunRef, activation::held_tasks, halt, is_terminal},
     state::Context,
 };
 
@@ -18,7 +18,11 @@ use crate::{
 pub fn is_withheld(run: &Run, at: TaskRunRef, machine_version: MachineVersion) -> bool {
     let find = |number| run.thread(number);
     let is_stopped = || stopped_thread(at.node_run.thread, &find).is_some_and(|it| !is_spared_by_mutant(run, it, at));
-    machine_version.withdraws_attempts() && (run.is_cancelled() || is_stopped() || is_abandoned(run, at.node_run))
+    machine_version.withdraws_attempts()
+        && (run.is_cancelled()
+            || is_stopped()
+            || is_abandoned(run, at.node_run)
+            || held_tasks::is_held(run, at, machine_version))
 }
 
 /// Returns the thread with this number if it is stopped. In the place of one that has ended, the nearest thread above it

@@ -1,0 +1,53 @@
+//! Holds the tasks of branches back until an activation has handled the cancellation of their run (03/E-2905).
+//!
+//! Only the workflow knows which branches a cancellation reaches. Workers could empty the queue of a large `gather`
+//! before the workflow has decided.
+
+use super::{branch, control, is_ending};
+use crate::{
+    MachineVersion,
+    node::task,
+    pb::LhStatus,
+    run::{NodeRunRef, Run, TaskRunRef, control::withdrawal},
+    state::Context,
+};
+
+fn is_being_cancelled(run: &Run, version: MachineVersion) -> bool {
+    run.history.cancellation.is_some() && run.spec.is_resumable && version.postpones_cancellations()
+}
+
+/// Thread 0 is left out, because its operation is cancelled without an activation.
+fn is_operation_of_branch(run: &Run, node_ref: NodeRunRef) -> bool {
+    node_ref.thread != 0
+        && branch(run, node_ref.thread).is_some()
+        && run.nodes.get(&node_ref).is_some_and(|record| record.activation.is_none())
+}
+
+fn awaits_decision(run: &Run) -> bool {
+    control::has_undelivered_cancellation(run) && !is_ending(run)
+}
+
+/// Returns whether no attempt of a task may begin before the next activation.
+pub fn is_held(run: &Run, at: TaskRunRef, version: MachineVersion) -> bool {
+    is_being_cancelled(run, version)
+        && is_operation_of_branch(run, at.node_run)
+        && !control::is_shielded(run, at.node_run.thread)
+        && awaits_decision(run)
+}
+
+/// Withdraws the held attempts. After the activation, it schedules the attempts that the workflow has not cancelled.
+pub fn update(run: &mut Run, context: &mut Context<'_>) {
+    if !is_being_cancelled(run, context.machine_version) {
+        return;
+    }
+    let is_holding = awaits_decision(run);
+    let running = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Running);
+    let operations = running.map(NodeRunRef::current).filter(|node_ref| is_operation_of_branch(run, *node_ref));
+    for at in operations.map(TaskRunRef::node).collect::<Vec<_>>() {
+        if is_holding {
+            withdrawal::enforce(run, at, context);
+        } else if task::is_suspended(run, at) && !withdrawal::is_withheld(run, at, context.machine_version) {
+            withdrawal::reinstate(run, at, context);
+        }
+    }
+}
