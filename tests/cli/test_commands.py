@@ -64,6 +64,7 @@ from littlehorse.model import (
     WfSpecId,
     WfSpecIdList,
 )
+from littlehorse.own_version import version_with_commit
 from tests.cli.conftest import CannedServer, Result
 
 Lh = Callable[[str], Result]
@@ -517,6 +518,12 @@ def test_bad_environment(canned: CannedServer, lh: Lh, monkeypatch: pytest.Monke
     result = lh("whoami")
     assert result.exit_code == 1
     assert "LHC_" in result.err
+
+
+def test_version_shows_the_release_of_the_server(real_lh: Lh) -> None:
+    """The version of the API is the same in every release."""
+    release = version_with_commit().split()[0]
+    assert f"Server release {release}" in " ".join(real_lh("version").out.split())
 
 
 def test_about(canned: CannedServer, lh: Lh) -> None:

@@ -43,7 +43,7 @@ UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, gr
 # Maximum time that a command waits until the requested change is complete.
 CHANGE_TIMEOUT = 60.0
 POLL_SECONDS = 0.2
-_UNREPORTED_RELEASE = "0.1.0"
+UNREPORTED_RELEASE = "0.1.0"
 """The only version whose servers do not report it."""
 
 
@@ -297,7 +297,7 @@ def _servers_by_release(cluster: ClusterView) -> dict[str, list[int]]:
     servers: dict[str, list[int]] = {}
     for number, report in sorted(cluster.reports.items()):
         if number not in cluster.servers_without_details:
-            servers.setdefault(report.release or _UNREPORTED_RELEASE, []).append(number)
+            servers.setdefault(report.release or UNREPORTED_RELEASE, []).append(number)
     return servers
 
 

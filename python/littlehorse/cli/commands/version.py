@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import argparse
 
+import grpc
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.cluster import UNREPORTED_RELEASE
 from littlehorse.cli.display.output import CommandResult, FieldList
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
+from littlehorse.connection.reads import ignoring
 from littlehorse.model import LittleHorseVersion
 from littlehorse.own_version import version_with_commit
 
 
 def show_version(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
-    """Calls GetServerVersion, and adds the version of this program."""
+    """Calls GetServerVersion, and adds the releases of this program and of the server."""
     reply: LittleHorseVersion = connection.call("GetServerVersion", Empty())
     api = f"{reply.major_version}.{reply.minor_version}"
     api += f".{reply.patch_version}" if reply.HasField("patch_version") else ""
     api += f"-{reply.pre_release_identifier}" if reply.HasField("pre_release_identifier") else ""
-    return CommandResult(
-        reply,
-        [FieldList([("lh", version_with_commit()), ("Server API", api), ("Server", connection.settings.address)])],
-    )
+    fields = [("lh", version_with_commit())]
+    # Other implementations lack this RPC, and only operators may call it.
+    with ignoring(grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
+        status = connection.call_admin("ClusterStatus", ClusterStatusRequest())
+        fields.append(("Server release", status.release or UNREPORTED_RELEASE))
+    fields += [("Server API", api), ("Server", connection.settings.address)]
+    return CommandResult(reply, [FieldList(fields)])
