@@ -164,7 +164,7 @@ def introduce_the_key(team: Team) -> None:
     refusal = team.deploy(SECOND, exit_code=1)
     assert "LHC_CODE_KEY" in refusal
     team.containers.environment["LHC_CODE_KEY"] = KEY
-    for command in sorted(set(re.findall(r"`(lh workflows sign [^`]*)`", refusal))):
+    for command in sorted(set(re.findall(r"`(lh workflows sign[^`]*)`", refusal))):
         team.containers.run(f"{command} --source shop.py --yes", FIRST)
     team.restart_workers(FIRST)
 

@@ -71,6 +71,7 @@ async def test_the_first_release_warns_and_the_second_is_refused_until_it_is_saf
     with machines.fresh(CI="true"):
         await company.deploy()
     assert "only a key in the home folder of this machine has signed it" in caplog.text
+    assert "`lh workflows sign`" in caplog.text, "the advice must cover the other workflows too"
     caplog.clear()
     with machines.fresh():
         run = await begun_run(company)

@@ -62,8 +62,8 @@ class ExpectedWorkers:
 
     @property
     def advice(self) -> str:
-        """Says how to make them trust the stored versions."""
-        sign = f"`lh workflows sign {self._trust.workflow}`"
+        """Says how to make them trust the stored versions of all workflows, because a deployment warns only once."""
+        sign = "`lh workflows sign`"
         if not self.have_code_key:
             return f"Give deployments and workers the same {CODE_KEY}, run {sign}, and restart the workers"
         return f"With the {CODE_KEY} of the workers, run {sign}"
