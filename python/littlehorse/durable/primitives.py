@@ -242,8 +242,8 @@ async def each(calls: Iterable[Coroutine[Any, Any, T]], /, *, at_once: int) -> l
 
         pages = await each((count_pages(document) for document in documents), at_once=10)
 
-    After the first exception, no further calls start. Those that have started run to completion, and then that
-    exception is raised. Raises ValueError if `at_once` is less than 1.
+    It reads all of `calls` first. After the first exception, no further calls start. Those that have started run to
+    completion, and then that exception is raised. Raises ValueError if `at_once` is less than 1.
     """
     listed = list(calls)
     waiting, failures = enumerate(listed), list[Exception]()
