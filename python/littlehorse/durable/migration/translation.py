@@ -301,5 +301,6 @@ def _open_handlers(frame: Frame, site: Site) -> tuple[tuple[str, Any], ...]:
     """Returns the open `try` statements of a frame in the new version, with what its handlers have interrupted."""
     interrupted = [(kind, action) for kind, action in frame.blocks if kind == "interrupted"]
     if any(action[0] == "jump" for _, action in interrupted):
-        raise CannotMove(f"It is in a finally block of {site.function.name}(), which has changed")
+        place = "a finally block or at the end of a with statement"
+        raise CannotMove(f"It is in {place} of {site.function.name}(), which has changed")
     return tuple(interrupted.pop(0) if block is None else (kind, block) for kind, block in site.stored["handlers"])
