@@ -164,3 +164,16 @@ async def cleaned_up(count: int) -> None:
     finally:
         await spared
         await square(-2)
+
+
+async def square_when_cancelled(number: int) -> None:
+    try:
+        await asyncio.sleep(3600)
+    finally:
+        await square(number)
+        await square(number + LANES)
+
+
+@workflow
+async def compensated() -> None:
+    await asyncio.gather(square(-1), *map(square_when_cancelled, range(LANES)))

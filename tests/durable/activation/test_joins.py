@@ -144,6 +144,19 @@ def test_cancelling_a_stopped_run_begins_no_cancelled_call(site: Site, name: str
     assert expected == BEGUN
 
 
+def test_a_failed_cleanup_lets_the_other_branches_finish_theirs(site: Site) -> None:
+    """03/E-2906: no rescue could continue them, because the run is cancelled."""
+    DOWN.add(0)
+    HELD.update(range(1, LANES))
+    run = site.client.start(programs.compensated)
+    until(lambda: DONE and len(run.waits_for()) == LANES)
+    run.cancel()
+    until(lambda: any(task.status == TASK_FAILED for task in task_runs(site, run)))
+    HELD.clear()
+    assert run.wait(SECONDS) == "EXCEPTION"
+    assert sorted(DONE) == [-1, *range(1, LANES), *range(LANES + 1, 2 * LANES)]
+
+
 def test_a_stopped_run_is_not_fed(site: Site) -> None:
     """03/E-2701"""
     run = held_at_gate(site, programs.pooled, COUNT)

@@ -95,6 +95,7 @@ class Delivery:
         """Delivers outcomes in their order. Raises Fault."""
         if len(outcomes) > 1 and _RUN_CANCELLED in [outcome.kind for outcome in outcomes[1:]]:
             scope.new_handlers = {}
+            self._note_cancellation()
         if self._holds or "paused" in self._state.notes:
             keep_paused(self._state, paused_branches(self._state, self._request, self._holds))
         for outcome in outcomes:
@@ -156,10 +157,20 @@ class Delivery:
         if loop.main is not None and loop.main.state != PENDING:
             self._wind_down(loop.main)
 
+    def _note_cancellation(self) -> None:
+        self._state.notes["cancelled_in"] = self._request.run_id
+
+    def _is_cancelled(self) -> bool:
+        return self._request.cleans_up or self._state.notes.get("cancelled_in") == self._request.run_id
+
+    def _has_technical_error(self) -> bool:
+        error = self.error
+        return error is not None and is_rescuable(failures.failure_data(error)[0])
+
     def _wind_down(self, main: Task) -> None:
         """Lets the branches clean up that remain after the workflow function, unless a rescue may continue them."""
         error = self.error
-        if error is not None and not self._request.cleans_up and is_rescuable(failures.failure_data(error)[0]):
+        if error is not None and not self._is_cancelled() and self._has_technical_error():
             self.halting_error = error
         else:
             if scope.paused and not may_hold(main):
@@ -211,7 +222,8 @@ class Delivery:
             self.start()
         kind = outcome.kind
         if kind == _RUN_CANCELLED:
-            if self._request.cleans_up and loop.main is not None and loop.main.done():
+            self._note_cancellation()
+            if loop.main is not None and loop.main.done() and (self._request.cleans_up or self._has_technical_error()):
                 return  # its failure has cancelled the other branches
             scope.is_run_cancelled = True
             self.is_cancelled_too_late = not loop.tasks

@@ -26,6 +26,9 @@ class Notes(TypedDict, total=False):
     clock: int
     """The time of the latest early activation in ms, which came from its worker's clock. Time does not go back."""
 
+    cancelled_in: str
+    """The id of the run, once it was cancelled (03/E-2906). A rerun has another id."""
+
     # Inputs (03/E-3310)
     omitted: list[str]
     """The parameters that the start has omitted, until the workflow function is called."""
