@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -241,6 +241,10 @@ edit-seeds: build ## edit generated Python workflows under open runs (SEEDS=5000
 ##@ Other
 docs: build $(DOCS)/stamp ## build the manual as a website in target/manual/site; a broken link fails the build
 	@$(PY) -m tools.manual $(DOCS)/bin/zensical target/manual
+
+pin: build ## record the names, compiled forms, timers and open runs of this release in tests/released
+	$(PY) -m pytest tests/released/test_names.py -q
+	$(PY) -m tests.released.pin
 
 status: build ## print which RPCs of the contract are built, from the route table
 	@$(PY) tools/status.py

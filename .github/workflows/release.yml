@@ -32,6 +32,11 @@ jobs:
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
         run: test -f "dist/littlehorse_engine-${GITHUB_REF_NAME#v}.tar.gz"
+      - name: Check that `make pin` has recorded this version
+        if: github.ref_type == 'tag'
+        run: |
+          commit=$(python -c "import sys; from tests.released.copies import PINNED_RELEASES; print(PINNED_RELEASES[sys.argv[1]])" "${GITHUB_REF_NAME#v}")
+          test -f "tests/released/compiled/forms-$commit.txt"
       - uses: actions/upload-artifact@v4
         with:
           name: package-source

@@ -7,6 +7,8 @@ FOLDER = Path(__file__).parent
 # How the servers ended. `stopped`: all data is in the stores. `crashed`, by `kill -9` under load: all data is in the
 # log. `resumed`: stopped, restarted and killed after some work, so the log continues where the stores end.
 ENDS = ("stopped", "crashed", "resumed")
+# The commits of the releases that `make pin` has recorded, by their versions.
+PINNED_RELEASES = {"0.2.0": "aec81bf6"}
 
 
 def archive(stored_format: int, end: str) -> Path:
@@ -34,5 +36,6 @@ def pack(data_dir: Path, to: Path) -> None:
 def unpack(packed: Path, into: Path) -> Path:
     """Unpacks an archive; returns the data directory."""
     with tarfile.open(packed) as files:
-        files.extractall(into, filter="data")
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has filters since 3.11.4
+        files.extractall(into)
     return into / "data"

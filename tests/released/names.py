@@ -1,4 +1,4 @@
-"""Lists the names on which programs and people rely: the Python SDK, `lh`, settings, RPCs, `make` targets.
+"""Lists the names on which users rely: the Python SDK, `lh`, settings, RPCs, routes, metrics, `make` targets.
 
 `python -m tests.released.names` prints the list of this build; `names.txt` has that of the newest release. A line has a
 kind, a name, and as JSON the properties that must not change.
@@ -18,15 +18,33 @@ from unittest import mock
 from littlehorse import _core, config
 from littlehorse.cli.data_files import doctor
 from littlehorse.cli.main import build_parser
+from littlehorse.server.monitoring.metrics import METRICS
 from littlehorse.server.settings.config import parser as server_parser
+from littlehorse.web.api.application import OPERATIONS
 from tests.sdk.dump_signatures import MODULES, attributes, parameters
 
 RELEASED = Path(__file__).with_name("names.txt")
 ROOT = Path(__file__).resolve().parents[2]
-# Makefile targets that these pages mention are public.
+# Makefile targets that these pages mention are public, and stay so.
 PAGES = ("README.md", "CONTRIBUTING.md")
 # Public modules that the published SDK lacks.
-OWN_MODULES = ("littlehorse.client", "littlehorse.durable", "littlehorse.testing", "littlehorse.pydantic_ai")
+OWN_MODULES = (
+    "littlehorse.client",
+    "littlehorse.durable",
+    "littlehorse.outbox",
+    "littlehorse.outbox.sqlalchemy",
+    "littlehorse.pydantic_ai",
+    "littlehorse.testing",
+    "littlehorse.django",
+    "littlehorse.django.testing",
+)
+# Modules that have other names besides their public ones.
+SINGLE_NAMES = {
+    "littlehorse.logs": ["TaskFields"],
+    "littlehorse.testing.plugin": ["lh_server", "lh_server_of_session", "world"],
+}
+# These can be imported only in a Django project, so their classes are read from the source.
+PROJECT_MODULES = ("littlehorse.django.models", "littlehorse.django.task_backend")
 _MAKE = re.compile(r"\bmake ([a-z][a-z-]+)")
 # The text of a function has its address, which differs between processes.
 _FUNCTION_DEFAULT = re.compile(r"<function \S+ at 0x[0-9a-f]+>")
@@ -41,14 +59,18 @@ class _ParserFound(Exception):
 def names() -> Names:
     """Returns all names with their definitions, sorted."""
     found = dict(_of_python())
+    found |= {f"import {module}.{name}": None for module in PROJECT_MODULES for name in _classes_in(module)}
     found |= _of_command("lh", build_parser())
     found |= _of_command("lh server start", server_parser("lh server start"))
     found |= _of_command("lh doctor", _doctor_parser())
     found |= {f"rpc {name}": None for name, kind in _core.routes() if kind != "unimplemented"}
+    found |= {f"route {operation.method} {operation.path}": None for operation in OPERATIONS}
+    found |= {f"metric {name}": None for name in METRICS}
     values = [value for value in vars(config).values() if isinstance(value, str)]
     settings = [value for value in values if value.startswith(config.PREFIXES)]
     found |= {f"setting {name}": None for name in settings if name not in config.PREFIXES}
     definition = {name for page in PAGES for name in _MAKE.findall((ROOT / page).read_text())}
+    definition |= {name.removeprefix("make ") for name in read(RELEASED) if name.startswith("make ")}
     found |= {f"make {name}": None for name in make_targets() & definition}
     return dict(sorted(found.items()))
 
@@ -58,12 +80,18 @@ def make_targets() -> set[str]:
     return set(re.findall(r"^([a-z][a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
 
 
+def _classes_in(module: str) -> list[str]:
+    """Returns the public classes of a module without importing it."""
+    source = ROOT.joinpath("python", *module.split(".")).with_suffix(".py").read_text()
+    return re.findall(r"^class ([A-Z]\w*)", source, re.MULTILINE)
+
+
 def _of_python() -> Iterator[tuple[str, Any]]:
     """Yields the names of the SDK: importable names, and the signatures of functions, classes and methods."""
     public: dict[str, Any] = {}
-    for module in (*MODULES, *OWN_MODULES):
+    for module in (*MODULES, *OWN_MODULES, *SINGLE_NAMES):
         found = vars(importlib.import_module(module))
-        for name in found.get("__all__", found):
+        for name in SINGLE_NAMES.get(module) or found.get("__all__", found):
             value = getattr(importlib.import_module(module), name)
             home = str(getattr(value, "__module__", None) or type(value).__module__)
             is_constant = home.endswith("enum_type_wrapper") or (home == "builtins" and not inspect.isclass(value))
@@ -95,6 +123,8 @@ def _of_class(path: str, kind: type, bases: Sequence[type]) -> Iterator[tuple[st
     yield f"class {path}", {"bases": names, "attributes": attributes(kind) + settable}
     for name in (name for name in dir(kind) if not name.startswith("_")):
         member = getattr(kind, name)
+        if any(name in vars(base) for base in kind.__mro__ if base.__module__.startswith(("django.", "unittest."))):
+            continue
         if any(getattr(base, name, None) == member for base in bases):
             continue
         yield _function(f"{path}.{name}", member) if callable(member) else (f"attribute {path}.{name}", None)

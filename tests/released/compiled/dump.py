@@ -1,12 +1,16 @@
 """Prints what this build compiles from the programs in the current folder.
 
-    python dump.py [--whole] PATH...
+    python dump.py [--whole] [--forms] PATH...
 
 A path is a module's file, or the folder of a project whose module is `flows`. Each workflow gets a line with the
 digests of its parts; with `--whole`, the parts themselves follow, for a comparison with `diff`. This file imports
 nothing of `tests`, because the programs have a package of that name.
+
+The parts are those of the oldest form. With `--forms`, they are those that a deployment stores, and the line also has
+`form=CODE/DATA` for every form that a worker accepts as its own.
 """
 
+import argparse
 import hashlib
 import importlib
 import json
@@ -15,14 +19,18 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
+from typing import TYPE_CHECKING
 
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse.durable import CompileError, WorkflowDefinition
 
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler.pipeline import CompiledWorkflow
 
-def parts_of(definition: WorkflowDefinition[..., object]) -> dict[str, object]:
-    """Returns what a deployment of a workflow stores, as JSON."""
+
+def oldest_form(definition: WorkflowDefinition[..., object]) -> "CompiledWorkflow":
+    """Compiles a workflow as a59bcc16 did."""
     compiled = definition.compile()
     earlier = getattr(compiled.code, "earlier", None)
     if earlier is not None:  # its workers serve that form too
@@ -30,6 +38,17 @@ def parts_of(definition: WorkflowDefinition[..., object]) -> dict[str, object]:
         from littlehorse.durable.compiler.pipeline import apply_passes
 
         compiled = replace(apply_passes(definition, FreezingChoices(goes_by_folders=True)), code=earlier.forms[-1])
+    return compiled
+
+
+def served_forms(compiled: "CompiledWorkflow") -> list[str]:
+    """Returns the digests of the versions that a worker without a key executes."""
+    assert compiled.code is not None
+    return [f"form={form.bundle.code_digest[:12]}/{form.bundle.data_digest[:12]}" for form in compiled.code.forms]
+
+
+def parts_of(compiled: "CompiledWorkflow") -> dict[str, object]:
+    """Returns what a deployment of a workflow stores, as JSON."""
     assert compiled.code is not None
     assert compiled.source is not None
     bundle = compiled.code.bundle
@@ -45,31 +64,38 @@ def parts_of(definition: WorkflowDefinition[..., object]) -> dict[str, object]:
     }
 
 
-def lines_of(path: str, module: ModuleType, is_whole: bool) -> Iterator[str]:
+def lines_of(path: str, module: ModuleType, options: argparse.Namespace) -> Iterator[str]:
     """Yields the output for the workflows that a module defines."""
     for name, definition in list(vars(module).items()):
         if not isinstance(definition, WorkflowDefinition) or definition.function.__module__ != module.__name__:
             continue
         try:
-            parts = parts_of(definition)
+            compiled = definition.compile() if options.forms else oldest_form(definition)
         except CompileError:  # no run depends on it, and a later release may accept it
             continue
-        texts = {part: json.dumps(value, indent=1, sort_keys=True) for part, value in parts.items()}
-        digests = (f"{part}={hashlib.sha256(text.encode()).hexdigest()[:12]}" for part, text in texts.items())
+        texts = {part: json.dumps(value, indent=1, sort_keys=True) for part, value in parts_of(compiled).items()}
+        if options.forms:
+            del texts["lines"]  # no digest covers them
+        digests = [f"{part}={hashlib.sha256(text.encode()).hexdigest()[:12]}" for part, text in texts.items()]
+        if options.forms:
+            digests += served_forms(compiled)
         yield f"{path}:{name} {' '.join(digests)}"
-        if is_whole:
+        if options.whole:
             yield from texts.values()
+        if options.whole and options.forms:
+            for form in compiled.code.forms[1:]:
+                yield json.dumps([form.bundle.code, form.bundle.data], indent=1, sort_keys=True)
 
 
-def dump(path: str, is_whole: bool) -> None:
+def dump(path: str, options: argparse.Namespace) -> None:
     """Prints the output for a module or a project."""
     if path.endswith(".py"):
         module = importlib.import_module(path.removesuffix(".py").replace("/", "."))
-        print(*lines_of(path, module, is_whole), sep="\n")
+        print(*lines_of(path, module, options), sep="\n")
         return
     folder = str(Path(path).absolute())
     sys.path.insert(0, folder)
-    print(*lines_of(path, importlib.import_module("flows"), is_whole), sep="\n")
+    print(*lines_of(path, importlib.import_module("flows"), options), sep="\n")
     sys.path.remove(folder)
     for name, module in list(sys.modules.items()):
         if any(folder in str(vars(module).get(place)) for place in ("__file__", "__path__")):
@@ -78,6 +104,10 @@ def dump(path: str, is_whole: bool) -> None:
 
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())
-    for argument in sys.argv[1:]:
-        if argument != "--whole":
-            dump(argument, is_whole="--whole" in sys.argv)
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--whole", action="store_true")
+    parser.add_argument("--forms", action="store_true")
+    parser.add_argument("paths", nargs="+")
+    arguments = parser.parse_args()
+    for program in arguments.paths:
+        dump(program, arguments)

@@ -1,26 +1,23 @@
-"""Archives the programs of the tests, and records what the build compiles from them.
+"""Archives the programs of the tests, and records every form that this build compiles from them."""
 
-    ../released/.venv/bin/python -m tests.released.compiled.make
-
-Run it with the `python` of a build of a59bcc16, in a checkout whose `tests/durable` and `examples` are of that commit.
-"""
-
-import re
 import shutil
 import tempfile
+from itertools import groupby
 from pathlib import Path
 
+from tests.durable.calls import generator
 from tests.durable.compiler import projects
 from tests.durable.generated import comparison, external
 from tests.durable.generated.programs import generate
 from tests.durable.generated.tree import NUMBER
 from tests.released import copies
-from tests.released.compiled.pins import PINS, PROGRAMS, dumped
+from tests.released.compiled import pins, settings_programs
 from tests.support.driver import ROOT
 
 COMPILED = (
     "tests/durable/*_programs.py",
     "tests/durable/*/*_programs.py",
+    "tests/durable/*/*/*_programs.py",
     "tests/durable/compiler/control_flow.py",
     "tests/durable/compiler/values.py",
     "tests/durable/language/changes.py",
@@ -32,10 +29,10 @@ COMPILED = (
 IMPORTED = (
     "tests/durable/compiler/shop.py",
     "tests/durable/generated/library.py",
-    "examples/stage.py",
-    "examples/llm_review/model.py",
+    "tests/durable/values/tables.py",
 )
-SEEDS = range(60)
+SEEDS = range(20)
+CALL_SEEDS = range(150)
 
 
 def copy(patterns: tuple[str, ...], folder: Path) -> list[str]:
@@ -52,7 +49,7 @@ def write_programs(folder: Path) -> list[str]:
     copy(IMPORTED, folder)
     paths = copy(COMPILED, folder)
     for name, text in projects.PROJECTS.items():
-        paths.append(f"projects/{re.sub('[^a-z]+', '-', name.lower())}")
+        paths.append(settings_programs.folder_of("projects", name))
         projects.write(text, folder / paths[-1])
     sources = {f"seed_{seed}.py": comparison._IMPORTS + str(generate(seed).tree) for seed in SEEDS}
     sources["external_seeds.py"] = external.module_source(range(20))
@@ -63,14 +60,32 @@ def write_programs(folder: Path) -> list[str]:
     return paths
 
 
-def main() -> None:
+def write_files(files: settings_programs.Files, folder: Path) -> None:
+    """Writes files below a folder."""
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def write_programs_with_settings(folder: Path) -> list[str]:
+    """Writes the programs that have several forms, and returns their paths."""
+    write_files({f"{name}.py": text for name, text in generator.SHARED_MODULES.items()}, folder / generator.PACKAGE)
+    calls = {f"calls/seed_{seed}.py": generator.Program(seed).source for seed in CALL_SEEDS}
+    write_files(calls, folder)
+    paths = list(calls)
+    for path, files in settings_programs.projects():
+        write_files(files, folder / path)
+        paths.append(path)
+    return paths
+
+
+def save(commit: str) -> None:
     """Writes the archive and the digests."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name) / "data"
-        paths = write_programs(folder)
-        copies.pack(folder, PROGRAMS)
-        PINS.write_text("".join(f"{line}\n" for line in dumped(folder, paths)))
-
-
-if __name__ == "__main__":
-    main()
+        paths = write_programs(folder) + write_programs_with_settings(folder)
+        copies.pack(folder, pins.programs_file(commit))
+        # Each top folder has its own process, as in the test, because programs share the names of their modules.
+        groups = groupby(sorted(paths), lambda path: path.partition("/")[0])
+        lines = [line for _, group in groups for line in pins.dumped(folder, ["--forms", *group])]
+    pins.forms_file(commit).write_text("".join(f"{line}\n" for line in lines))

@@ -1,8 +1,8 @@
-"""Compiles the archived programs of a59bcc16, and compares the results with those of that build.
+"""Compiles the archived programs of a release, and compares the results with those of its build.
 
-    python -m tests.released.compiled.pins ../older/.venv/bin/lh PATH...
+    python -m tests.released.compiled.pins ../older/.venv/bin/lh COMMIT PATH...
 
-prints how the results for some programs differ between an older build and this one.
+prints how the results for some programs differ between the build of that commit and this build.
 """
 
 import difflib
@@ -18,14 +18,25 @@ from tests.released import copies
 FOLDER = Path(__file__).parent
 PROGRAMS = FOLDER / "programs-a59bcc16.tar.xz"
 PINS = FOLDER / "digests-a59bcc16.txt"
+# The settings that the programs read.
+ENVIRONMENT = {"KEY": "secret-of-the-deployer", "VARIABLE": "worker-1", "ATTEMPTS": "3", "EVENT": "paid"}
+
+
+def programs_file(commit: str) -> Path:
+    """Returns the archive with the programs of a release."""
+    return FOLDER / f"programs-{commit}.tar.xz"
+
+
+def forms_file(commit: str) -> Path:
+    """Returns the file with the output of `dump.py --forms` under a release."""
+    return FOLDER / f"forms-{commit}.txt"
 
 
 def dumped(programs: Path, arguments: Iterable[str], python: str | Path = sys.executable) -> list[str]:
     """Returns the lines that `dump.py` prints in the folder of the programs."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
-    environment["KEY"] = "secret-of-the-deployer"  # some projects read it
     command = [python, FOLDER / "dump.py", *arguments]
-    output = subprocess.check_output(command, cwd=programs, env=environment, text=True)
+    output = subprocess.check_output(command, cwd=programs, env=environment | ENVIRONMENT, text=True)
     return [line for line in output.splitlines() if line]
 
 
@@ -34,12 +45,13 @@ def by_workflow(lines: Iterable[str]) -> dict[str, list[str]]:
     return {name: digests for name, *digests in map(str.split, lines)}
 
 
-def main(older: str, *paths: str) -> None:
+def main(older: str, commit: str, *paths: str) -> None:
     """Prints the differences."""
+    options = ["--whole", "--forms"] if forms_file(commit).exists() else ["--whole"]
     with tempfile.TemporaryDirectory() as name:
-        programs = copies.unpack(PROGRAMS, Path(name))
-        before = dumped(programs, ["--whole", *paths], Path(older).absolute().with_name("python"))
-        after = dumped(programs, ["--whole", *paths])
+        programs = copies.unpack(programs_file(commit), Path(name))
+        before = dumped(programs, [*options, *paths], Path(older).absolute().with_name("python"))
+        after = dumped(programs, [*options, *paths])
     print(*difflib.unified_diff(before, after, "older", "this", n=8, lineterm=""), sep="\n")
 
 

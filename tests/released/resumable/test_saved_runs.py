@@ -1,8 +1,9 @@
-"""Runs of Python workflows that a59bcc16 left open finish with today's server and workers, without a deployment."""
+"""Runs of Python workflows that a release left open finish with today's server and workers, without a deployment."""
 
 import asyncio
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -12,16 +13,27 @@ from littlehorse.client import AsyncClient
 from tests.released import copies
 from tests.released.operated import settings
 from tests.released.resumable import program
-from tests.released.resumable.archives import CODE_KEY, SIGNED, UNSIGNED
+from tests.released.resumable.archives import CODE_KEY, SIGNED, UNSIGNED, archive_of
 from tests.released.resumable.program import Functions, own_functions, successor_functions
 from tests.released.resumable.scenes import SCENES, finish_runs
 from tests.released.workflows import waiting
+from tests.released.workflows.scenes import Scene
 from tests.support.driver import ServerProcess
 
 
-async def finish(functions: Functions, address: str) -> None:
+def scenes_in(archive: Path) -> dict[str, Scene]:
+    """Returns the scenes with the outcomes that the archive's release gives them."""
+    if archive in (UNSIGNED, SIGNED):
+        return SCENES
+    # Later releases store a container by value if a run takes it from a live global, so `seen is SEEN` is false.
+    *others, identities = SCENES["objects"].outcome
+    outcome = [*others, identities.replace("'office', True", "'office', False")]
+    return SCENES | {"objects": replace(SCENES["objects"], outcome=outcome)}
+
+
+async def finish(scenes: dict[str, Scene], functions: Functions, address: str) -> None:
     async with AsyncClient() as client:
-        await finish_runs(client, SCENES, partial(program.workers, functions), address)
+        await finish_runs(client, scenes, partial(program.workers, functions), address)
 
 
 @pytest.mark.parametrize(
@@ -31,6 +43,16 @@ async def finish(functions: Functions, address: str) -> None:
         pytest.param(SIGNED, True, successor_functions, id="key and other source"),
         pytest.param(UNSIGNED, True, own_functions, id="new key", marks=pytest.mark.slow),
         pytest.param(SIGNED, False, own_functions, id="lost key", marks=pytest.mark.slow),
+        *(
+            pytest.param(archive_of(commit, False), False, own_functions, id=f"{commit}, no key")
+            for commit in copies.PINNED_RELEASES.values()
+        ),
+        *(
+            pytest.param(
+                archive_of(commit, True), True, successor_functions, id=f"{commit}, key", marks=pytest.mark.slow
+            )
+            for commit in copies.PINNED_RELEASES.values()
+        ),
     ],
 )
 def test_open_runs_finish(
@@ -47,7 +69,7 @@ def test_open_runs_finish(
     try:
         for name, value in settings(server.start()).items():
             monkeypatch.setenv(name, value)
-        asyncio.run(finish(functions(), server.address))
+        asyncio.run(finish(scenes_in(archive), functions(), server.address))
         assert server.terminate() == 0, server.log()
     finally:
         server.kill()

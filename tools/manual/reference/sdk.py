@@ -15,6 +15,9 @@ MODULES = {
     "littlehorse.testing": "a server for tests",
     "littlehorse.testing.plugin": "the fixtures for pytest",
     "littlehorse.outbox": "starts and events in a database transaction",
+    "littlehorse.outbox.sqlalchemy": "the outbox for SQLAlchemy",
+    "littlehorse.django": "the outbox for Django",
+    "littlehorse.django.testing": "test cases with a server and workers",
     "littlehorse.pydantic_ai": "durable agents",
     "littlehorse.workflow": "the builder",
     "littlehorse.config": "settings and connections",
@@ -27,7 +30,10 @@ MODULES = {
 }
 _FIRST = {"task", "workflow", "Client", "Run", "Workers", "WorkerContext", "Workflow", "WorkflowThread", "LHConfig"}
 # Modules whose other names are internal.
-_ONLY = {"littlehorse.testing.plugin": ["lh_server", "lh_server_of_session"], "littlehorse.logs": ["TaskFields"]}
+_ONLY = {
+    "littlehorse.testing.plugin": ["lh_server", "lh_server_of_session", "world"],
+    "littlehorse.logs": ["TaskFields"],
+}
 
 
 def public_names(module_name: str) -> list[str]:

@@ -1,0 +1,30 @@
+"""Records what later builds must keep of this release. `make pin` runs it."""
+
+import sys
+import tomllib
+
+from tests.released import copies, names
+from tests.released.compiled import make as compiled
+from tests.released.compiled.pins import forms_file
+from tests.released.configured import make as configured
+from tests.released.resumable import make_again as resumable
+from tests.released.timers import make as timers
+from tests.support.driver import ROOT
+
+
+def main() -> None:
+    """Writes the files of the version in pyproject.toml."""
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    commit = copies.PINNED_RELEASES.get(version)
+    if commit is None:
+        sys.exit(f"Add {version} and the present commit to PINNED_RELEASES in tests/released/copies.py.")
+    if forms_file(commit).exists():
+        sys.exit(f"{version} is already pinned, and the files of a release are never replaced.")
+    names.RELEASED.write_text(names.written(names.names()))
+    # The digests come last, because their file marks the release as pinned.
+    for save in (timers.save, configured.save, resumable.save, compiled.save):
+        save(commit)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,47 @@
+"""Runs the server whose data directory a release saves, and the server that a test starts on a copy of it."""
+
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from traceback import StackSummary
+from unittest import mock
+
+from tests.released import copies
+from tests.released.operated import settings
+from tests.released.resumable.archives import CODE_KEY
+from tests.released.workflows.make import relative_frame
+from tests.support.driver import ServerProcess
+
+
+@contextmanager
+def running_server(folder: Path, *flags: str, has_key: bool = False) -> Iterator[ServerProcess]:
+    """Starts a server on `folder / "server"`, directs clients to it, and kills it afterwards."""
+    server = ServerProcess(folder / "server", *flags)
+    try:
+        environment = settings(server.start()) | {"XDG_CONFIG_HOME": str(folder.with_name("configuration"))}
+        if has_key:
+            environment["LHC_CODE_KEY"] = CODE_KEY
+        with mock.patch.dict(os.environ, environment):
+            yield server
+    finally:
+        server.kill()
+
+
+@contextmanager
+def saved_server(archive: Path, *, has_key: bool = False) -> Iterator[ServerProcess]:
+    """Starts a new server, and finally packs the folder around its data directory.
+
+    If the block terminates the server, the stores have all data. Otherwise, the server is killed, and its log has them.
+    """
+    with tempfile.TemporaryDirectory(prefix="lh-released-") as name:
+        folder = Path(name) / "data"
+        folder.mkdir()
+        with (
+            running_server(folder, "--shards", "2", has_key=has_key) as server,
+            mock.patch.object(StackSummary, "format_frame_summary", relative_frame),
+        ):
+            yield server
+        (folder / "server.log").unlink()
+        copies.pack(folder, archive)
