@@ -101,6 +101,7 @@ OUTCOMES = [
 
 
 @pytest.mark.slow
+@pytest.mark.new_processes
 @pytest.mark.parametrize(("kind", "count", "expected"), OUTCOMES, ids=[kind for kind, _, _ in OUTCOMES])
 def test_an_attack_does_not_affect_other_clients(
     attacker: Path, server: ServerProcess, complete_run: Callable[[], WfRun], kind: str, count: int, expected: str

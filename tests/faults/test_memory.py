@@ -37,6 +37,7 @@ PRINT_PEAK_KIB = (
 
 
 @pytest.mark.slow
+@pytest.mark.new_processes
 @pytest.mark.timeout(900)
 def test_runs_with_large_values_keep_to_the_limit(tmp_path: Path) -> None:
     """Runs that do not fit into memory are kept in the store only, and new ones are rejected temporarily."""
@@ -71,6 +72,7 @@ def data_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.slow
+@pytest.mark.new_processes
 def test_the_doctor_reads_a_store_in_pieces(data_dir: Path) -> None:
     """It also checks each backup, within the memory limit of the server's container."""
     command = [sys.executable, "-c", PRINT_PEAK_KIB, LH, "doctor", str(data_dir)]
@@ -81,6 +83,7 @@ def test_the_doctor_reads_a_store_in_pieces(data_dir: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.new_processes
 def test_the_first_start_after_an_upgrade_reads_a_store_in_pieces(data_dir: Path) -> None:
     """The first stored format has no counts of runs, so the start reads all runs."""
     store = Store(data_dir / "shards/0", StoreMemory.share(16 * MIB, 1))

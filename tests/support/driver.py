@@ -41,7 +41,6 @@ from littlehorse.model import (
 from littlehorse.utils import to_variable_value
 from littlehorse.worker import LHTaskWorker
 from littlehorse.workflow import Workflow, WorkflowThread
-from tests.support.fork_server import ForkedProcess, start_process
 
 ROOT = Path(__file__).resolve().parents[2]
 # The build under test; `LH_BINARY` names the `lh` of another one.
@@ -86,7 +85,7 @@ class ServerProcess:
         self.arguments = arguments
         self.environment: dict[str, str] = {}
         self.address = ""
-        self._process: subprocess.Popen[str] | ForkedProcess | None = None
+        self._process: subprocess.Popen[str] | None = None
         self._drain = threading.Thread()
         self._log_path = data_dir.with_name(data_dir.name + ".log")
 
@@ -102,7 +101,9 @@ class ServerProcess:
         """
         with self._log_path.open("a") as log:
             environment = os.environ | (ANY_PORTS if self.address else {}) | self.environment
-            self._process = start_process(self.command(), environment, log)
+            self._process = subprocess.Popen(
+                self.command(), stdout=subprocess.PIPE, stderr=log, text=True, env=environment
+            )
         output = self._process.stdout
         assert output is not None
         timed_out = threading.Event()
@@ -132,7 +133,7 @@ class ServerProcess:
         raise AssertionError(f"the server ended with {code} before it was ready:\n{self.log()}")
 
     @property
-    def process(self) -> "subprocess.Popen[str] | ForkedProcess":
+    def process(self) -> subprocess.Popen[str]:
         """The running process."""
         assert self._process is not None, "not started"
         return self._process

@@ -9,11 +9,12 @@ import os
 import shutil
 import sys
 from collections.abc import Generator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from tests.support import fork_server
+from tests.support.forks import Forks
 
 ROOT = Path(__file__).resolve().parents[2]
 MEMORY = Path("/dev/shm")
@@ -23,18 +24,20 @@ MEMORY_FREE_BYTES_MIN = 8 << 30
 OBJECTS_PER_COLLECTION = 50_000
 
 _PR_SET_THP_DISABLE = 41
-_FORK_SERVER = pytest.StashKey[fork_server.ForkServer]()
+_FORKS = pytest.StashKey[Forks]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Chooses the place of `tmp_path`, and prepares the fork server."""
+    """Chooses the place of `tmp_path`, and prepares the forks of `lh`."""
     if sys.platform != "linux":
         return
     # While another program writes gigabytes, one fsync can take longer than a test may wait. Slow tests use the disk.
     if "not slow" in config.option.markexpr and _has_room_in_memory():
         os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(MEMORY))
-    config.stash[_FORK_SERVER] = fork_server.ForkServer(str(ROOT / ".venv/bin/lh"))
-    config.add_cleanup(config.stash[_FORK_SERVER].close)
+    config.stash[_FORKS] = Forks(ROOT / ".venv/bin/lh")
+    cleanup = ExitStack()
+    cleanup.enter_context(config.stash[_FORKS].installed())
+    config.add_cleanup(cleanup.close)
 
 
 def _has_room_in_memory() -> bool:
@@ -47,13 +50,13 @@ def _has_room_in_memory() -> bool:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Lets quick tests start processes cheaply. Slow tests start them as users do, and some measure their memory."""
+    """Lets a test start processes cheaply, unless it must start them as users do."""
     if sys.platform != "linux":
         return
-    is_quick = item.get_closest_marker("slow") is None or item.get_closest_marker("variant") is not None
-    fork_server.current = item.config.stash[_FORK_SERVER] if is_quick else None
+    is_cheap = item.get_closest_marker("new_processes") is None and not item.path.is_relative_to(ROOT / "bench")
+    item.config.stash[_FORKS].is_enabled = is_cheap
     # Children inherit this. The extension's allocator asks for huge pages, which a short process only clears.
-    ctypes.CDLL(None).prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (is_quick, 0, 0, 0)))
+    ctypes.CDLL(None).prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (is_cheap, 0, 0, 0)))
 
 
 @pytest.hookimpl(wrapper=True)

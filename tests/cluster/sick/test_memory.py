@@ -24,7 +24,11 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cluster.servers import JOIN_SECONDS, cluster
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not Path("/proc/self").exists(), reason="needs /proc")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.new_processes,
+    pytest.mark.skipif(not Path("/proc/self").exists(), reason="needs /proc"),
+]
 
 LIMIT_MIB = 256
 
