@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{HistoryIndex, Observation, Violation};
-use crate::history::{Action, CallOutcome, RunView, is_final};
+use crate::history::{Action, CallOutcome, NodeView, RunView, is_final};
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     for (run, observations) in &index.observations {
@@ -78,6 +78,14 @@ fn check_stopped(
             .filter(|observation| observation.lines_before_read > *acknowledged && observation.line < until);
         let mut stopped_views = stopped_views.filter_map(|observation| observation.view);
         let Some(first) = stopped_views.next().filter(|view| !is_final(&view.status)) else { continue };
+        // A stop does not change a failed run (03/E-701), which a late word may then rescue (04/E-2812).
+        let has_failed_before = |node: &NodeView| {
+            node.status == "ERROR" && node.end_ms.is_some_and(|end_ms| end_ms <= index.lines[*acknowledged].wall_ms)
+        };
+        let was_halted = first.threads.iter().any(|thread| thread.number == 0 && thread.is_stopped);
+        if !was_halted && index.has_silence(run, *acknowledged) && first.nodes.iter().any(has_failed_before) {
+            continue;
+        }
         for view in std::iter::once(first).chain(stopped_views) {
             if let Some(thread) = view.threads.iter().find(|thread| thread.number == 0 && thread.status == "RUNNING") {
                 let text = format!("WfRun {run} was stopped and goes on: {thread:?}");
