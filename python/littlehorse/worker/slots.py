@@ -32,6 +32,7 @@ class PollStream(ABC):
     Attributes:
         is_in_session: Whether the server offers sessions. Only such a server forwards polls and gives them back.
         pending: The times at which the unanswered polls were sent, oldest first.
+        dealt_polls: Number of the unanswered polls right after the latest poll.
     """
 
     is_in_session = False
@@ -40,6 +41,7 @@ class PollStream(ABC):
         self.pending: deque[float] = deque()
         self.is_withdrawn = False
         self.last_polled = 0.0
+        self.dealt_polls = 0
         self.unconfirmed_checks = 0
 
     @abstractmethod
@@ -129,6 +131,7 @@ class Slots:
             self._taken += polls
             stream.pending.extend([now] * polls)
             stream.last_polled = now
+            stream.dealt_polls = len(stream.pending)
             stream.send_polls(polls)
 
     def wanted_polls(self) -> int:
@@ -148,9 +151,13 @@ class Slots:
         return self.limit + (self.prefetch.extra_polls if self.prefetch else 0)
 
     def _deal(self, free: int) -> list[tuple[PollStream, int]]:
-        """Distributes free slots so that the streams have equal numbers of polls. On a tie, they take turns."""
+        """Distributes free slots so that the streams have equal numbers of polls.
+
+        On a tie, a slot returns to a stream that has delivered a task, because leaders look for polls where they have
+        found some before. Otherwise, the streams take turns.
+        """
         streams = [stream for stream in self._streams if not stream.is_withdrawn]
-        streams.sort(key=lambda stream: stream.last_polled)
+        streams.sort(key=lambda stream: (len(stream.pending) >= stream.dealt_polls, stream.last_polled))
         totals = [len(stream.pending) for stream in streams]
         for _ in range(free if streams else 0):
             totals[totals.index(min(totals))] += 1

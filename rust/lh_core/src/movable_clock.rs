@@ -76,6 +76,10 @@ impl Clock for OffsetClock {
         let offset_us = u64::try_from(self.offset_us.load(Ordering::Relaxed)).unwrap_or_default();
         self.system.monotonic_ns().saturating_add(offset_us.saturating_mul(1_000))
     }
+
+    fn thread_busy_ns(&self) -> u64 {
+        self.system.thread_busy_ns()
+    }
 }
 
 impl MovableClock for OffsetClock {

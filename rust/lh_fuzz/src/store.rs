@@ -23,11 +23,11 @@ pub fn store(bytes: &[u8]) {
     }
     world.state = State::new(MachineConfig { shard: 0, run_shards: 1 });
     for (key, value) in &world.store {
-        if key::RESIDENT_TABLES.contains(&key[0]) && world.state.load(key, value).is_err() {
+        if world.state.needs_table(key[0]) && world.state.load(key, value).is_err() {
             return;
         }
     }
-    drop((world.state.armed_timers(false), world.state.outbox(), world.state.applied().clone()));
+    drop((world.state.outbox(), world.state.applied().clone()));
     let ids = ["r1", "r2"].map(|id| pb::WfRunId { id: id.to_owned(), parent_wf_run_id: None });
     // The first pass reads from the store, the second one from memory.
     for id in &ids {

@@ -89,7 +89,7 @@ impl World {
     pub fn restart(&mut self) {
         self.state = empty();
         for (key, value) in &self.store {
-            if key::RESIDENT_TABLES.contains(&key[0]) {
+            if self.state.needs_table(key[0]) {
                 self.state.load(key, value).expect("what the machine stored can be loaded");
             }
         }

@@ -57,12 +57,13 @@ struct NodeBenchmark {
     now_ms: i64,
     measured: Measurement,
     sets: Option<std::io::BufWriter<std::fs::File>>,
+    armed_timers: usize,
 }
 
 impl NodeBenchmark {
     fn new(body: &str) -> Self {
         let state = State::new(MachineConfig { shard: 0, run_shards: 1 });
-        let mut bench = Self { state, now_ms: START_MS, measured: Measurement::default(), sets: None };
+        let mut bench = Self { state, now_ms: START_MS, measured: Measurement::default(), sets: None, armed_timers: 0 };
         let task_def = language::task_def(&["work", "x:STR", "returns=STR"]);
         bench.define(1, key::meta(MetaKind::TaskDef, "default", "work", &[]), task_def.encode_to_vec());
         let wf_spec = language::wf_spec("measured", "x:STR", body);
@@ -94,6 +95,8 @@ impl NodeBenchmark {
             }
             None => self.measured.commands.push((name, 1, elapsed_ns)),
         }
+        self.armed_timers += effects.timers.iter().filter(|timer| timer.is_armed).count();
+        self.armed_timers -= effects.timers.iter().filter(|timer| !timer.is_armed).count();
         if let Some(Err(rejected)) = &effects.reply {
             panic!("{name} was rejected: {rejected:?}");
         }
@@ -200,7 +203,7 @@ fn measure(kind: &str, node: &str, runs: usize, sets: Option<&str>) -> Measureme
             bench.flush();
         }
     }
-    let unfinished = bench.state.armed_timers(false).len() + bench.state.queues().len();
+    let unfinished = bench.armed_timers + bench.state.queues().len();
     bench.measured.unfinished = unfinished;
     bench.measured
 }

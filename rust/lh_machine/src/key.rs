@@ -11,6 +11,7 @@
 //! | `P` | tenant, permit pool, sequence u64 | `PermitRecord` |
 //! | `R` | tenant, worker u64, a serialized `TaskClaim` | the format alone |
 //! | `W` | due u64, tenant, ids root to leaf | empty |
+//! | `X` | as in `W`, for the timers of permit pools | empty |
 //! | `D` | meta key; for a hidden WfSpec `0xFF`, uid u64 | definition as run shards store it |
 //! | `M` | meta key | `MetaEntry` (metadata group only) |
 //! | `O` | target u32, sequence u64 | `OutboxEntry` |
@@ -39,6 +40,8 @@ pub const TABLE_PERMIT: u8 = b'P';
 pub const TABLE_CLAIM: u8 = b'R';
 /// Armed timers.
 pub const TABLE_TIMER: u8 = b'W';
+/// Copies of the timers that belong to permit pools.
+pub const TABLE_POOL_TIMER: u8 = b'X';
 /// Definitions as run shards store them.
 pub const TABLE_DEFINITION: u8 = b'D';
 /// Metadata entries of the metadata group.
@@ -63,8 +66,8 @@ pub const TABLE_CHANGE_RETENTION: u8 = b'F';
 /// Tables whose entries are all kept in memory: [`crate::State::load`] reads them when the shard opens.
 #[rustfmt::skip]
 pub const RESIDENT_TABLES: [u8; 12] = [
-    TABLE_APPLIED, TABLE_DEFINITION, TABLE_META, TABLE_OUTBOX, TABLE_QUEUE, TABLE_TIMER, TABLE_WORKER_GROUP, TABLE_COUNT,
-    TABLE_OPEN_METRICS, TABLE_CHANGE_RETENTION, TABLE_PERMIT, TABLE_CLAIM,
+    TABLE_APPLIED, TABLE_DEFINITION, TABLE_META, TABLE_OUTBOX, TABLE_QUEUE, TABLE_WORKER_GROUP, TABLE_COUNT,
+    TABLE_OPEN_METRICS, TABLE_CHANGE_RETENTION, TABLE_PERMIT, TABLE_POOL_TIMER, TABLE_CLAIM,
 ];
 
 /// Minutes for which a metric window is retained: 14 days. After that, the window of

@@ -14,6 +14,10 @@ pub enum Mutant {
     LogCutTooEarly,
     /// Armed timers are lost at a restart.
     TimersLostAtRestart,
+    /// A page of timers has only what the store has.
+    UnflushedTimerMissed,
+    /// Timers that leave a full window are never read again.
+    EvictedTimerForgotten,
     /// Undelivered messages between shards are lost at a restart.
     OutboxLostAtRestart,
     /// Queued attempts in the store are lost at a restart.
@@ -181,12 +185,14 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants that the simulator finds.
-    pub const ALL: [Self; 65] = [
+    pub const ALL: [Self; 67] = [
         Self::AckBeforeSync,
         Self::FailedSyncIgnored,
         Self::TornTailAccepted,
         Self::LogCutTooEarly,
         Self::TimersLostAtRestart,
+        Self::UnflushedTimerMissed,
+        Self::EvictedTimerForgotten,
         Self::OutboxLostAtRestart,
         Self::QueueLostAtRestart,
         Self::AppliedTwiceAfterRestart,

@@ -241,7 +241,7 @@ impl Network {
     async fn exchange(&self, from: u64, to: u64, shard: u32, request: &[u8]) -> Result<Vec<u8>, Unreachable> {
         self.delay(from, to).await;
         let inbox = self.peer_inbox(to, shard).ok_or(Unreachable)?;
-        let (message, reply) = codec::decode_request(request).expect("servers understand each other");
+        let (message, reply) = codec::decode_request(request, from).expect("servers understand each other");
         inbox.deliver_request(message);
         let leader = || self.process(to)?.statuses.local_leader(shard);
         let response = reply.wait(leader).await;

@@ -224,6 +224,8 @@ fn shards_config(
         // The smallest slice, so that as many commands as possible are applied between the start and the end of a
         // flush.
         flush_slice: 1,
+        // Small enough that the few timers of a simulation leave the memory and return.
+        timer_page: 2,
         flush_after: Duration::from_millis(plan.flush_after_ms),
         chunk_bytes: plan.chunk_bytes,
         replication: ReplicationConfig {

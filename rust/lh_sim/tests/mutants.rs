@@ -15,6 +15,8 @@ fn planted_bugs_are_found() {
     for mutant in [
         AckBeforeSync,
         IndexEntryKept,
+        UnflushedTimerMissed,
+        EvictedTimerForgotten,
         EventPostedAheadLost,
         HeartbeatIgnored,
         CommitWithoutQuorum,

@@ -63,6 +63,18 @@ async def test_servers_get_equal_shares_of_the_concurrency() -> None:
     assert polls(streams) == [4, 4]
 
 
+@pytest.mark.parametrize("concurrency", [1, 8])
+async def test_a_slot_returns_to_the_server_that_has_used_it(concurrency: int) -> None:
+    """04/E-4011"""
+    slots = Slots(concurrency)
+    streams = connect(slots, 12)
+    polled = [stream for stream in streams if stream.pending]
+    for stream in polled * 2:
+        stream.pending.popleft()
+        slots.release()
+        assert [stream for stream in streams if stream.pending] == polled
+
+
 async def test_a_server_without_sessions_has_slots_of_its_own() -> None:
     """It cannot hand out the tasks of other servers."""
     slots = Slots(1)

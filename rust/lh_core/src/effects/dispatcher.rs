@@ -15,6 +15,7 @@
 
 mod claim_source;
 mod forwarding;
+mod kept_polls;
 mod notification;
 mod reservation;
 mod side_queues;
@@ -37,12 +38,16 @@ use lh_machine::{
 };
 use prost::Message;
 use tokio::{
-    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    sync::{
+        Notify,
+        mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    },
     time::{Instant, sleep_until},
 };
 
 use self::{
     forwarding::{ForwardOrigin, ForwardResults, RemoteBacklogs},
+    kept_polls::{KeptPolls, LocalUse},
     notification::{PollNotification, Subscribers},
     reservation::PollReservation,
 };
@@ -63,6 +68,8 @@ pub struct Dispatcher {
     has_remote_backlog: AtomicBool,
     /// Results of forwarded polls.
     forward_results: ForwardResults,
+    /// Notified when polls are kept for a moment.
+    on_polls_kept: Notify,
     machine_version: ClusterMachineVersion,
 }
 
@@ -81,6 +88,8 @@ struct DispatcherState {
     close_reason: Option<String>,
     /// Backlogs of other servers.
     remote_backlogs: RemoteBacklogs,
+    /// Polls that those backlogs get soon, in the order of their times.
+    kept_polls: VecDeque<KeptPolls>,
     /// `last_number` at the latest check of forwarded polls.
     last_checked_poll: u64,
     /// Whether polls that name a workflow wait in the queue of its steps.
@@ -94,8 +103,9 @@ struct PollQueue {
     polls: BTreeMap<u64, WaitingPoll>,
     /// Polls of other servers. They are claimed when no local one waits.
     forwarded_polls: BTreeMap<u64, WaitingPoll>,
-    /// Arrival of the latest poll from a local stream.
-    last_local_poll: Option<Instant>,
+    /// Whether a local stream has ever polled it.
+    has_local_worker: bool,
+    local_use: LocalUse,
     /// Shards that have tasks but no polls for them.
     waiting_shards: WaitingShards,
     subscribers: Subscribers,
@@ -158,6 +168,7 @@ impl Dispatcher {
             poll_bytes_max,
             has_remote_backlog,
             forward_results: ForwardResults::default(),
+            on_polls_kept: Notify::new(),
             machine_version,
         }
     }
@@ -221,6 +232,7 @@ impl Dispatcher {
         let Some(mut results) = self.forward_results.receiver() else { return };
         let mut next_check = Instant::now() + limits::CLAIM_CHECK_INTERVAL;
         loop {
+            let next_release = self.release_kept_polls().unwrap_or(next_check);
             tokio::select! {
                 biased;
                 () = sleep_until(next_check) => {
@@ -231,6 +243,8 @@ impl Dispatcher {
                     self.expire_forwarded();
                 }
                 Some(result) = results.recv() => self.on_forward_result(result),
+                () = self.on_polls_kept.notified() => {}
+                () = sleep_until(next_release) => {}
             }
         }
     }
@@ -327,17 +341,13 @@ impl Dispatcher {
 
 impl DispatcherState {
     /// Inserts a poll at the position that its number determines.
-    fn insert(
-        &mut self,
-        number: u64,
-        ReservedPoll { poll, since, tenant, task_def }: ReservedPoll,
-    ) -> PollNotification {
+    fn insert(&mut self, number: u64, ReservedPoll { poll, tenant, task_def, .. }: ReservedPoll) -> PollNotification {
         let task_def = if poll.workflow.is_empty() { task_def } else { self.step_queue(&poll.workflow) };
         if let Some(stream) = self.streams.get_mut(&poll.stream) {
             stream.waiting.insert(number, task_def.clone());
         }
         let queue = self.queues.entry(tenant.clone()).or_default().entry(task_def.clone()).or_default();
-        queue.last_local_poll = Some(since);
+        queue.has_local_worker = true;
         queue.polls.insert(number, poll);
         PollNotification { tenant, task_def, subscribers: queue.subscribers.take() }
     }

@@ -119,10 +119,6 @@ impl EffectExecutor for EffectServices {
         self.outbox.send(shard, messages);
     }
 
-    fn on_clock_set_back(&self, shard: u32) {
-        self.timers.clone().recheck_all(shard);
-    }
-
     fn on_leadership_lost(&self, shard: u32) {
         self.timers.on_leadership_lost(shard);
         self.outbox.on_leadership_lost(shard);

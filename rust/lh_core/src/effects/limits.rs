@@ -26,11 +26,11 @@ pub const CLAIM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// forwarding a poll costs both servers more than the task.
 pub const LOCAL_TASKS_ADVANTAGE_MS: i64 = 1_000;
 
-/// How long a reported backlog of another server is valid. It is reported every second.
+/// How long a reported backlog of another server is valid. It is reported twice a second.
 pub const REMOTE_BACKLOG_TTL: Duration = Duration::from_secs(3);
 
-/// Workers that have polled within this time will probably poll again soon.
-pub const RECENT_LOCAL_POLL: Duration = Duration::from_secs(5);
+/// How long a new poll waits for a local task before another server gets it: about one batch of a busy shard.
+pub const KEPT_POLL_TIME: Duration = Duration::from_millis(5);
 
 /// Progress of a run that is kept for late followers, in bytes.
 pub const RUN_PROGRESS_BYTES: usize = 64 * 1024;

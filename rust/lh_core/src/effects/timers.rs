@@ -1,9 +1,8 @@
 //! Fires the timers of all shards of a server. A timer fires when the clock has reached its deadline, never earlier
-//! (03, 04 section 7).
+//! (03, 04 section 7). Leaders hand over only their next timers (`shard/timer_window.rs`).
 
 use std::{
     collections::BTreeSet,
-    ops::Bound,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -50,8 +49,8 @@ pub struct Timers {
     on_earlier_deadline: Notify,
 }
 
-/// Timers with the shards that set them, by the key that the store has for them. The key begins with the deadline, is
-/// compact (there may be millions), and identifies exactly the timer to remove.
+/// Timers with the shards that set them, by the key that the store has for them. The key begins with the deadline, and
+/// identifies exactly the timer to remove.
 ///
 /// While a run moves, two shards have a timer with the same key. Each has its own entry, because the former shard sets
 /// its timer again after an election, and removes it when it releases the run.
@@ -142,25 +141,6 @@ impl Timers {
     pub fn is_busy(&self) -> bool {
         let queue = self.lock();
         self.firing.load(Ordering::Relaxed) > 0 || queue.next_due().is_some_and(|due| due <= self.clock.wall_ms())
-    }
-
-    /// Proposes all timers of a shard before their time, in batches: the machine finds out which of them would fire too
-    /// late because the clock was set back.
-    pub fn recheck_all(self: Arc<Self>, shard: u32) {
-        tokio::spawn(async move {
-            let mut last_key = Vec::new();
-            loop {
-                let batch = self.lock().timers_after(shard, &last_key);
-                let Some((last, _)) = batch.last() else { return };
-                last_key.clone_from(last);
-                let replies: Vec<_> =
-                    batch.into_iter().map(|(_, command)| self.shards.propose(shard, command)).collect();
-                for reply in replies {
-                    // If another peer leads the shard by now, or the shard stops, the next leader rechecks the timers.
-                    let _ = reply.await;
-                }
-            }
-        });
     }
 
     /// Returns how far the wall clock is ahead of the monotonic one, in ms. This changes when the clock is set.
@@ -266,16 +246,6 @@ async fn must_retry(reply: oneshot::Receiver<Result<lh_machine::Reply, ShardErro
 impl TimerQueue {
     fn next_due(&self) -> Option<i64> {
         self.entries.first().and_then(|(key, _)| key::timer_due_ms(key))
-    }
-
-    /// Returns the next timers of a shard after this key, with their commands.
-    fn timers_after(&self, shard: u32, after: &[u8]) -> Vec<(Vec<u8>, Command)> {
-        let all = self.entries.range((Bound::Excluded((after.to_vec(), shard)), Bound::Unbounded));
-        let found = all.filter(|(_, owner)| *owner == shard).filter_map(|(key, _)| {
-            let (due_ms, tenant, wf_run_id) = key::parse_timer(key)?;
-            Some((key.clone(), timer_due(due_ms, tenant, wf_run_id, false)))
-        });
-        found.take(TIMERS_PER_BATCH).collect()
     }
 
     /// Takes at most `limit` timers with `due <= now`, earliest first.

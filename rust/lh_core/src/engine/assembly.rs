@@ -198,6 +198,7 @@ fn shards_config(
         memory_bytes: settings.memory_limit_bytes,
         segment_bytes: segment_bytes()?,
         flush_slice: shard::limits::FLUSH_SLICE,
+        timer_page: shard::limits::TIMER_PAGE,
         flush_after: shard::limits::FLUSH_AFTER,
         chunk_bytes: shard::limits::CHUNK_BYTES,
         replication,

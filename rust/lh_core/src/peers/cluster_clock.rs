@@ -130,6 +130,10 @@ impl Clock for ClusterClock {
     fn monotonic_ns(&self) -> u64 {
         self.local.monotonic_ns()
     }
+
+    fn thread_busy_ns(&self) -> u64 {
+        self.local.thread_busy_ns()
+    }
 }
 
 fn us(ns: u64) -> i64 {

@@ -76,8 +76,9 @@ pub enum PendingResponse {
     None,
 }
 
-/// Decodes a request into a message for the local shard; returns `None` if this release does not know the request.
-pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)> {
+/// Decodes a request of the server `sender` into a message for the local shard; returns `None` if this release does not
+/// know the request.
+pub fn decode_request(request: &[u8], sender: u64) -> Option<(ShardMessage, PendingResponse)> {
     use internal::{peer_call::Kind, run_read::Read as Stored};
     match internal::PeerCall::decode(request).ok()?.kind? {
         Kind::Propose(command) => {
@@ -120,6 +121,7 @@ pub fn decode_request(request: &[u8]) -> Option<(ShardMessage, PendingResponse)>
             let mut forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
             forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             forwarded_poll.origin = origin;
+            forwarded_poll.supplier = Some(sender);
             Some((
                 ShardMessage::ForwardPoll { tenant, poll: poll?, forwarded_poll },
                 PendingResponse::ForwardedPoll(results),
@@ -345,7 +347,7 @@ mod tests {
         ];
         for expected in replies {
             let (message, mut receiver) = proposal();
-            let (request, response) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+            let (request, response) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
             let ShardMessage::Propose { command, reply } = request else { panic!("{request:?}") };
             assert_eq!(command.tenant, "acme");
             reply.unwrap().send(expected.clone()).unwrap();
@@ -358,7 +360,7 @@ mod tests {
     #[tokio::test]
     async fn only_requests_that_were_not_executed_return() {
         let (message, mut receiver) = proposal();
-        let (request, response) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+        let (request, response) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
         request.reject(ShardError::NotLeader);
         let message = deliver_response(message, &response.wait(|| None).await).unwrap();
         assert!(receiver.try_recv().is_err(), "it still waits");
@@ -369,10 +371,10 @@ mod tests {
         let (reply, _receiver) = oneshot::channel();
         let read = Read::WfRun(pb::WfRunId { id: "a".to_owned(), parent_wf_run_id: None });
         let message = ShardMessage::Read { tenant: "acme".to_owned(), read: read.clone(), reply };
-        let (request, _) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+        let (request, _) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
         assert!(matches!(request, ShardMessage::Read { read: decoded, .. } if decoded == read));
         assert!(fail_request(message).is_some());
-        assert!(super::decode_request(b"something else").is_none());
+        assert!(super::decode_request(b"something else", 2).is_none());
     }
 
     /// 04/TW-23: a task that was claimed for a forwarded poll reaches it or is returned, and the poll returns without
@@ -399,7 +401,7 @@ mod tests {
         };
 
         let message = forward();
-        let (request, response) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+        let (request, response) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
         let ShardMessage::ForwardPoll { tenant, poll: decoded, forwarded_poll } = request else {
             panic!("{request:?}")
         };
@@ -408,13 +410,13 @@ mod tests {
         assert_eq!(result_of(message, Some(&response.wait(|| None).await)), Some((2, 5)));
 
         let message = forward();
-        let (request, response) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+        let (request, response) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
         drop(request);
         assert_eq!(result_of(message, Some(&response.wait(|| None).await)), None, "there was no task");
         assert_eq!(result_of(forward(), Some(&unsupported_request())), None);
 
         let message = forward();
-        let (request, response) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+        let (request, response) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
         drop(response);
         assert!(request.is_abandoned());
         let ShardMessage::ForwardPoll { forwarded_poll, .. } = request else { panic!("{request:?}") };
@@ -426,7 +428,7 @@ mod tests {
     async fn backlogs_arrive_unchanged() {
         let backlog = TaskBacklog { tenant: "acme".to_owned(), task_def: "charge".to_owned(), tasks: 3, since_ms: 9 };
         let message = ShardMessage::RemoteBacklog(vec![backlog.clone()]);
-        let (request, response) = super::decode_request(&encode_request(&message).unwrap()).unwrap();
+        let (request, response) = super::decode_request(&encode_request(&message).unwrap(), 2).unwrap();
         assert!(matches!(request, ShardMessage::RemoteBacklog(backlogs) if backlogs == [backlog]));
         assert!(deliver_response(message, &response.wait(|| None).await).is_none());
     }

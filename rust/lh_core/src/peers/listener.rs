@@ -90,7 +90,7 @@ async fn serve(peers: Arc<Peers>, peer: AcceptedPeer, stream: Box<dyn PeerStream
                 inbox.deliver_raft_message(frame.body);
             }
         }
-        StreamKind::Requests => handle_request(&peers, frame, &responses),
+        StreamKind::Requests => handle_request(&peers, server, frame, &responses),
     };
     let result = tokio::select! {
         result = stream_io::read_frames(reading, handle_frame) => result,
@@ -108,7 +108,7 @@ async fn serve(peers: Arc<Peers>, peer: AcceptedPeer, stream: Box<dyn PeerStream
 }
 
 /// Passes a request to its shard, and sends the response.
-fn handle_request(peers: &Peers, request: Frame, responses: &UnboundedSender<Frame>) {
+fn handle_request(peers: &Peers, sender: u64, request: Frame, responses: &UnboundedSender<Frame>) {
     let Frame { shard, number, body } = request;
     let outgoing = responses.clone();
     let send = move |body| {
@@ -120,7 +120,7 @@ fn handle_request(peers: &Peers, request: Frame, responses: &UnboundedSender<Fra
         tokio::spawn(async move { send(response.wait(|| None).await) });
         return;
     }
-    match (peers.inbox(shard), codec::decode_request(&body)) {
+    match (peers.inbox(shard), codec::decode_request(&body, sender)) {
         (Some(inbox), Some((message, response))) => {
             let is_poll = matches!(message, ShardMessage::ForwardPoll { .. });
             inbox.deliver_request(message);

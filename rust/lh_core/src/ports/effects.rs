@@ -22,9 +22,6 @@ pub trait EffectExecutor: Send + Sync {
     }
     /// Delivers messages to other shards, in order per target, until they are acknowledged.
     fn send_messages(&self, shard: u32, messages: Vec<OutboxMessage>);
-    /// Rechecks all timers of this shard. Its last stamp was taken while the clock was far ahead, and the clock has
-    /// been set back since, so some waits started at the wrong time.
-    fn on_clock_set_back(&self, shard: u32);
     /// Drops the timers and messages of this shard, because another peer leads it. The new leader continues with them.
     fn on_leadership_lost(&self, shard: u32);
     /// Sends these WorkflowEvents to the callers on this server that wait for them.

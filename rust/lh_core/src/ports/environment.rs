@@ -34,6 +34,10 @@ pub trait Clock: Send + Sync {
     }
     /// Nanoseconds on a clock that never goes back.
     fn monotonic_ns(&self) -> u64;
+    /// Nanoseconds for which the calling thread of the engine has had work. On a simulated clock, work takes no time.
+    fn thread_busy_ns(&self) -> u64 {
+        0
+    }
 }
 
 /// A clock that tests move.

@@ -79,9 +79,9 @@ pub struct TaskBacklog {
     pub tenant: String,
     /// TaskDef of the queue.
     pub task_def: String,
-    /// Number of waiting tasks.
+    /// Number of requested polls; 0 withdraws the request.
     pub tasks: usize,
-    /// Time when the oldest of them was scheduled, in ms since the epoch.
+    /// Time when the oldest task was scheduled, in ms since the epoch; `i64::MAX` asks for idle polls only.
     pub since_ms: i64,
 }
 
@@ -93,6 +93,8 @@ pub struct ForwardedPoll {
     pub heartbeat_timeout_ms: u32,
     /// The stream of the poll, if its worker settles claims.
     pub origin: Option<PollOrigin>,
+    /// The server that has sent the poll, until the leader has noted it.
+    pub supplier: Option<u64>,
     shard: u32,
     number: u64,
     is_uncertain: bool,
@@ -118,6 +120,7 @@ impl ForwardedPoll {
         Self {
             heartbeat_timeout_ms: 0,
             origin: None,
+            supplier: None,
             shard,
             number,
             is_uncertain: false,
@@ -170,12 +173,6 @@ pub trait ClaimSource: Send + Sync {
     fn has_waiting_polls(&self) -> bool;
     /// Forwards waiting polls to the leader of this shard, another server that has tasks but no polls for them.
     fn on_remote_backlog(&self, shard: u32, backlogs: Vec<TaskBacklog>);
-    /// Queues a poll of another server for a shard with this demand, behind the polls of local workers. Returns whether
-    /// no local worker has polled for this TaskDef recently.
-    fn accept_forwarded_poll(
-        &self,
-        demand: PollDemand<'_>,
-        poll: pb::PollTaskRequest,
-        forwarded_poll: ForwardedPoll,
-    ) -> bool;
+    /// Queues a poll of another server for a shard with this demand, behind the polls of local workers.
+    fn accept_forwarded_poll(&self, demand: PollDemand<'_>, poll: pb::PollTaskRequest, forwarded_poll: ForwardedPoll);
 }

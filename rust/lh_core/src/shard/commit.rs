@@ -140,11 +140,6 @@ struct CommandReply {
 }
 
 impl BatchEffects {
-    /// Creates the effects that a new leader must resume: armed timers and undelivered messages.
-    pub fn resume(timers: Vec<TimerUpdate>, outbox: Vec<OutboxMessage>) -> Self {
-        Self { timers, outbox, ..Self::default() }
-    }
-
     /// Adds the effects of the next command.
     pub fn add(&mut self, effects: Effects) {
         self.timers.extend(effects.timers);
@@ -207,6 +202,7 @@ impl Leader {
         self.pacer.on_batch_applied(in_flight.batch.commands.len(), now_ns.saturating_sub(began_ns));
         let took_ns = now_ns.saturating_sub(in_flight.closed_ns);
         self.overload.on_batch_applied(took_ns);
+        self.overload.measure_thread(now_ns, core.parts.clock.thread_busy_ns());
         core.parts.new_runs.close_until(self.overload.closed_until_ns(now_ns));
         self.heavy.on_batch_applied(now_ns, took_ns);
     }
@@ -251,6 +247,7 @@ impl Leader {
             batch_effects.add(effects);
             core.share_thread().await;
         }
+        self.timers.filter(&mut batch_effects.timers);
         batch_effects.perform(core.parts.shard, core.parts.effector.as_ref());
         if !changed_runs.is_empty() {
             core.parts.effector.on_runs_changed(changed_runs);
@@ -258,7 +255,8 @@ impl Leader {
         core.pending_replies.reply(&core.parts, batch, senders, batch_effects);
         core.pending_replies.release_acknowledged(&core.parts.state);
         self.claims.on_batch_applied(&core.parts.state);
-        self.remote_polls.on_batch_applied(core);
+        self.remote_polls.on_batch_applied();
+        self.scan_timers_if_needed(core);
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::{
     io,
+    ops::Range,
     sync::{Arc, mpsc},
 };
 
@@ -31,14 +32,19 @@ pub enum FetchExtent {
 
 struct FetchRequest {
     ticket: u64,
-    extent: FetchExtent,
-    keys: Vec<Vec<u8>>,
+    selection: FetchSelection,
+}
+
+/// The records that a request reads.
+enum FetchSelection {
+    Keys(Vec<Vec<u8>>, FetchExtent),
+    /// The first records of a range, up to a number.
+    Range(Range<Vec<u8>>, usize),
 }
 
 /// Sends fetch requests to the shard's fetch job. Dropping the `Fetcher` ends the job.
 pub struct Fetcher {
     requests: JobSender<FetchRequest>,
-    store: Arc<dyn Store>,
 }
 
 impl Fetcher {
@@ -50,19 +56,19 @@ impl Fetcher {
         events: UnboundedSender<ShardEvent>,
     ) -> io::Result<Self> {
         let name = format!("fetch-{shard}");
-        let requests = JobSender::start(jobs, name, |inbox| FetchJob { store: store.clone(), events, inbox })?;
-        Ok(Self { requests, store })
+        let requests = JobSender::start(jobs, name, |inbox| FetchJob { store, events, inbox })?;
+        Ok(Self { requests })
     }
 
     /// Requests the values of these keys. The event contains `ticket`.
     pub fn fetch(&self, ticket: u64, keys: Vec<Vec<u8>>, extent: FetchExtent) {
         // The job ends only with the shard, so a failed send needs no handling.
-        self.requests.send(FetchRequest { ticket, extent, keys });
+        self.requests.send(FetchRequest { ticket, selection: FetchSelection::Keys(keys, extent) });
     }
 
-    /// Returns at most `limit` entries with start <= key < end, ascending. Reads the store on the caller's thread.
-    pub fn scan(&self, start: &[u8], end: &[u8], limit: usize) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
-        self.store.scan(start, end, limit)
+    /// Requests the first entries of a range, as [`Store::scan`] returns them. The event contains `ticket`.
+    pub fn scan(&self, ticket: u64, range: Range<Vec<u8>>, limit: usize) {
+        self.requests.send(FetchRequest { ticket, selection: FetchSelection::Range(range, limit) });
     }
 }
 
@@ -91,17 +97,21 @@ impl FetchJob {
         let mut tickets: Vec<(u64, usize)> = Vec::new();
         let mut keys: Vec<Vec<u8>> = Vec::new();
         let mut next = Some(first);
-        while let Some(FetchRequest { ticket, extent, keys: more }) = next {
-            if extent == FetchExtent::Bounded {
-                // A follower has one fetch at a time, so there is none to combine it with.
-                if !self.reply(self.look_up_first(&more).map(|values| vec![(ticket, values)])) {
-                    return false;
+        while let Some(FetchRequest { ticket, selection }) = next.take() {
+            // A shard has one bounded fetch or scan at a time, so there is none to combine it with.
+            let values = match selection {
+                FetchSelection::Keys(more, FetchExtent::All) => {
+                    tickets.push((ticket, more.len()));
+                    keys.extend(more);
+                    next = if keys.len() < limits::FETCH_KEYS { self.inbox.try_recv().ok() } else { None };
+                    continue;
                 }
-                break;
+                FetchSelection::Keys(keys, FetchExtent::Bounded) => self.look_up_first(&keys),
+                FetchSelection::Range(range, limit) => self.scan(&range, limit),
+            };
+            if !self.reply(values.map(|values| vec![(ticket, values)])) {
+                return false;
             }
-            tickets.push((ticket, more.len()));
-            keys.extend(more);
-            next = if keys.len() < limits::FETCH_KEYS { self.inbox.try_recv().ok() } else { None };
         }
         tickets.is_empty() || self.reply(self.look_up(keys).map(|values| split(tickets, values)))
     }
@@ -113,6 +123,11 @@ impl FetchJob {
             Err(error) => ShardEvent::Failed(ServerFailure::of_io_error("store: reading failed", &error)),
         };
         self.events.send(event).is_ok()
+    }
+
+    fn scan(&self, range: &Range<Vec<u8>>, limit: usize) -> io::Result<FetchReply> {
+        let entries = self.store.scan(&range.start, &range.end, limit)?;
+        Ok(entries.into_iter().map(|(key, value)| (key, Some(value))).collect())
     }
 
     fn look_up_first(&self, keys: &[Vec<u8>]) -> io::Result<FetchReply> {

@@ -26,7 +26,6 @@ use crate::ports::{ShardActivity, ShardError, ShardMessage};
 use crate::shard::replication::{
     consensus::{CommittedEntry, Consensus, EntryId, EntryPayload},
     leaderless_requests::LeaderlessRequests,
-    membership,
     read_index::ReadIndexQueue,
 };
 
@@ -112,7 +111,7 @@ impl Follower {
             let in_flight = self.resolve_uncertain_batch(core, entry_id);
             match payload {
                 EntryPayload::Membership(members) => {
-                    membership::on_membership_changed(core, members);
+                    core.parts.state.set_conf_state(members);
                     return Some(entry_id);
                 }
                 EntryPayload::Blank => {

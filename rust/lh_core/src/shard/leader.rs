@@ -16,14 +16,14 @@ use lh_machine::{
 };
 
 use super::{
-    commit::{BatchEffects, InFlightBatch},
+    commit::InFlightBatch,
     fetch::{FetchExtent, FetchReply},
     heartbeats::Heartbeats,
     limits, moving_trees,
     reads::PendingRead,
-    remote_polls::RemotePolls,
     replica_core::ReplicaCore,
     retry_cache::RetryCache,
+    timer_window::{TimerScan, TimerWindow},
 };
 use crate::ports::{ForwardedPoll, PollDemand, ReplySender, ShardActivity, ShardError, ShardMessage};
 use crate::shard::{
@@ -35,6 +35,7 @@ use crate::shard::{
         heavy_commands::HeavyCommands,
         missed_definitions::MissedDefinitions,
         overload::OverloadDetector,
+        remote_polls::RemotePolls,
     },
     replication::{consensus::Consensus, read_index::ReadIndexQueue},
 };
@@ -47,6 +48,8 @@ pub enum FetchPurpose {
     Read(Box<PendingRead>),
     /// The next claims of a queue.
     Claims(QueueKey),
+    /// A page of timers.
+    Timers(TimerScan),
 }
 
 /// A fetch in progress.
@@ -78,6 +81,9 @@ pub struct Leader {
     /// Records that were fetched for the claims of the next batch.
     pub(super) claim_pins: Vec<Vec<u8>>,
     pub(super) remote_polls: RemotePolls,
+    pub(super) timers: TimerWindow,
+    /// Whether the shard stops once its queued commands are done.
+    pub(super) is_stopping: bool,
     pub(super) heartbeats: Heartbeats,
     pub(super) pacer: BatchPacer,
     pub(super) expected_reports: ExpectedReports,
@@ -86,7 +92,7 @@ pub struct Leader {
     pub(super) overload: OverloadDetector,
     /// Commands whose records are in memory, but which would delay others.
     pub(super) heavy: HeavyCommands,
-    /// Latest stamp of a clock that was ahead, once the effects were notified that it was set back.
+    /// Latest stamp of a clock that was ahead, once its timers are being checked.
     ahead_clock_ms: i64,
     /// Number and size of the commands that wait for a batch or for their records.
     pub(super) load: QueueLoad,
@@ -102,15 +108,17 @@ impl Leader {
         core.note_leader();
         let parts = &mut core.parts;
         let may_lead_again = !parts.consensus.is_sole_voter();
-        let (timers, outbox) = (parts.state.armed_timers(may_lead_again), parts.state.outbox());
-        let timers = if mutants::is_on(Mutant::TimersLostAtRestart) { Vec::new() } else { timers };
-        let outbox = if mutants::is_on(Mutant::OutboxLostAtRestart) { Vec::new() } else { outbox };
-        BatchEffects::resume(timers, outbox).perform(parts.shard, parts.effector.as_ref());
+        let outbox = parts.state.outbox();
+        if !outbox.is_empty() && !mutants::is_on(Mutant::OutboxLostAtRestart) {
+            parts.effector.send_messages(parts.shard, outbox);
+        }
         let mut claims = ClaimPlanner::new(parts.shard);
         claims.on_batch_applied(&parts.state);
         let (term, inherited_ms) = (parts.consensus.term(), parts.state.applied().last_stamp_ms);
-        Self {
+        let mut leader = Self {
             term,
+            timers: TimerWindow::new(parts.timer_page),
+            is_stopping: false,
             heartbeats: Heartbeats::new(parts.shard, term, inherited_ms, !may_lead_again, parts.clock.monotonic_ns()),
             ready: VecDeque::new(),
             missed_definitions: MissedDefinitions::new(parts.clock.monotonic_ns()),
@@ -131,16 +139,19 @@ impl Leader {
             window_end_ns: None,
             in_flight: None,
             read_index: ReadIndexQueue::default(),
-        }
+        };
+        leader.remote_polls.on_tick(core);
+        leader.scan_timers_if_needed(core);
+        leader
     }
 
     /// Returns whether the clock was far ahead when the latest batch was stamped, and has been set back since. The
-    /// first call that detects it notifies the effects, which then recheck all waiting work (decision 018).
+    /// first call that detects it begins a check of all timers (decision 018).
     pub fn detect_clock_set_back<C>(&mut self, core: &ReplicaCore<C>) -> bool {
         let latest_ms = core.parts.state.applied().last_stamp_ms;
         let is_set_back = latest_ms.saturating_sub(core.parts.clock.wall_ms()) > limits::CLOCK_SET_BACK_MIN_MS;
         if is_set_back && std::mem::replace(&mut self.ahead_clock_ms, latest_ms) != latest_ms {
-            core.parts.effector.on_clock_set_back(core.parts.shard);
+            self.timers.recheck_all();
         }
         is_set_back
     }
@@ -157,7 +168,7 @@ impl Leader {
             match fetch.purpose {
                 FetchPurpose::Command(waiting) => commands.push(*waiting),
                 FetchPurpose::Read(read) => unfinished.push(read.into_message()),
-                FetchPurpose::Claims(_) => {}
+                FetchPurpose::Claims(_) | FetchPurpose::Timers(_) => {}
             }
         }
         commands.extend(self.missed_definitions.drain());
@@ -173,6 +184,9 @@ impl Leader {
 
     /// Handles a message of this server, or one that another server has forwarded.
     pub fn handle_message<C: Consensus>(&mut self, core: &mut ReplicaCore<C>, message: ShardMessage) {
+        if let ShardMessage::Propose { command, .. } = &message {
+            self.timers.on_proposed(command);
+        }
         let Some(message) = moving_trees::keep_or_send_on(core, message) else { return };
         match message {
             ShardMessage::Propose { command, reply } if self.heartbeats.is_foreign_expiry(&command) => {
@@ -218,16 +232,16 @@ impl Leader {
         core: &ReplicaCore<C>,
         tenant: String,
         poll: pb::PollTaskRequest,
-        forwarded_poll: ForwardedPoll,
+        mut forwarded_poll: ForwardedPoll,
     ) {
         let queue = (tenant, poll.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default());
-        if let Some((queued, since_ms)) = self.remote_polls.on_poll_arrived(&core.parts.state, &queue) {
+        self.remote_polls.on_poll_arrived(&queue, forwarded_poll.supplier.take());
+        if let Some(since_ms) = core.parts.state.queued_since_ms(&queue.0, &queue.1) {
+            let queued = core.parts.state.queue_length(&queue.0, &queue.1);
             let (shard, tenant, task_def) = (core.parts.shard, queue.0.as_str(), queue.1.as_str());
             let demand =
                 PollDemand { shard, tenant, task_def, queued_tasks: queued, expected_tasks: 0, holders: &[], since_ms };
-            if core.parts.polls.accept_forwarded_poll(demand, poll, forwarded_poll) {
-                self.remote_polls.mark_remote(queue.clone());
-            }
+            core.parts.polls.accept_forwarded_poll(demand, poll, forwarded_poll);
             self.claims.on_poll_waiting(queue);
         }
     }
@@ -258,6 +272,7 @@ impl Leader {
 
     /// Prepares to stop: rejects what has not been started, and fails replies that wait for other shards.
     pub fn stop<C>(&mut self, core: &mut ReplicaCore<C>) {
+        self.is_stopping = true;
         let stopping = || ShardError::Unavailable("the server is stopping".to_owned());
         self.read_index.drain().into_iter().for_each(|message| message.reject(stopping()));
         for pending in self.missed_definitions.drain().into_iter().chain(self.heavy.drain()) {
@@ -273,7 +288,7 @@ impl Leader {
         });
         ShardActivity {
             applied_index: state.applied().index,
-            is_busy: self.is_busy() || self.claims.has_candidates(state),
+            is_busy: self.is_busy() || self.claims.has_candidates(state) || self.timers.next_scan().is_some(),
             queues: queues.collect(),
         }
     }
@@ -314,6 +329,17 @@ impl Leader {
     ) {
         self.fetching_commands += usize::from(matches!(purpose, FetchPurpose::Command(_)));
         let ticket = core.fetch(keys, FetchExtent::All);
+        self.await_fetch(core, ticket, purpose, is_repeated);
+    }
+
+    /// Records what [`Leader::on_fetched`] must do with the values of a ticket.
+    pub(super) fn await_fetch<C>(
+        &mut self,
+        core: &ReplicaCore<C>,
+        ticket: u64,
+        purpose: FetchPurpose,
+        is_repeated: bool,
+    ) {
         self.fetching.insert(ticket, RunningFetch { purpose, generation: core.flush_generation, is_repeated });
     }
 
@@ -324,6 +350,8 @@ impl Leader {
         let stale = generation != core.flush_generation;
         match purpose {
             FetchPurpose::Read(read) => self.resume_read(core, *read, values, stale),
+            FetchPurpose::Timers(scan) if stale => self.scan_timers(core, scan, true),
+            FetchPurpose::Timers(scan) => self.on_timers_scanned(core, &scan, values),
             // Runs may have changed and been evicted since the fetch started.
             purpose if stale => self.start_fetch(core, values.into_iter().map(|(key, _)| key).collect(), purpose, true),
             FetchPurpose::Claims(queue) => {

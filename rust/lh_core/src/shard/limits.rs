@@ -113,6 +113,12 @@ pub const RUNS_BYTES_MIN: usize = 8 << 20;
 /// every call suffers.
 pub const SLOW_BATCH_NS: f64 = 1_500_000.0;
 
+/// Share of its time from which the thread of a shard counts as busy. Even an overloaded thread waits for each sync.
+pub const BUSY_THREAD_SHARE: f64 = 0.7;
+
+/// Time in ns over which that share is measured: many batches, and more than the encoding of a usual flush.
+pub const BUSY_THREAD_WINDOW_NS: u64 = 100_000_000;
+
 /// Claims per batch from which workers count as waiting for the server, and not the server for workers.
 pub const BUSY_WORKER_CLAIMS: f64 = 8.0;
 
@@ -216,6 +222,10 @@ pub const FLUSH_RETRY_MS: u64 = 250;
 /// Entries per scan when a shard opens.
 pub const SCAN_ENTRIES: usize = 10_000;
 
+/// Timers that a leader reads at a time: about a millisecond of the store's time. It keeps at most four times as many,
+/// which take about a MiB.
+pub const TIMER_PAGE: usize = 1024;
+
 /// Tick of Raft in ms: heartbeats every two ticks, elections after ten to twenty.
 pub const TICK_MS: u64 = 100;
 
@@ -253,12 +263,16 @@ pub const COUNTED_PAUSE_MAX_MS: u64 = 500;
 /// and repeat a report within 2 s.
 pub const RECONNECT_GRACE_MS: u64 = 8_000;
 
-/// Ticks after which a backlog is reported to other servers again: they may have restarted, and they drop it after
-/// three times as long.
-pub const BACKLOG_REPORT_TICKS: u32 = 10;
+/// Ticks after which a backlog is reported to other servers again. Its age must not be outdated by as much as the
+/// advantage that those servers give to their own tasks.
+pub const BACKLOG_REPORT_TICKS: u32 = 5;
 
-/// Ticks for which a queue counts as served by workers of other servers only: a minute.
-pub const REMOTE_WORKERS_TTL_TICKS: u32 = 600;
+/// Time for which a leader waits for the servers that have sent polls before, until it asks all servers: two round
+/// trips between the zones of a cloud.
+pub const SUPPLIER_PATIENCE: Duration = Duration::from_millis(4);
+
+/// Ticks for which a leader remembers the servers that have sent polls for a queue: ten minutes.
+pub const SUPPLIERS_TTL_TICKS: u32 = 6_000;
 
 /// Maximum size in bytes of the entries in one message to a peer, which has at least one entry: some batches.
 pub const PEER_MESSAGE_BYTES: u64 = 1 << 20;

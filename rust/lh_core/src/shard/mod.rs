@@ -4,9 +4,10 @@
 //!   shard_host.rs        a shard with or without a replica   remote_shard.rs    forwards requests to other servers
 //!   replica.rs           event loop of one replica           replica_core.rs    state, log and store; applies commands
 //!   leader.rs            state that only a leader has        follower.rs        applies the log, forwards requests
-//!   batching/            admission control, selection of commands and claims for a batch, large commands
+//!   batching/            admission control, selection of commands and claims for a batch, large commands,
+//!                        requests for the polls of other servers
 //!   commit.rs            apply, execute effects, reply       reads.rs           reads from memory and store
-//!   remote_polls.rs      asks other servers for polls        retry_cache.rs     records for callers that will retry
+//!   timer_window.rs      reads the next timers               retry_cache.rs     records for callers that will retry
 //!   flush_scheduler.rs   when to flush and compact the log   fetch.rs flush.rs  background jobs that use the store
 //!   moving_trees.rs      sends requests on whose tree moves to another shard
 //!   heartbeats.rs        times out attempts whose workers have fallen silent
@@ -38,7 +39,6 @@ mod moving_trees;
 mod open;
 mod precision_timer;
 mod reads;
-mod remote_polls;
 mod remote_shard;
 mod replica;
 mod replica_core;
@@ -52,6 +52,7 @@ mod shard_host;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod timer_window;
 
 use std::{
     pin::Pin,
@@ -91,6 +92,8 @@ pub struct ShardsConfig {
     pub segment_bytes: u64,
     /// Number of objects that are encoded for a flush before the loop checks for events, see [`limits::FLUSH_SLICE`].
     pub flush_slice: usize,
+    /// Number of timers that a leader reads at a time, see [`limits::TIMER_PAGE`].
+    pub timer_page: usize,
     /// Longest time that a change is only in memory and in the log, see [`limits::FLUSH_AFTER`].
     pub flush_after: Duration,
     /// Bytes of a large command in one log entry while other commands are active, see [`limits::CHUNK_BYTES`].

@@ -154,8 +154,10 @@ impl OpenError {
 pub fn load(config: MachineConfig, store: &Arc<dyn Store>) -> Result<State, OpenError> {
     let shard = config.shard;
     let mut state = load_applied_state(config, store)?;
-    for table in key::RESIDENT_TABLES {
-        scan_table(shard, store, table, &mut |key, value| state.load(key, value))?;
+    for table in 0..u8::MAX {
+        if state.needs_table(table) {
+            scan_table(shard, store, table, &mut |key, value| state.load(key, value))?;
+        }
     }
     if state.lacks_counts() {
         let mut counts = RunCountTable::default();

@@ -139,6 +139,7 @@ impl<C: Consensus> Replica<C> {
             if let Role::Leader(leader) = &mut self.role {
                 leader.release_held(&mut self.core);
                 leader.close_batch(&mut self.core);
+                leader.remote_polls.update(&self.core, &leader.claims);
             }
             self.process_ready().await;
             self.serve_confirmed_reads();
@@ -232,9 +233,9 @@ impl<C: Consensus> Replica<C> {
 
     /// Waits for the next event, message or deadline.
     async fn wait(&mut self, timer: &mut PrecisionTimer) {
-        let (window, has_batch) = match &self.role {
-            Role::Follower(_) => (None, false),
-            Role::Leader(leader) => (leader.window_end_ns, leader.in_flight.is_some()),
+        let (window, has_batch, poll_search_at) = match &self.role {
+            Role::Follower(_) => (None, false, None),
+            Role::Leader(leader) => (leader.window_end_ns, leader.in_flight.is_some(), leader.remote_polls.deadline()),
         };
         if let Some(end_ns) = window {
             let left = end_ns.saturating_sub(self.core.parts.clock.monotonic_ns());
@@ -243,9 +244,8 @@ impl<C: Consensus> Replica<C> {
             }
         }
         let pending_since = self.core.flushes.pending_since().filter(|_| self.core.can_flush());
-        let flush_after = self.core.parts.flush_after;
-        let wake_at =
-            pending_since.map_or(self.next_tick, |pending_since| (pending_since + flush_after).min(self.next_tick));
+        let flush_at = pending_since.map(|since| since + self.core.parts.flush_after);
+        let wake_at = flush_at.into_iter().chain(poll_search_at).fold(self.next_tick, Instant::min);
         let stays_runnable = self.core.flushes.is_encoding()
             || !self.fetched.is_empty()
             || self.may_release() && self.core.parts.state.has_deferred_drops()
@@ -297,6 +297,7 @@ impl<C: Consensus> Replica<C> {
             match &mut self.role {
                 Role::Leader(leader) => {
                     leader.detect_clock_set_back(&self.core);
+                    leader.scan_timers_if_needed(&mut self.core);
                     leader.read_index.retry(&mut self.core);
                     leader.remote_polls.on_tick(&self.core);
                     leader.expire_silent_attempts(&mut self.core);
@@ -489,7 +490,7 @@ impl<C: Consensus> Replica<C> {
                 leader.commit(&mut self.core, entry_id).await;
             }
             (CommittedEntry { payload: EntryPayload::Membership(members), .. }, _) => {
-                membership::on_membership_changed(&mut self.core, members)
+                self.core.parts.state.set_conf_state(members)
             }
             (CommittedEntry { payload: EntryPayload::Blank, .. }, _) => self.core.chunks.clear(),
         }

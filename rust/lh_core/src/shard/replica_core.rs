@@ -3,6 +3,7 @@
 
 use std::{
     collections::VecDeque,
+    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
@@ -73,6 +74,8 @@ pub struct ReplicaParts<C> {
     pub memory: RunMemoryShare,
     /// See [`super::limits::FLUSH_SLICE`].
     pub flush_slice: usize,
+    /// See [`super::limits::TIMER_PAGE`].
+    pub timer_page: usize,
     /// See [`super::limits::FLUSH_AFTER`].
     pub flush_after: Duration,
     /// See [`super::limits::CHUNK_BYTES`].
@@ -188,9 +191,21 @@ impl<C> ReplicaCore<C> {
     /// Requests records from the fetch job. Returns the ticket under which [`ShardEvent::Fetched`] delivers their
     /// values.
     pub(super) fn fetch(&mut self, keys: Vec<Vec<u8>>, extent: FetchExtent) -> u64 {
+        let ticket = self.next_ticket();
+        self.parts.fetcher.fetch(ticket, keys, extent);
+        ticket
+    }
+
+    /// Requests the first records of a range in the same way.
+    pub(super) fn scan(&mut self, range: Range<Vec<u8>>, limit: usize) -> u64 {
+        let ticket = self.next_ticket();
+        self.parts.fetcher.scan(ticket, range, limit);
+        ticket
+    }
+
+    fn next_ticket(&mut self) -> u64 {
         self.last_ticket += 1;
         self.open_fetches += 1;
-        self.parts.fetcher.fetch(self.last_ticket, keys, extent);
         self.last_ticket
     }
 

@@ -110,6 +110,7 @@ impl<C: Consensus> ReplicaOpener<C> {
             flusher: flusher.map_err(OpenError::Thread)?,
             memory: config.metrics.memory.share(config.memory_bytes, shard != MachineConfig::META_SHARD),
             flush_slice: config.flush_slice,
+            timer_page: config.timer_page,
             flush_after: config.flush_after,
             chunk_bytes: config.chunk_bytes,
             compacted_to,

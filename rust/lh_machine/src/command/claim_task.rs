@@ -28,11 +28,11 @@ impl CommandBehavior for internal::ClaimTask {
         let (queues, task_def) = (&state.queues, &self.task_def_name);
         if self.takes_oldest || !queues.has_order(tenant, task_def) {
             let head = queues.nth_oldest(tenant, task_def, claims_before);
-            return head.and_then(|entry| run_key(tenant, entry)).into_iter().collect();
+            return head.and_then(|entry| run_key(tenant, &entry)).into_iter().collect();
         }
         // A preceding claim may have taken the oldest entry, whatever its place.
-        let heads = queues.in_order(tenant, task_def).skip(claims_before.saturating_sub(1));
-        heads.take(1 + claims_before.min(1)).filter_map(|entry| run_key(tenant, entry)).collect()
+        let heads = queues.in_order(tenant, task_def, claims_before.saturating_sub(1));
+        heads.take(1 + claims_before.min(1)).filter_map(|entry| run_key(tenant, &entry)).collect()
     }
 
     /// Claims the head of the queue for the poll. The poll is returned if the queue is empty or its head is stale, because
@@ -47,8 +47,9 @@ impl CommandBehavior for internal::ClaimTask {
         };
         let run_key = key::run(tenant, entry.wf_run_id.as_ref().unwrap_or(&pb::WfRunId::default()));
         assert!(state.is_run_known(&run_key), "the run at the head of a queue is fetched before a claim is applied");
-        let left = mutants::is_on(Mutant::DoubleClaim).then(|| entry.clone());
-        let entry = left.or_else(|| state.remove_from_queue(tenant, &self.task_def_name, sequence)).unwrap_or_default();
+        if !mutants::is_on(Mutant::DoubleClaim) {
+            state.remove_from_queue(tenant, &self.task_def_name, sequence);
+        }
         let (mut claimed, task_def) = (None, step_queues::task_def_of(&self.task_def_name));
         let fit = misfits::decode(if MachineVersion::from_stamp(stamp).knows_misfits() { &self.fit[..] } else { &[] });
         // The shard that gets the tree queues its tasks again.

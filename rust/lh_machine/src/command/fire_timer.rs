@@ -55,7 +55,9 @@ impl CommandBehavior for internal::FireTimer {
             return Ok(Reply::Done);
         }
         let Some(mut run) = state.take_run(&run_key) else { return Ok(Reply::Done) };
-        if let Some(from) = delete_wf_run::due(&run, self.due_ms) {
+        if let Some(from) = delete_wf_run::due(&run, self.due_ms)
+            && !is_still_retained(&run, self.due_ms, stamp)
+        {
             let version = MachineVersion::from_stamp(stamp);
             if version.spares_needed_children() && retention::is_needed(state, &run, version) {
                 retention::extend(&mut run, &mut state.context(stamp, effects));
@@ -131,6 +133,12 @@ fn is_armed_timer(run: &Run, due_ms: i64, now_ms: i64, effects: &mut Effects) ->
 /// Returns whether the armed timer fires before its time, which may have been set by a clock that was ahead.
 fn is_early(run: &Run, due_ms: i64, stamp: &Stamp) -> bool {
     run.armed_ms == due_ms && due_ms > stamp.now_ms && MachineVersion::from_stamp(stamp).follows_set_clocks()
+}
+
+/// Returns whether the timer that would delete a run fires before its time. A deletion that has begun continues.
+fn is_still_retained(run: &Run, due_ms: i64, stamp: &Stamp) -> bool {
+    let is_being_deleted = run.deadlines.iter().any(|deadline| matches!(deadline.kind, Some(Kind::Delete(_))));
+    due_ms > stamp.now_ms && !is_being_deleted && MachineVersion::from_stamp(stamp).retains_runs_until_due()
 }
 
 /// Processes the deadlines of a record that is no run: events expire (05/E-27), and a schedule starts a run.

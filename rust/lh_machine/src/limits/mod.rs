@@ -36,6 +36,7 @@ mod permit_pool;
 pub mod permit_pools;
 pub mod permits;
 pub mod requester;
+mod resident_pool;
 pub mod run_start;
 mod work_order;
 

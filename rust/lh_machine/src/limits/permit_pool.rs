@@ -15,6 +15,7 @@ use crate::{
     admin::{Limit, limit::WhenFull},
     internal::{CountPermit, PermitHolder, PermitRecord, RequestPermit, permit_decision::Kind},
     mutants::{self, Mutant},
+    state::packed_records::PackedRecords,
 };
 
 /// Maximum number of holders that one command grants, refuses or replaces. A timer that is due at once continues.
@@ -27,10 +28,10 @@ const GRANTS_PER_OLDEST: u64 = 9;
 const NOT_COUNTED: i64 = -1;
 
 /// The permits of one value, and what waits for them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct PermitPool {
     /// By sequence number, which is the order of arrival.
-    records: BTreeMap<u64, PermitRecord>,
+    records: PackedRecords<PermitRecord>,
     /// Sequence numbers by the hash of the holder.
     by_holder: BTreeMap<u128, u64>,
     waiting: BTreeSet<u64>,
@@ -90,9 +91,6 @@ fn is_run(record: &PermitRecord) -> bool {
 impl PermitPool {
     /// Adds a stored record.
     pub fn load(&mut self, sequence: u64, record: PermitRecord) {
-        if record.granted_ms != 0 && mutants::is_on(Mutant::PermitForgottenAtRestart) {
-            return;
-        }
         if let Some(holder) = record.holder.as_ref().filter(|_| !record.has_ended) {
             self.by_holder.insert(hash(holder), sequence);
         }
@@ -107,9 +105,14 @@ impl PermitPool {
 
     /// Removes all records.
     pub fn clear(&mut self) {
-        for sequence in self.records.keys().copied().collect::<Vec<_>>() {
+        for sequence in self.records.sequences().collect::<Vec<_>>() {
             self.remove(sequence);
         }
+    }
+
+    /// Returns the records, from which everything else except the timer is derived.
+    pub fn records(&self) -> &PackedRecords<PermitRecord> {
+        &self.records
     }
 
     /// Returns whether the pool needs neither memory nor a timer.
@@ -125,13 +128,13 @@ impl PermitPool {
     /// Returns the number of holders that wait before this one; `None` if it does not wait.
     pub fn waiting_before(&self, holder: &PermitHolder) -> Option<usize> {
         let sequence = *self.by_holder.get(&hash(holder)).filter(|sequence| self.waiting.contains(sequence))?;
-        Some(self.work_order.count_before(self.records.get(&sequence)?.order.as_ref(), sequence))
+        Some(self.work_order.count_before(self.records.get(sequence)?.order.as_ref(), sequence))
     }
 
     /// Returns the value of the key as this holder shows it, or else any holder; `None` if all have ended.
-    pub fn label(&self, holder: Option<&PermitHolder>) -> Option<&str> {
+    pub fn label(&self, holder: Option<&PermitHolder>) -> Option<String> {
         let own = holder.and_then(|holder| self.by_holder.get(&hash(holder)));
-        self.records.get(own.or_else(|| self.by_holder.values().next())?)?.label.as_deref()
+        self.records.get(*own.or_else(|| self.by_holder.values().next())?)?.label
     }
 
     /// Returns the times of the starts that count.
@@ -141,12 +144,12 @@ impl PermitPool {
 
     /// Returns since when the first holder has waited, in ms since the epoch.
     pub fn waiting_since_ms(&self) -> Option<i64> {
-        Some(self.records.get(self.waiting.first()?)?.requested_ms)
+        Some(self.records.get(*self.waiting.first()?)?.requested_ms)
     }
 
     /// Takes the records that have changed since the last call; `None` = it was removed.
-    pub fn take_changes(&mut self) -> impl Iterator<Item = (u64, Option<&PermitRecord>)> {
-        std::mem::take(&mut self.changed).into_iter().map(|sequence| (sequence, self.records.get(&sequence)))
+    pub fn take_changes(&mut self) -> impl Iterator<Item = (u64, Option<PermitRecord>)> {
+        std::mem::take(&mut self.changed).into_iter().map(|sequence| (sequence, self.records.get(sequence)))
     }
 
     /// Adds a holder that waits. One that has returned from a worker precedes the others of its priority.
@@ -222,8 +225,8 @@ impl PermitPool {
 
     /// Forgets all permits, because the limit was deleted. What waits remains.
     pub fn forget_permits(&mut self) {
-        let granted = self.records.iter().filter(|(_, record)| record.granted_ms != 0);
-        for sequence in granted.map(|(sequence, _)| *sequence).collect::<Vec<_>>() {
+        let is_granted = |sequence: &u64| self.records.get(*sequence).is_some_and(|record| record.granted_ms != 0);
+        for sequence in self.records.sequences().filter(is_granted).collect::<Vec<_>>() {
             self.remove(sequence);
         }
     }
@@ -258,7 +261,7 @@ impl PermitPool {
                     Some(_) => 0,
                 };
             });
-            let granted = self.records.get(&next).and_then(|record| record.holder.clone());
+            let granted = self.records.get(next).and_then(|record| record.holder);
             decisions.holders.extend(granted.map(|holder| (holder, Kind::Granted)));
         }
         // Whatever the limit says now: their callers wait for an answer.
@@ -300,7 +303,7 @@ impl PermitPool {
             }
             // Its permit returns when it has ended.
             self.change(sequence, |record| record.is_replaced = true);
-            self.records.get(&sequence)?.holder.clone()
+            self.records.get(sequence)?.holder
         });
         replaced.collect()
     }
@@ -342,22 +345,22 @@ impl PermitPool {
 
     /// Adds a record. One with the same sequence leaves the derived orders first: `expire` would never get past it.
     fn insert(&mut self, sequence: u64, record: PermitRecord) {
-        if let Some(former) = self.records.remove(&sequence) {
+        if let Some(former) = self.records.remove(sequence) {
             self.count(sequence, &former, false);
         }
         self.count(sequence, &record, true);
-        self.records.insert(sequence, record);
+        self.records.insert(sequence, &record);
     }
 
     fn remove_if_unused(&mut self, sequence: u64) {
-        let counts = |record: &PermitRecord| !record.has_ended || record.granted_ms != 0 && record.started_ms > 0;
-        if !self.records.get(&sequence).is_some_and(counts) {
+        let counts = |record: PermitRecord| !record.has_ended || record.granted_ms != 0 && record.started_ms > 0;
+        if !self.records.get(sequence).is_some_and(counts) {
             self.remove(sequence);
         }
     }
 
     fn remove(&mut self, sequence: u64) -> Option<PermitHolder> {
-        let record = self.records.remove(&sequence)?;
+        let record = self.records.remove(sequence)?;
         self.count(sequence, &record, false);
         self.changed.insert(sequence);
         self.by_holder.remove(&hash(record.holder.as_ref()?));
@@ -365,11 +368,11 @@ impl PermitPool {
     }
 
     fn change(&mut self, sequence: u64, change: impl FnOnce(&mut PermitRecord)) {
-        let Some(mut record) = self.records.remove(&sequence) else { return };
+        let Some(mut record) = self.records.get(sequence) else { return };
         self.count(sequence, &record, false);
         change(&mut record);
         self.count(sequence, &record, true);
-        self.records.insert(sequence, record);
+        self.records.insert(sequence, &record);
         self.changed.insert(sequence);
     }
 

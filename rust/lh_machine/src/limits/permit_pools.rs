@@ -9,6 +9,7 @@ use super::{
     DefinedLimit, limit_key,
     permit_pool::{PermitPool, PoolUse},
     permits,
+    resident_pool::ResidentPool,
 };
 use crate::{
     Effects, MachineVersion, Stamp, State, TimerUpdate,
@@ -18,44 +19,66 @@ use crate::{
         receive_message::Message,
     },
     key::{self, MetaKind},
+    mutants::{self, Mutant},
     pb,
     placement::{self, SlotTable},
     run::encoding::record,
-    state::{CorruptRecord, decode},
+    state::{CorruptRecord, Writes, decode},
     value::types,
 };
 
 /// The pools of a shard, by tenant and name.
 #[derive(Debug, Default)]
-pub struct PermitPools(BTreeMap<String, BTreeMap<String, PermitPool>>);
+pub struct PermitPools(BTreeMap<String, BTreeMap<String, ResidentPool>>);
 
 impl PermitPools {
     /// Adds a stored record.
-    pub fn load(&mut self, tenant: String, pool: String, sequence: u64, record: PermitRecord) {
-        self.0.entry(tenant).or_default().entry(pool).or_default().load(sequence, record);
+    pub fn load(&mut self, tenant: &str, name: &str, sequence: u64, record: PermitRecord) {
+        if record.granted_ms != 0 && mutants::is_on(Mutant::PermitForgottenAtRestart) {
+            return;
+        }
+        let mut pool = self.take(tenant, name).unwrap_or_default();
+        pool.load(sequence, record);
+        self.put(tenant, name, pool);
     }
 
     /// Records that a timer is armed, if it belongs to a pool.
     pub fn load_timer(&mut self, due_ms: i64, tenant: &str, id: &pb::WfRunId) {
-        if let Some(pool) = placement::permit_pool(&id.id) {
-            self.0.entry(tenant.to_owned()).or_default().entry(pool.to_owned()).or_default().armed_ms = due_ms;
+        if let Some(name) = placement::permit_pool(&id.id) {
+            let mut pool = self.take(tenant, name).unwrap_or_default();
+            pool.armed_ms = due_ms;
+            self.put(tenant, name, pool);
+        }
+    }
+
+    /// Fills [`key::TABLE_POOL_TIMER`] with the timers that an older machine version has armed.
+    pub fn list_timers(&self, writes: &mut Writes) {
+        for (tenant, pools) in &self.0 {
+            for (name, pool) in pools.iter().filter(|(_, pool)| pool.armed_ms() != 0) {
+                let timer_key = key::timer(pool.armed_ms(), tenant, &timer_id(name));
+                writes.insert(listed_key(&timer_key), Some(Vec::new()));
+            }
         }
     }
 
     /// Returns the pool with this name, if anything has or wants a permit of it.
-    pub fn get(&self, tenant: &str, pool: &str) -> Option<&PermitPool> {
+    pub fn get(&self, tenant: &str, pool: &str) -> Option<&ResidentPool> {
         self.0.get(tenant)?.get(pool)
     }
 
     /// Returns the pools of a tenant whose names have this prefix.
-    pub fn with_prefix<'a>(&'a self, tenant: &str, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a PermitPool)> {
+    pub fn with_prefix<'a>(
+        &'a self,
+        tenant: &str,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a ResidentPool)> {
         let pools = self.0.get(tenant).into_iter().flat_map(|pools| pools.range(prefix.to_owned()..));
         pools.map(|(name, pool)| (name.as_str(), pool)).take_while(move |(name, _)| name.starts_with(prefix))
     }
 
     /// Returns the numbers of holders of all pools together.
     pub fn total(&self) -> PoolUse {
-        self.0.values().flat_map(BTreeMap::values).map(PermitPool::numbers).fold(PoolUse::default(), |sum, pool| {
+        self.0.values().flat_map(BTreeMap::values).map(ResidentPool::numbers).fold(PoolUse::default(), |sum, pool| {
             PoolUse {
                 running: sum.running + pool.running,
                 starts: sum.starts + pool.starts,
@@ -65,7 +88,11 @@ impl PermitPools {
     }
 
     fn take(&mut self, tenant: &str, pool: &str) -> Option<PermitPool> {
-        self.0.get_mut(tenant)?.remove(pool)
+        self.0.get_mut(tenant)?.remove(pool).map(ResidentPool::into_pool)
+    }
+
+    fn put(&mut self, tenant: &str, name: &str, pool: PermitPool) {
+        self.0.entry(tenant.to_owned()).or_default().insert(name.to_owned(), ResidentPool::new(pool));
     }
 }
 
@@ -104,7 +131,7 @@ pub(crate) fn on_return(state: &mut State, stamp: &Stamp, tenant: &str, message:
 
 /// Processes the timer of a pool. A timer other than the armed one is stale.
 pub(crate) fn on_timer(state: &mut State, stamp: &Stamp, tenant: &str, name: &str, due_ms: i64, effects: &mut Effects) {
-    if state.permit_pools.get(tenant, name).is_none_or(|pool| pool.armed_ms != due_ms) {
+    if state.permit_pools.get(tenant, name).is_none_or(|pool| pool.armed_ms() != due_ms) {
         return;
     }
     // It will not fire again, even if it was stamped too early because the clock was set back: another one is armed.
@@ -259,7 +286,7 @@ pub(crate) fn limit_of(state: &State, tenant: &str, pool: &str) -> Option<std::s
 
 fn put_back(state: &mut State, tenant: &str, name: &str, mut pool: PermitPool) {
     let changes: Vec<_> =
-        pool.take_changes().map(|(sequence, record)| (sequence, record.map(record::with_format))).collect();
+        pool.take_changes().map(|(sequence, record)| (sequence, record.as_ref().map(record::with_format))).collect();
     for (sequence, value) in changes {
         let key = key::permit(tenant, name, sequence);
         match value {
@@ -268,7 +295,7 @@ fn put_back(state: &mut State, tenant: &str, name: &str, mut pool: PermitPool) {
         }
     }
     if !pool.is_empty() {
-        state.permit_pools.0.entry(tenant.to_owned()).or_default().insert(name.to_owned(), pool);
+        state.permit_pools.put(tenant, name, pool);
     }
 }
 
@@ -281,17 +308,30 @@ fn arm_timer(state: &mut State, tenant: &str, name: &str, pool: &mut PermitPool,
     pool.armed_ms = due_ms.max(1);
     let timer =
         TimerUpdate { due_ms: pool.armed_ms, tenant: tenant.to_owned(), wf_run_id: timer_id(name), is_armed: true };
-    state.pending_writes.insert(key::timer(timer.due_ms, tenant, &timer.wf_run_id), Some(Vec::new()));
-    effects.timers.push(timer);
+    update_timer(state, timer, effects);
 }
 
 fn cancel_timer(state: &mut State, tenant: &str, name: &str, pool: &mut PermitPool, effects: &mut Effects) {
     let due_ms = std::mem::take(&mut pool.armed_ms);
     if due_ms != 0 {
         let timer = TimerUpdate { due_ms, tenant: tenant.to_owned(), wf_run_id: timer_id(name), is_armed: false };
-        state.pending_writes.insert(key::timer(due_ms, tenant, &timer.wf_run_id), None);
-        effects.timers.push(timer);
+        update_timer(state, timer, effects);
     }
+}
+
+fn update_timer(state: &mut State, timer: TimerUpdate, effects: &mut Effects) {
+    let timer_key = key::timer(timer.due_ms, &timer.tenant, &timer.wf_run_id);
+    let value = timer.is_armed.then(Vec::new);
+    if state.lists_pool_timers() {
+        state.pending_writes.insert(listed_key(&timer_key), value.clone());
+    }
+    state.pending_writes.insert(timer_key, value);
+    effects.timers.push(timer);
+}
+
+/// Returns the key of the copy from which a pool learns of its timer when the shard opens.
+fn listed_key(timer_key: &[u8]) -> Vec<u8> {
+    key::with_table(key::TABLE_POOL_TIMER, &timer_key[1..])
 }
 
 /// Returns the shard that has a pool.

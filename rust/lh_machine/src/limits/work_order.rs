@@ -37,7 +37,7 @@ impl Priority {
 type Rank = (Reverse<Priority>, u64, u64);
 
 /// Order of the entries of one queue, which have ascending sequence numbers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct WorkOrder {
     ranks: BTreeSet<Rank>,
     /// Priority, key, round and sequence of the entries that have a key.

@@ -21,6 +21,9 @@ use crate::{
     run::TaskRunRef,
 };
 
+/// Number of pools after which a list is cut to its requested length, because a limit may have millions of values.
+const POOLS_PER_MERGE: usize = 10_000;
+
 /// Executes a read of limits.
 pub(super) fn read(
     state: &State,
@@ -75,14 +78,14 @@ fn awaited_permit(
 
 /// Returns the place of a request in its pool, as an `admin.GetPermitWaitResponse`; empty = it does not wait any more.
 fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> {
-    let pool = state.permit_pools.get(tenant, &request.pool);
-    let before = pool.and_then(|pool| pool.waiting_before(request.holder.as_ref()?));
+    let pool = state.permit_pools.get(tenant, &request.pool).map(|pool| pool.to_pool());
+    let before = pool.as_ref().and_then(|pool| pool.waiting_before(request.holder.as_ref()?));
     let Some((pool, before)) = pool.zip(before) else { return Vec::new() };
     let limit = permit_pools::limit_of(state, tenant, &request.pool);
     let (running_max, is_counting) = limit.map(|limit| (limit.running, limit.is_counting)).unwrap_or_default();
     let numbers = pool.numbers();
     let response = admin::GetPermitWaitResponse {
-        limit_use: Some(limit_use(&request.pool, numbers, pool.label(request.holder.as_ref()))),
+        limit_use: Some(limit_use(&request.pool, numbers, pool.label(request.holder.as_ref()).as_deref())),
         before: before as i64,
         waits_for_period: !is_counting && running_max.is_none_or(|running_max| numbers.running < running_max as usize),
     };
@@ -93,8 +96,17 @@ fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> 
 /// of all limits are used, by limit.
 fn limits_in_use(state: &State, tenant: &str, request: &LimitUseRead) -> Vec<u8> {
     let prefix = if request.limit.is_empty() { String::new() } else { format!("{}/", request.limit) };
-    let pools = state.permit_pools.with_prefix(tenant, &prefix);
-    let uses = pools.map(|(name, pool)| limit_use(name, pool.numbers(), pool.label(None))).collect();
+    let lists_values = !request.limit.is_empty();
+    // The sum of a limit must not be dropped before it is complete.
+    let interim = if lists_values { request.clone() } else { LimitUseRead { count: i64::MAX, ..request.clone() } };
+    let mut uses = Vec::new();
+    for (number, (name, pool)) in state.permit_pools.with_prefix(tenant, &prefix).enumerate() {
+        let label = if lists_values { pool.to_pool().label(None) } else { None };
+        uses.push(limit_use(name, pool.numbers(), label.as_deref()));
+        if (number + 1).is_multiple_of(POOLS_PER_MERGE) {
+            uses = merge_uses(uses, &interim);
+        }
+    }
     admin::ListLimitUseResponse { uses: merge_uses(uses, request) }.encode_to_vec()
 }
 

@@ -158,10 +158,9 @@ impl State {
     pub fn begin_flush(&mut self) {
         self.flush_progress.started_set += 1;
         self.flush_progress.advanced = false;
-        self.queues.encode(self.flush_progress.queue_sequence, &mut self.pending_writes);
+        self.queues.encode(&mut self.pending_writes);
         self.flush_progress.queue_sequence = self.queues.sequence();
         self.applied.queue_sequence = self.queues.sequence();
-        self.update_timers();
         let mut writes = std::mem::take(&mut self.pending_writes);
         self.worker_groups.encode(&mut writes);
         self.metrics.encode(self.applied.last_stamp_ms, &mut writes);

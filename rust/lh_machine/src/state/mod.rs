@@ -5,6 +5,7 @@ pub mod definitions;
 mod finished_runs;
 pub mod flush;
 pub mod metric_windows;
+pub mod packed_records;
 pub mod queues;
 pub mod run_cache;
 pub mod task_load;
@@ -22,7 +23,7 @@ use queues::TaskQueues;
 use worker_groups::WorkerGroups;
 
 use crate::{
-    Command, Effects, MachineVersion, OutboxMessage, Stamp, TimerUpdate,
+    Command, Effects, MachineVersion, OutboxMessage, Stamp,
     change_feed::ChangeFeeds,
     claims::table::ClaimTable,
     command,
@@ -108,10 +109,6 @@ pub struct State {
     /// Writes of resident tables and of finished runs since the last flush set. Other runs
     /// are encoded when the set is taken.
     pub(crate) pending_writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Keys of the armed timers as of the last flush set.
-    armed_timers: BTreeSet<Vec<u8>>,
-    /// Whether the leader's timer queue has the armed timers, so that `armed_timers` stays empty.
-    timers_are_external: bool,
     run_cache: run_cache::RunCache,
     flush_progress: flush::FlushProgress,
 }
@@ -176,14 +173,24 @@ impl State {
             count_changes: CountChanges::default(),
             applied: internal::AppliedRecord { counts_runs: true, ..Default::default() },
             pending_writes: BTreeMap::new(),
-            armed_timers: BTreeSet::new(),
-            timers_are_external: false,
             run_cache: run_cache::RunCache::default(),
             flush_progress: flush::FlushProgress::default(),
         }
     }
 
-    /// Loads a stored entry of a resident table ([`key::RESIDENT_TABLES`]) when the shard opens.
+    /// Returns whether [`State::load`] needs the entries of a table. The answer for the timers depends on the applied
+    /// record, which precedes them in the store.
+    pub fn needs_table(&self, table: u8) -> bool {
+        key::RESIDENT_TABLES.contains(&table) || table == key::TABLE_TIMER && !self.lists_pool_timers()
+    }
+
+    /// Returns whether [`key::TABLE_POOL_TIMER`] is complete. No older release, which would neglect that table, opens
+    /// such a store.
+    pub(crate) fn lists_pool_timers(&self) -> bool {
+        MachineVersion::from_number(self.applied.machine_version).lists_pool_timers()
+    }
+
+    /// Loads a stored entry when the shard opens, see [`State::needs_table`].
     ///
     /// # Errors
     /// [`CorruptRecord`] if key or value cannot be read.
@@ -214,14 +221,14 @@ impl State {
                 let (tenant, task_def, sequence) = key::parse_numbered(key).ok_or_else(|| damaged("queue key"))?;
                 self.queues.load(&tenant, &task_def, sequence, decode(value)?);
             }
-            Some(&key::TABLE_TIMER) => {
-                let (due_ms, tenant, id) = key::parse_timer(key).ok_or_else(|| damaged("timer key"))?;
+            Some(&key::TABLE_TIMER | &key::TABLE_POOL_TIMER) => {
+                let timer_key = key::with_table(key::TABLE_TIMER, &key[1..]);
+                let (due_ms, tenant, id) = key::parse_timer(&timer_key).ok_or_else(|| damaged("timer key"))?;
                 self.permit_pools.load_timer(due_ms, &tenant, &id);
-                self.armed_timers.insert(key.to_vec());
             }
             Some(&key::TABLE_PERMIT) => {
                 let (tenant, pool, sequence) = key::parse_numbered(key).ok_or_else(|| damaged("permit key"))?;
-                self.permit_pools.load(tenant, pool, sequence, decode(value)?);
+                self.permit_pools.load(&tenant, &pool, sequence, decode(value)?);
             }
             Some(&key::TABLE_CLAIM) => self.claims.load(key)?,
             Some(&key::TABLE_WORKER_GROUP) => self.worker_groups.load(key, decode(value)?),
@@ -278,6 +285,9 @@ impl State {
         self.flush_progress.is_short = machine_version.shortens_records();
         self.flush_progress.archives_parts = machine_version.archives_parts();
         self.flush_progress.sharing = SharingLevel::of_version(machine_version);
+        if machine_version.lists_pool_timers() && !self.lists_pool_timers() {
+            self.permit_pools.list_timers(&mut self.pending_writes);
+        }
         if machine_version.is_stored() {
             self.applied.machine_version = self.applied.machine_version.max(machine_version.number());
         }
@@ -290,51 +300,12 @@ impl State {
         self.flush_progress.advanced = true;
     }
 
-    /// Returns all armed timers, for the leader's timer queue. They also stay here if `retain` is set, because another
-    /// replica may become leader before this one leads again. Otherwise they would take their memory twice.
-    pub fn armed_timers(&mut self, retain: bool) -> Vec<TimerUpdate> {
-        self.update_timers();
-        self.timers_are_external = !retain;
-        let retained = if retain { self.armed_timers.clone() } else { BTreeSet::new() };
-        std::mem::replace(&mut self.armed_timers, retained)
-            .iter()
-            .filter_map(|key| key::parse_timer(key))
-            .map(|(due_ms, tenant, wf_run_id)| TimerUpdate { due_ms, tenant, wf_run_id, is_armed: true })
-            .collect()
-    }
-
-    /// Returns whether the state has the armed timers, which is false after [`State::armed_timers`] has moved them out.
-    pub fn keeps_timers(&self) -> bool {
-        !self.timers_are_external
-    }
-
-    /// Loads the armed timers again and retains them from now on. `stored` are the keys in the store; changes that are
-    /// not flushed yet are added here.
-    pub fn load_timers(&mut self, stored: Vec<Vec<u8>>) {
-        self.timers_are_external = false;
-        self.armed_timers = stored.into_iter().collect();
-        let timer_keys = vec![key::TABLE_TIMER]..vec![key::TABLE_TIMER + 1];
-        let unflushed = self.flush_progress.unflushed().flat_map(|writes| writes.range(timer_keys.clone()));
-        for (key, value) in unflushed {
-            match value {
-                Some(_) => self.armed_timers.insert(key.clone()),
-                None => self.armed_timers.remove(key),
-            };
-        }
-        self.update_timers();
-    }
-
-    /// Updates `armed_timers` from the pending writes, which are about to move to a flush set.
-    fn update_timers(&mut self) {
-        if self.timers_are_external {
-            return;
-        }
-        for (key, value) in self.pending_writes.range(vec![key::TABLE_TIMER]..vec![key::TABLE_TIMER + 1]) {
-            match value {
-                Some(_) => self.armed_timers.insert(key.clone()),
-                None => self.armed_timers.remove(key),
-            };
-        }
+    /// Returns the changes of timers with `start <= key < end` that the store may lack: each key, and whether it is
+    /// armed. A later item overrides an earlier one.
+    pub fn unflushed_timers(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = (&Vec<u8>, bool)> {
+        let sets = self.flush_progress.unflushed().chain([&self.pending_writes]);
+        let changes = sets.flat_map(move |writes| writes.range(start.to_vec()..end.to_vec()));
+        changes.map(|(key, value)| (key, value.is_some()))
     }
 
     /// Returns all undelivered messages to other shards, oldest first per target. A new leader must send them.
@@ -416,7 +387,7 @@ impl State {
     /// [`Priority::advantage_ms`]: shards compare their queues by this time.
     pub fn queued_since_ms(&self, tenant: &str, task_def: &str) -> Option<i64> {
         let heads = self.queues.served_by(tenant, task_def).filter_map(|queue| self.queues.next(tenant, queue, false));
-        heads.map(|(_, entry)| earlier_by_priority(entry.scheduled_ms, entry)).min()
+        heads.map(|(_, entry)| earlier_by_priority(entry.scheduled_ms, &entry)).min()
     }
 
     /// Returns the same time as if the entry had been scheduled at `served_ms`, if the queue is shared fairly. Its
@@ -427,7 +398,7 @@ impl State {
             return None;
         }
         let (_, entry) = self.queues.next(tenant, task_def, false)?;
-        Some(earlier_by_priority(served_ms, entry))
+        Some(earlier_by_priority(served_ms, &entry))
     }
 
     /// Returns whether a queue has entries that are not executed in the order of arrival.
@@ -490,13 +461,11 @@ impl State {
     }
 
     /// Removes an entry from its queue. If it was never flushed, no write remains.
-    pub(crate) fn remove_from_queue(&mut self, tenant: &str, task_def: &str, sequence: u64) -> Option<QueueEntry> {
+    pub(crate) fn remove_from_queue(&mut self, tenant: &str, task_def: &str, sequence: u64) {
         let removed = self.queues.remove(tenant, task_def, sequence);
-        if let Some((entry, false)) = removed {
-            return Some(entry);
+        if removed.is_none_or(|(_, is_encoded)| is_encoded) {
+            self.delete_numbered(key::queue(tenant, task_def, sequence), sequence);
         }
-        self.delete_numbered(key::queue(tenant, task_def, sequence), sequence);
-        removed.map(|(entry, _)| entry)
     }
 
     /// Deletes a record with a sequence number of the queues. If it was never flushed, no write remains.

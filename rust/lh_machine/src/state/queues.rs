@@ -1,8 +1,11 @@
 //! Queues scheduled attempts per tenant and TaskDef, in the order of arrival (04/TW-20) unless limits define another one.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
-use super::Writes;
+use super::{Writes, packed_records::PackedRecords};
 use crate::{
     extensions::COMPUTING_TASK,
     internal::{QueueEntry, QueueOrder},
@@ -27,48 +30,51 @@ pub struct TaskQueues {
     sequence: u64,
     /// Number of entries that are not encoded yet.
     unencoded: usize,
-    /// Number of void entries of each queue, by tenant and TaskDef.
-    void: BTreeMap<(String, String), usize>,
 }
 
 /// The queue of one TaskDef.
 #[derive(Debug, Default)]
 struct TaskQueue {
     /// By sequence number, which is the order of arrival.
-    entries: BTreeMap<u64, QueuedAttempt>,
+    entries: PackedRecords<QueueEntry>,
+    /// Entries that are neither in the store nor among the writes of a flush set.
+    unencoded: BTreeSet<u64>,
+    /// Entries of deleted runs and withdrawn attempts.
+    void: BTreeSet<u64>,
     /// Set once an entry has an order of its own.
     work_order: Option<Box<WorkOrder>>,
 }
 
 impl TaskQueue {
-    fn insert(&mut self, sequence: u64, queued: QueuedAttempt) {
-        if self.work_order.is_none() && queued.entry.order.is_some() {
-            self.work_order = Some(Box::new(self.compute_order()));
+    fn insert(&mut self, sequence: u64, entry: &QueueEntry, is_encoded: bool) {
+        if self.work_order.is_none() && entry.order.is_some() {
+            self.work_order = Some(Box::new(self.order_of_arrival()));
         }
         if let Some(work_order) = &mut self.work_order {
-            work_order.insert(queued.entry.order.as_deref(), sequence);
+            work_order.insert(entry.order.as_deref(), sequence);
         }
-        self.entries.insert(sequence, queued);
+        if entry.is_void {
+            self.void.insert(sequence);
+        }
+        if !is_encoded {
+            self.unencoded.insert(sequence);
+        }
+        self.entries.insert(sequence, entry);
     }
 
-    fn remove(&mut self, sequence: u64) -> Option<QueuedAttempt> {
-        let removed = self.entries.remove(&sequence)?;
+    /// Returns the removed entry, and whether it was encoded.
+    fn remove(&mut self, sequence: u64) -> Option<(QueueEntry, bool)> {
+        let entry = self.entries.remove(sequence)?;
         if let Some(work_order) = &mut self.work_order {
-            work_order.remove(removed.entry.order.as_deref(), sequence);
+            work_order.remove(entry.order.as_deref(), sequence);
         }
-        Some(removed)
+        self.void.remove(&sequence);
+        Some((entry, !self.unencoded.remove(&sequence)))
     }
 
-    fn compute_order(&self) -> WorkOrder {
-        WorkOrder::of(self.entries.iter().map(|(sequence, queued)| (*sequence, queued.entry.order.as_deref())))
+    fn order_of_arrival(&self) -> WorkOrder {
+        WorkOrder::of(self.entries.sequences().map(|sequence| (sequence, None)))
     }
-}
-
-#[derive(Debug)]
-struct QueuedAttempt {
-    entry: QueueEntry,
-    /// Whether the entry is in the store or among the writes of a flush set.
-    is_encoded: bool,
 }
 
 impl TaskQueues {
@@ -81,7 +87,7 @@ impl TaskQueues {
         } else {
             self.unencoded += 1;
         }
-        self.put(tenant, task_def, sequence, QueuedAttempt { entry, is_encoded });
+        self.put(tenant, task_def, sequence, &entry, is_encoded);
         sequence
     }
 
@@ -107,7 +113,7 @@ impl TaskQueues {
         let queue = self.queue(tenant, task_def);
         order.round = match queue.map(|queue| queue.work_order.as_deref().ok_or(queue)) {
             Some(Ok(work_order)) => work_order.next_round(order, sequence),
-            Some(Err(unordered)) => unordered.compute_order().next_round(order, sequence),
+            Some(Err(unordered)) => unordered.order_of_arrival().next_round(order, sequence),
             None => sequence,
         };
     }
@@ -119,18 +125,16 @@ impl TaskQueues {
         order.round = first.map_or(order.round, |first| first.min(order.round));
     }
 
-    /// Encodes the new entries with a sequence above `latest` that are still queued.
-    pub fn encode(&mut self, latest: u64, writes: &mut Writes) {
+    /// Encodes the new entries that are still queued.
+    pub fn encode(&mut self, writes: &mut Writes) {
         if std::mem::take(&mut self.unencoded) == 0 {
             return;
         }
         for (tenant, queues) in &mut self.by_tenant {
             for (task_def, queue) in queues {
-                for (sequence, queued) in queue.entries.range_mut(latest + 1..).filter(|(_, queued)| !queued.is_encoded)
-                {
-                    queued.is_encoded = true;
-                    let value = record::with_format(&queued.entry);
-                    writes.insert(key::queue(tenant, task_def, *sequence), Some(value));
+                for sequence in std::mem::take(&mut queue.unencoded) {
+                    let value = queue.entries.get(sequence).as_ref().map(record::with_format);
+                    writes.insert(key::queue(tenant, task_def, sequence), value);
                 }
             }
         }
@@ -138,44 +142,43 @@ impl TaskQueues {
 
     /// Loads a stored entry.
     pub fn load(&mut self, tenant: &str, task_def: &str, sequence: u64, entry: QueueEntry) {
-        self.put(tenant, task_def, sequence, QueuedAttempt { entry, is_encoded: true });
+        self.put(tenant, task_def, sequence, &entry, true);
     }
 
-    fn put(&mut self, tenant: &str, task_def: &str, sequence: u64, queued: QueuedAttempt) {
-        if queued.entry.is_void {
-            *self.void.entry((tenant.to_owned(), task_def.to_owned())).or_default() += 1;
-        }
+    fn put(&mut self, tenant: &str, task_def: &str, sequence: u64, entry: &QueueEntry, is_encoded: bool) {
         let queues = match self.by_tenant.get_mut(tenant) {
             Some(queues) => queues,
             None => self.by_tenant.entry(tenant.to_owned()).or_default(),
         };
         match queues.get_mut(task_def) {
-            Some(queue) => queue.insert(sequence, queued),
-            None => queues.entry(task_def.to_owned()).or_default().insert(sequence, queued),
+            Some(queue) => queue.insert(sequence, entry, is_encoded),
+            None => queues.entry(task_def.to_owned()).or_default().insert(sequence, entry, is_encoded),
         };
     }
 
     /// Returns the next entry, or the oldest one.
-    pub fn next(&self, tenant: &str, task_def: &str, takes_oldest: bool) -> Option<(u64, &QueueEntry)> {
-        let TaskQueue { entries, work_order } = self.queue(tenant, task_def)?;
-        let next = match work_order {
-            Some(work_order) if !takes_oldest => entries.get_key_value(&work_order.sequences().next()?),
-            _ => entries.first_key_value(),
-        };
-        next.map(|(sequence, queued)| (*sequence, &queued.entry))
+    pub fn next(&self, tenant: &str, task_def: &str, takes_oldest: bool) -> Option<(u64, QueueEntry)> {
+        let queue = self.queue(tenant, task_def)?;
+        match &queue.work_order {
+            Some(work_order) if !takes_oldest => {
+                let sequence = work_order.sequences().next()?;
+                Some((sequence, queue.entries.get(sequence)?))
+            }
+            _ => queue.entries.nth(0),
+        }
     }
 
     /// Returns the entry that has `before` older entries.
-    pub fn nth_oldest(&self, tenant: &str, task_def: &str, before: usize) -> Option<&QueueEntry> {
-        self.queue(tenant, task_def)?.entries.values().nth(before).map(|queued| &queued.entry)
+    pub fn nth_oldest(&self, tenant: &str, task_def: &str, before: usize) -> Option<QueueEntry> {
+        self.queue(tenant, task_def)?.entries.nth(before).map(|(_, entry)| entry)
     }
 
-    /// Returns the entries of a queue that has an order, the next one first.
-    pub fn in_order(&self, tenant: &str, task_def: &str) -> impl Iterator<Item = &QueueEntry> {
+    /// Returns the entries of a queue that has an order, in that order, without the first `skipped` entries.
+    pub fn in_order(&self, tenant: &str, task_def: &str, skipped: usize) -> impl Iterator<Item = QueueEntry> {
         let queue = self.queue(tenant, task_def);
         let ordered = queue.and_then(|queue| Some((&queue.entries, queue.work_order.as_ref()?)));
-        ordered.into_iter().flat_map(|(entries, work_order)| {
-            work_order.sequences().filter_map(|sequence| entries.get(&sequence).map(|queued| &queued.entry))
+        ordered.into_iter().flat_map(move |(entries, work_order)| {
+            work_order.sequences().skip(skipped).filter_map(|sequence| entries.get(sequence))
         })
     }
 
@@ -192,15 +195,8 @@ impl TaskQueues {
         if queue.entries.is_empty() {
             queues.remove(task_def);
         }
-        let QueuedAttempt { entry, is_encoded } = removed?;
+        let (entry, is_encoded) = removed?;
         self.unencoded -= usize::from(!is_encoded);
-        if entry.is_void {
-            let of_queue = (tenant.to_owned(), task_def.to_owned());
-            match self.void.get_mut(&of_queue) {
-                Some(void) if *void > 1 => *void -= 1,
-                _ => drop(self.void.remove(&of_queue)),
-            }
-        }
         Some((entry, is_encoded))
     }
 
@@ -208,25 +204,27 @@ impl TaskQueues {
     /// being committed may depend on its position.
     pub fn invalidate(&mut self, tenant: &str, task_def: &str, sequence: u64, writes: &mut Writes) {
         let queue = self.by_tenant.get_mut(tenant).and_then(|queues| queues.get_mut(task_def));
-        let Some(queued) = queue.and_then(|queue| queue.entries.get_mut(&sequence)) else { return };
-        if !std::mem::replace(&mut queued.entry.is_void, true) {
-            *self.void.entry((tenant.to_owned(), task_def.to_owned())).or_default() += 1;
-        }
-        if queued.is_encoded {
-            writes.insert(key::queue(tenant, task_def, sequence), Some(record::with_format(&queued.entry)));
+        let Some(queue) = queue else { return };
+        let Some(mut entry) = queue.entries.get(sequence) else { return };
+        entry.is_void = true;
+        queue.entries.insert(sequence, &entry);
+        queue.void.insert(sequence);
+        if !queue.unencoded.contains(&sequence) {
+            writes.insert(key::queue(tenant, task_def, sequence), Some(record::with_format(&entry)));
         }
     }
 
     /// Returns the number of attempts that wait in a queue (07/C-3).
     pub fn waiting(&self, tenant: &str, task_def: &str) -> usize {
-        let void = self.void.get(&(tenant.to_owned(), task_def.to_owned())).copied().unwrap_or(0);
-        self.length(tenant, task_def).saturating_sub(void)
+        self.queue(tenant, task_def).map_or(0, |queue| queue.entries.len() - queue.void.len())
     }
 
     /// Returns the time at which the first attempt that waits in a queue was scheduled.
     pub fn oldest_scheduled_ms(&self, tenant: &str, task_def: &str) -> Option<i64> {
-        let mut entries = self.queue(tenant, task_def)?.entries.values().map(|queued| &queued.entry);
-        entries.find(|entry| !entry.is_void).map(|entry| entry.scheduled_ms)
+        let queue = self.queue(tenant, task_def)?;
+        let mut void = queue.void.iter();
+        let first_waiting = queue.entries.sequences().find(|sequence| void.next() != Some(sequence))?;
+        Some(queue.entries.get(first_waiting)?.scheduled_ms)
     }
 
     /// Returns the number of entries of a queue, including void ones.
@@ -286,14 +284,13 @@ mod tests {
         let numbers: Vec<u64> = (0..ENCODED_LATE_MAX + 2).map(|_| push(&mut queues, &mut writes)).collect();
         assert_eq!(writes.len(), 2);
         assert_eq!(queues.remove("acme", "charge", numbers[0]).map(|(_, is_encoded)| is_encoded), Some(false));
-        queues.encode(0, &mut writes);
+        queues.encode(&mut writes);
         assert_eq!(writes.len(), ENCODED_LATE_MAX + 1);
         assert_eq!(queues.remove("acme", "charge", numbers[1]).map(|(_, is_encoded)| is_encoded), Some(true));
-        let latest = queues.sequence();
         writes.clear();
         let last = push(&mut queues, &mut writes);
         assert_eq!(writes.len(), 0);
-        queues.encode(latest, &mut writes);
+        queues.encode(&mut writes);
         assert_eq!(writes.into_keys().collect::<Vec<_>>(), [key::queue("acme", "charge", last)]);
     }
 }

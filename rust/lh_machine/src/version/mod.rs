@@ -11,6 +11,7 @@ mod joins;
 mod order;
 mod outages;
 mod replays;
+mod timers;
 mod up_to_9;
 mod values;
 
@@ -25,7 +26,7 @@ impl MachineVersion {
     pub const FIRST: Self = Self(0);
 
     /// Version that this machine stamps its batches with.
-    pub const CURRENT: Self = Self(19);
+    pub const CURRENT: Self = Self(20);
 
     /// Returns the version that a batch was written with.
     pub fn from_stamp(stamp: &Stamp) -> Self {

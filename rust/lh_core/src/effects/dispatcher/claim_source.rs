@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 use lh_machine::{internal::ClaimTask, misfits, pb};
+use tokio::time::Instant;
 
 use super::{Dispatcher, DispatcherState, PollReservation, WaitingPoll, notification::poll_waiting};
 use crate::ports::{ClaimSource, ForwardedPoll, PollDemand, TaskBacklog};
@@ -44,6 +45,9 @@ impl ClaimSource for Dispatcher {
             return Vec::new();
         }
         let limit = limit.min(queue.polls.len() + queue.forwarded_polls.len());
+        if limit > 0 && !queue.polls.is_empty() {
+            queue.local_use.latest_claim = Some((Instant::now(), since_ms));
+        }
         let mut reservation = PollReservation { streams, reserved, tenant: &tenant, task_def: &task_def };
         let mut holders = std::iter::repeat_n(None, queued_tasks).chain(holders.iter().copied());
         let next_poll = || {
@@ -83,12 +87,7 @@ impl ClaimSource for Dispatcher {
         self.record_remote_backlog(shard, backlogs);
     }
 
-    fn accept_forwarded_poll(
-        &self,
-        demand: PollDemand<'_>,
-        poll: pb::PollTaskRequest,
-        forwarded_poll: ForwardedPoll,
-    ) -> bool {
-        self.accept_forwarded_poll(demand, poll, forwarded_poll)
+    fn accept_forwarded_poll(&self, demand: PollDemand<'_>, poll: pb::PollTaskRequest, forwarded_poll: ForwardedPoll) {
+        self.accept_forwarded_poll(demand, poll, forwarded_poll);
     }
 }

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The sender stores the backlogs that leaders on other servers report. It does not forward a poll for which a local
-//! task waits, unless the remote tasks are much older.
+//! task waits or is likely to come (`kept_polls.rs`), unless the remote tasks are much older.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,8 @@ use tokio::{
 };
 
 use super::{
-    Dispatcher, DispatcherState, Ordering, PollReservation, ReservedPoll, WaitingPoll, side_queues::pop_fitting,
+    Dispatcher, DispatcherState, KeptPolls, Ordering, PollReservation, ReservedPoll, WaitingPoll,
+    side_queues::pop_fitting,
 };
 use crate::{
     effects::limits,
@@ -70,6 +71,9 @@ struct RemoteBacklog {
 
 impl RemoteBacklogs {
     fn record(&mut self, shard: u32, TaskBacklog { tenant, task_def, tasks, since_ms }: TaskBacklog) {
+        if tasks == 0 {
+            return self.remove(&(tenant, task_def), shard);
+        }
         let backlogs = self.0.entry((tenant, task_def)).or_default();
         backlogs.retain(|other| other.shard != shard);
         backlogs.push(RemoteBacklog { shard, tasks, since_ms, reported_at: Instant::now() });
@@ -97,6 +101,14 @@ impl RemoteBacklogs {
             if backlogs.is_empty() {
                 self.0.remove(queue);
             }
+        }
+    }
+
+    /// Removes the backlog of a shard that has returned a poll, unless it has asked again since the poll was sent.
+    fn remove_outdated(&mut self, queue: &(String, String), shard: u32, forwarded_at: Instant) {
+        let mut backlogs = self.0.get(queue).into_iter().flatten();
+        if backlogs.any(|backlog| backlog.shard == shard && backlog.reported_at <= forwarded_at) {
+            self.remove(queue, shard);
         }
     }
 
@@ -155,7 +167,9 @@ impl Dispatcher {
         let mut guard = self.lock();
         let task_def = misfits::parts_of(task_def).map_or(task_def, |(task_def, _)| task_def);
         let Some((shared_tenant, shared_name)) = guard.interned_names(tenant, task_def) else { return };
-        let DispatcherState { queues, streams, reserved, remote_backlogs, close_reason: None, .. } = &mut *guard else {
+        let DispatcherState { queues, streams, reserved, remote_backlogs, kept_polls, close_reason: None, .. } =
+            &mut *guard
+        else {
             return;
         };
         let queue = queues.get_mut(&shared_tenant).and_then(|queues| queues.get_mut(&shared_name));
@@ -166,10 +180,9 @@ impl Dispatcher {
         {
             let key = misfits::parts_of(&names.1).map(|(_, key)| key);
             while !queue.polls.is_empty()
-                && let Some(backlog) = remote_backlogs.next(&names, queue.waiting_shards.oldest_ms())
+                && let Some(backlog) = remote_backlogs.next(&names, queue.local_demand_ms())
             {
-                let limit = backlog.tasks.min(queue.polls.len());
-                let (claims, skipped) = reservation.reserve(limit, || pop_fitting(&mut queue.polls, key));
+                let (claims, skipped) = reservation.reserve(1, || pop_fitting(&mut queue.polls, key));
                 self.waiting.fetch_sub(claims.len() + skipped, Ordering::Relaxed);
                 if claims.is_empty() {
                     break;
@@ -182,25 +195,38 @@ impl Dispatcher {
                 forwarded
                     .extend(claims.into_iter().map(|it| (shard, ClaimTask { task_def_name: names.1.clone(), ..it })));
             }
+            if let Some((&last_number, _)) = queue.polls.last_key_value()
+                && remote_backlogs.0.contains_key(&names)
+                && queue.local_demand_ms().is_some()
+                && !std::mem::replace(&mut queue.local_use.has_kept_polls, true)
+            {
+                let until = Instant::now() + limits::KEPT_POLL_TIME;
+                let (tenant, task_def) = (shared_tenant.clone(), shared_name.clone());
+                kept_polls.push_back(KeptPolls { until, tenant, task_def, last_number });
+                self.on_polls_kept.notify_one();
+            }
         }
         drop(guard);
-        for (shard, claim) in forwarded {
-            let ClaimTask { task_def_name, poll_id, client_id, task_worker_version, takes_preview, fit, .. } = claim;
-            let task_def_id = Some(pb::TaskDefId { name: task_def_name });
-            let poll = pb::PollTaskRequest {
-                task_def_id,
-                client_id,
-                task_worker_version,
-                takes_preview,
-                fit,
-                ..Default::default()
-            };
-            let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
-            forwarded_poll.heartbeat_timeout_ms = claim.heartbeat_timeout_ms;
-            forwarded_poll.origin = claim.origin;
-            // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
-            self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
-        }
+        forwarded.into_iter().for_each(|(shard, claim)| self.send_poll(shard, tenant, claim));
+    }
+
+    /// Sends a reserved poll to the leader of a shard.
+    fn send_poll(&self, shard: u32, tenant: &str, claim: ClaimTask) {
+        let ClaimTask { task_def_name, poll_id, client_id, task_worker_version, takes_preview, fit, .. } = claim;
+        let task_def_id = Some(pb::TaskDefId { name: task_def_name });
+        let poll = pb::PollTaskRequest {
+            task_def_id,
+            client_id,
+            task_worker_version,
+            takes_preview,
+            fit,
+            ..Default::default()
+        };
+        let mut forwarded_poll = ForwardedPoll::new(shard, poll_id, self.forward_results.sender.clone());
+        forwarded_poll.heartbeat_timeout_ms = claim.heartbeat_timeout_ms;
+        forwarded_poll.origin = claim.origin;
+        // The local replica of the shard knows its leader. If the replica has stopped, the poll is returned.
+        self.shards.send(shard, ShardMessage::ForwardPoll { tenant: tenant.to_owned(), poll, forwarded_poll });
     }
 
     /// Handles the result of a forwarded poll: its stream gets the task, or the poll waits again.
@@ -211,12 +237,12 @@ impl Dispatcher {
         }
         let mut guard = self.lock();
         let DispatcherState { reserved, remote_backlogs, .. } = &mut *guard;
-        if let Some(ReservedPoll { tenant, task_def, .. }) = reserved.get(&number) {
+        if let Some(ReservedPoll { tenant, task_def, since, .. }) = reserved.get(&number) {
             // Those that still need polls report that again.
             for names in remote_backlogs.side_queues(tenant, task_def) {
-                remote_backlogs.remove(&names, forwarded_to);
+                remote_backlogs.remove_outdated(&names, forwarded_to, *since);
             }
-            remote_backlogs.remove(&(tenant.to_string(), task_def.to_string()), forwarded_to);
+            remote_backlogs.remove_outdated(&(tenant.to_string(), task_def.to_string()), forwarded_to, *since);
         }
         drop(guard);
         if is_uncertain {
@@ -251,17 +277,17 @@ impl Dispatcher {
         }
     }
 
-    /// Queues a poll of another server; returns whether no local worker has polled recently.
+    /// Queues a poll of another server.
     pub(super) fn accept_forwarded_poll(
         &self,
         demand: PollDemand<'_>,
         poll: pb::PollTaskRequest,
         forwarded_poll: ForwardedPoll,
-    ) -> bool {
+    ) {
         let PollDemand { shard, tenant, task_def, since_ms, .. } = demand;
         let mut state = self.lock();
         if state.close_reason.is_some() {
-            return false;
+            return;
         }
         let names = state.interned_names(tenant, task_def);
         let (tenant, task_def) = names.unwrap_or_else(|| (tenant.into(), task_def.into()));
@@ -291,7 +317,6 @@ impl Dispatcher {
         // The poll stays reserved for this shard until it has checked its queue, even if other shards have newer tasks.
         queue.waiting_shards.add(shard, since_ms);
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        queue.last_local_poll.is_none_or(|polled| polled.elapsed() >= limits::RECENT_LOCAL_POLL)
     }
 
     /// Offers a poll of another server to its shard again, because its claim found no task. The shard returns the poll
@@ -315,9 +340,7 @@ impl Dispatcher {
         self.waiting.fetch_sub(returned, Ordering::Relaxed);
         for queues in state.queues.values_mut() {
             // Queues that had only polls of other servers are removed.
-            queues.retain(|_, queue| {
-                queue.last_local_poll.is_some() || queue.has_polls() || queue.waiting_shards.has_any()
-            });
+            queues.retain(|_, queue| queue.has_local_worker || queue.has_polls() || queue.waiting_shards.has_any());
         }
         self.has_remote_backlog.store(state.remote_backlogs.expire(), Ordering::Relaxed);
     }

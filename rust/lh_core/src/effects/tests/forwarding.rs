@@ -121,9 +121,9 @@ impl Server {
     }
 
     /// Accepts a poll of another server for shard 1, which this server leads and which has tasks.
-    fn accept(&self, (client_id, forwarded_poll): (String, ForwardedPoll)) -> bool {
+    fn accept(&self, (client_id, forwarded_poll): (String, ForwardedPoll)) {
         let poll = pb::PollTaskRequest { client_id, ..Default::default() };
-        self.dispatcher.accept_forwarded_poll(demand(REMOTE_SHARD, 1, 0), poll, forwarded_poll)
+        self.dispatcher.accept_forwarded_poll(demand(REMOTE_SHARD, 1, 0), poll, forwarded_poll);
     }
 }
 
@@ -167,7 +167,7 @@ fn a_forwarded_poll_returns_a_task() {
     sender.report_backlog(1, 0);
     let mut forwarded = sender.forwarded();
     assert_eq!(forwarded.len(), 1, "one task, one poll");
-    assert!(receiver.accept(forwarded.remove(0)), "no worker polls there");
+    receiver.accept(forwarded.remove(0));
     let claims = receiver.take(REMOTE_SHARD, 1, 0);
     assert_eq!(claims[0].1, "a");
     receiver.dispatcher.deliver_tasks(REMOTE_SHARD, vec![TaskDispatch { poll_id: claims[0].0, task: task("far") }]);
@@ -301,9 +301,7 @@ fn forwarded_polls_come_last() {
     ["a", "b", "c"].into_iter().for_each(|client| sender.poll(stream, client));
     let (local, _local) = receiver.open();
     receiver.poll(local, "own");
-    let mut forwarded = sender.forwarded().into_iter();
-    assert!(!receiver.accept(forwarded.next().unwrap()), "a worker polls there");
-    for poll in forwarded {
+    for poll in sender.forwarded() {
         receiver.accept(poll);
     }
     let clients: Vec<String> = receiver.take(REMOTE_SHARD, 2, 0).into_iter().map(|(_, client)| client).collect();
@@ -365,4 +363,35 @@ async fn backlogs_expire() {
     assert!(!sender.dispatcher.has_waiting_polls());
     sender.poll(stream, "a");
     assert_eq!(sender.forwarded().len(), 0);
+}
+
+/// 04/E-4011: the poll that follows a local task waits a moment for the next local task, but no longer.
+#[tokio::test(start_paused = true)]
+async fn a_new_poll_is_kept_for_a_moment() {
+    let mut sender = Server::new();
+    let (stream, _deliveries) = sender.open();
+    sender.poll(stream, "a");
+    assert_eq!(sender.take(LOCAL_SHARD, 1, 0).len(), 1);
+    sender.report_backlog(5, 0);
+    sender.poll(stream, "b");
+    sender.poll(stream, "c");
+    assert_eq!(sender.forwarded().len(), 0);
+    assert_eq!(sender.take(LOCAL_SHARD, 1, 0)[0].1, "b");
+    tokio::time::sleep_until(sender.dispatcher.release_kept_polls().unwrap()).await;
+    assert_eq!(sender.dispatcher.release_kept_polls(), None);
+    assert_eq!(sender.forwarded()[0].0, "c");
+}
+
+/// A leader returns a poll, and asks for another right afterwards. Its request may arrive first.
+#[tokio::test(start_paused = true)]
+async fn a_returned_poll_does_not_cancel_a_newer_request() {
+    let mut sender = Server::new();
+    let (stream, _deliveries) = sender.open();
+    sender.poll(stream, "a");
+    sender.report_backlog(1, 0);
+    drop(sender.forwarded());
+    tokio::time::advance(std::time::Duration::from_millis(1)).await;
+    sender.report_backlog(1, 0);
+    assert_eq!(sender.handle_results(), 1);
+    assert_eq!(sender.forwarded().len(), 1);
 }

@@ -158,25 +158,6 @@ async fn removed_timers_do_not_fire() {
     }
 }
 
-/// Decision 018: once the clock is set back, every timer of the shard is proposed before its time, and remains set.
-#[tokio::test(start_paused = true)]
-async fn all_timers_are_rechecked() {
-    let mut bench = Bench::new();
-    let count = TIMERS_PER_BATCH + 7;
-    for number in 0..count {
-        bench.set(60_000 + number as i64, &format!("run-{number:05}"));
-    }
-    bench.timers.update(1, vec![update(bench.clock.wall_ms() + 70_000, "of another shard", true)]);
-    bench.timers.clone().recheck_all(0);
-    for round in 0..2 {
-        for number in 0..count {
-            let (id, late_ms, reply) = bench.next_fired().await;
-            assert_eq!((id, late_ms < 0), (format!("run-{number:05}"), round == 0));
-            reply.send(Ok(lh_machine::Reply::Done)).unwrap();
-        }
-    }
-}
-
 /// Decision 036: shard 0 has imported two runs. Their former shards set the same timers again after elections on this
 /// server. Shard 1 then releases its run, and shard 2 loses its leadership.
 #[tokio::test(start_paused = true)]

@@ -121,7 +121,7 @@ impl Leader {
         let plan = self.claims.plan(now_ms, &core.parts.state, core.parts.polls.as_ref(), commands);
         self.overload.on_batch_closed(now_ns, plan.claimed_polls, plan.waiting);
         core.parts.new_runs.close_until(self.overload.closed_until_ns(now_ns));
-        self.remote_polls.on_batch_closed();
+        self.remote_polls.on_claims_planned(&plan.commands);
         commands.extend(plan.commands);
         if !plan.unused_polls.is_empty() {
             core.parts.effector.requeue_polls(plan.unused_polls);

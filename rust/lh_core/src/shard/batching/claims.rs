@@ -118,6 +118,11 @@ impl ClaimPlanner {
         }
     }
 
+    /// Returns whether polls may wait at this server that the queue has not claimed yet.
+    pub fn may_have_polls(&self, queue: &QueueKey) -> bool {
+        self.candidates.contains(queue) || self.fetching.contains(queue)
+    }
+
     /// Returns whether a batch is needed for claims alone.
     pub fn has_candidates(&self, state: &State) -> bool {
         self.candidates.iter().any(|queue| {

@@ -9,3 +9,5 @@ pub(super) mod expected_reports;
 pub(super) mod heavy_commands;
 pub(super) mod missed_definitions;
 pub(super) mod overload;
+mod poll_search;
+pub(super) mod remote_polls;

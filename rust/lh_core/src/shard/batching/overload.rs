@@ -1,5 +1,5 @@
-//! Detects that new runs exceed the capacity of the server: batches are slow, workers wait for the server, and tasks
-//! wait nevertheless.
+//! Detects that new runs exceed the capacity of the server: its thread is busy, batches are slow, workers wait for the
+//! server, and tasks wait nevertheless.
 //!
 //! A long queue alone is no sign of overload, because its workers may be absent or slow. Slow batches alone are none
 //! either, because the disk may be slow. All signs together mean that runs start faster than they are processed: then
@@ -16,6 +16,10 @@ use crate::shard::{batching::batch_pacer::Rate, limits};
 pub struct OverloadDetector {
     /// Smoothed time from the close of a batch until it was applied, in ns.
     batch_ns: f64,
+    /// Share of the latest window in which the thread has worked.
+    busy_share: f64,
+    /// Start of the current window, and the time for which the thread had worked until then.
+    window_start_ns: (u64, u64),
     /// Smoothed number of claimed polls per batch.
     claims: f64,
     /// Smoothed rate of claimed polls.
@@ -48,6 +52,16 @@ impl OverloadDetector {
         self.valid_until_ns = self.closed_ns + took_ns + limits::OVERLOAD_TTL_NS;
     }
 
+    /// Records for how long the thread of the shard has worked so far.
+    pub fn measure_thread(&mut self, now_ns: u64, busy_ns: u64) {
+        let (start_ns, busy_before_ns) = self.window_start_ns;
+        let window_ns = now_ns.saturating_sub(start_ns);
+        if window_ns >= limits::BUSY_THREAD_WINDOW_NS {
+            self.busy_share = busy_ns.saturating_sub(busy_before_ns) as f64 / window_ns as f64;
+            self.window_start_ns = (now_ns, busy_ns);
+        }
+    }
+
     /// Returns whether a run may start now, and uses up an allowance if the shard is overloaded.
     pub fn admits_run(&mut self, now_ns: u64) -> bool {
         if !self.is_overloaded(now_ns) {
@@ -67,7 +81,8 @@ impl OverloadDetector {
 
     fn is_overloaded(&self, now_ns: u64) -> bool {
         let enough = (self.claims * limits::WAITING_TASKS_PER_CLAIM_MAX).max(limits::WAITING_TASKS_MIN);
-        self.batch_ns >= limits::SLOW_BATCH_NS
+        self.busy_share >= limits::BUSY_THREAD_SHARE
+            && self.batch_ns >= limits::SLOW_BATCH_NS
             && self.claims >= limits::BUSY_WORKER_CLAIMS
             && self.claim_rate.per_ms >= limits::BUSY_SERVER_CLAIMS_PER_MS
             && self.waiting_tasks >= enough
@@ -89,6 +104,7 @@ mod tests {
             detector.on_batch_closed(batch * batch_ns as u64, claims, waiting);
             detector.on_batch_applied(batch_ns as u64);
         }
+        detector.measure_thread(limits::BUSY_THREAD_WINDOW_NS, limits::BUSY_THREAD_WINDOW_NS);
         (detector, 101 * batch_ns as u64)
     }
 
@@ -108,6 +124,16 @@ mod tests {
         assert!(!is_overloaded(after(slow, 30, 3)), "a few may always wait");
         assert!(is_overloaded(after(slow, 30, 4)));
         assert!(!is_overloaded(after(10.0 * slow, 100, 1_000)), "the disk is slow");
+    }
+
+    /// 08/E-4004: quick workers drain a long queue, and the thread mostly waits for a network disk.
+    #[test]
+    fn a_thread_that_waits_for_its_disk_is_not_overloaded() {
+        let (mut detector, now_ns) = after(2.0 * limits::SLOW_BATCH_NS, 32, 30_000);
+        assert!(detector.is_overloaded(now_ns));
+        let window_ns = limits::BUSY_THREAD_WINDOW_NS;
+        detector.measure_thread(2 * window_ns, window_ns + window_ns / 2);
+        assert!(!detector.is_overloaded(now_ns));
     }
 
     /// An overloaded shard admits one run per `CLAIMS_PER_START` claims, so that a long queue does not starve new work.

@@ -1,12 +1,9 @@
-//! Handles requests about the members of a shard's group, and adapts the state when the membership changes.
+//! Handles requests about the members of a shard's group, and updates the group's metrics.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use lh_machine::key;
-
-use crate::ports::{FailureKind, GroupRequest, ShardError};
+use crate::ports::{GroupRequest, ShardError};
 use crate::shard::{
-    limits,
     replica_core::ReplicaCore,
     replication::consensus::{Consensus, ConsensusError},
 };
@@ -42,28 +39,4 @@ pub fn update_metrics<C: Consensus>(core: &ReplicaCore<C>) {
     metrics.is_leader.store(u64::from(core.parts.consensus.is_leader()), Relaxed);
     metrics.term.store(status.term, Relaxed);
     metrics.unapplied_entries.store(status.last_index.saturating_sub(status.applied_index), Relaxed);
-}
-
-/// Stores a new membership. A sole voter does not keep its timers in memory, since the effects have them. From now on
-/// another replica may lead for a while, and this one again later, so it reloads them from the store: some 0.2 s for a
-/// hundred thousand timers, when a server gets its first peer.
-pub fn on_membership_changed<C>(core: &mut ReplicaCore<C>, members: Vec<u8>) {
-    core.parts.state.set_conf_state(members);
-    if core.parts.state.keeps_timers() {
-        return;
-    }
-    let mut stored = Vec::new();
-    let (mut start, end) = (vec![key::TABLE_TIMER], [key::TABLE_TIMER + 1]);
-    loop {
-        match core.parts.fetcher.scan(&start, &end, limits::SCAN_ENTRIES) {
-            Ok(page) => stored.extend(page.into_iter().map(|(key, _)| key)),
-            Err(error) => return core.fail_as(FailureKind::of(&error), &format!("store: reading failed: {error}")),
-        }
-        match stored.last() {
-            // The smallest key after the last one.
-            Some(last) if *last >= start => start = [&last[..], &[0]].concat(),
-            _ => break,
-        }
-    }
-    core.parts.state.load_timers(stored);
 }

@@ -242,7 +242,7 @@ async fn an_idle_leader_has_confirmed_every_ready() {
 }
 
 /// A sole voter relies on the timers of its effects, which are dropped when another peer takes over. After its group
-/// has grown, it has all timers in memory when it leads again.
+/// has grown, it finds all timers when it leads again.
 #[tokio::test]
 async fn a_grown_group_keeps_its_timers_after_a_leadership_change() {
     let server = Setup::new(1).start();

@@ -10,3 +10,4 @@ mod recovery;
 mod replica_roles;
 mod server;
 mod service;
+mod timer_window;

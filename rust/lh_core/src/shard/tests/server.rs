@@ -95,7 +95,6 @@ struct EffectState {
     returned: Vec<u64>,
     held: Vec<(u32, OutboxMessage)>,
     leadership_lost: Vec<u32>,
-    set_back: Vec<u32>,
     forwarded: Vec<Kind>,
 }
 
@@ -154,9 +153,11 @@ impl FakeEffects {
         self.until(|state| shards.iter().all(|shard| state.leadership_lost.contains(shard)).then_some(())).await;
     }
 
-    /// Waits until a shard has detected that its clock was set back.
-    pub async fn until_set_back(&self) {
-        self.until(|state| (!state.set_back.is_empty()).then_some(())).await;
+    /// Returns the timers that are armed, the earliest first.
+    pub fn armed_timers(&self) -> Vec<TimerUpdate> {
+        let updates = self.state.lock().unwrap().timers.clone();
+        let latest: BTreeMap<_, _> = updates.into_iter().map(|it| ((it.due_ms, it.wf_run_id.id.clone()), it)).collect();
+        latest.into_values().filter(|timer| timer.is_armed).collect()
     }
 
     /// Returns the commands that were forwarded to other servers.
@@ -221,10 +222,6 @@ impl EffectExecutor for FakeExecutor {
     fn publish_events(&self, _thrown: Vec<ThrownEvent>) {}
 
     fn publish_metadata(&self, _snapshot: &MetaSnapshot) {}
-
-    fn on_clock_set_back(&self, shard: u32) {
-        self.0.change(|state| state.set_back.push(shard));
-    }
 
     fn on_leadership_lost(&self, shard: u32) {
         self.0.change(|state| state.leadership_lost.push(shard));
@@ -311,8 +308,7 @@ impl ClaimSource for FakeClaimSource {
         _demand: PollDemand<'_>,
         _poll: pb::PollTaskRequest,
         _forwarded_poll: ForwardedPoll,
-    ) -> bool {
-        false
+    ) {
     }
 }
 
@@ -369,6 +365,7 @@ impl Setup {
             run_shards: self.stores.len() as u32 - 1,
             memory_bytes: self.memory_bytes,
             flush_slice: 1,
+            timer_page: 2,
             flush_after: crate::shard::limits::FLUSH_AFTER,
             chunk_bytes: CHUNK_BYTES,
             segment_bytes: self.log.segment_bytes,

@@ -285,7 +285,6 @@ async fn time_follows_a_clock_that_was_wrong() {
     server.run("chain", "a").await.unwrap();
     server.setup.clock.wall_ms.store(1_000_000, Ordering::SeqCst);
     let server = server.crash().start();
-    server.effects.until_set_back().await;
     server.run("chain", "b").await.unwrap();
     assert_eq!(server.wf_run("b").await.start_time.unwrap().seconds, 1_000);
     server.poll();

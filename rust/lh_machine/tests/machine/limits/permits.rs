@@ -95,6 +95,28 @@ fn a_timer_that_fires_too_early_is_armed_again() {
     assert!(claim(&mut shards).is_some());
 }
 
+/// 08/E-4000: a pool knows its timer after a restart, whichever version has armed it. Only a store that version 20 has
+/// never written needs all timers for that.
+#[test]
+fn the_timer_of_a_pool_survives_an_upgrade() {
+    for (arming_version, next_version) in [(19, 19), (19, 20), (20, 20)] {
+        let mut shards = Shards::with_version(1, arming_version);
+        shards.put_limit("mails", Limit { starts: 1, period_ms: 1_000, ..Default::default() });
+        ["first", "second"].into_iter().for_each(|id| shards.start(id, "a", 0));
+        let first = claim(&mut shards).unwrap();
+        shards.report(&first);
+        shards.deliver_all();
+        shards.restart(0);
+        shards.version = next_version;
+        shards.define(key::MetaKind::TaskDef, "unrelated", &[], None);
+        shards.restart(0);
+        assert_eq!(shards.states[0].needs_table(key::TABLE_TIMER), next_version == 19);
+        shards.now_ms += 1_000;
+        assert!(shards.fire_due());
+        assert!(claim(&mut shards).is_some());
+    }
+}
+
 /// 04/L-4: a limit that is newer than the queue applies to it, a higher one lets more tasks start, and after its deletion
 /// all start.
 #[test]

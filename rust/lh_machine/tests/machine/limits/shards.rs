@@ -42,6 +42,11 @@ pub struct Shards {
 impl Shards {
     /// Creates shards with the TaskDef `charge`, which takes a customer and an urgency, and a workflow that executes it.
     pub fn new(count: usize) -> Self {
+        Self::with_version(count, MachineVersion::CURRENT.number())
+    }
+
+    /// Creates the same shards as the release with this machine version does.
+    pub fn with_version(count: usize, version: u32) -> Self {
         let config = |shard| MachineConfig { shard: shard as u32, run_shards: count as u32 };
         let mut shards = Self {
             states: (0..count).map(|shard| State::new(config(shard))).collect(),
@@ -49,7 +54,7 @@ impl Shards {
             messages: BTreeMap::new(),
             timers: vec![BTreeSet::new(); count],
             now_ms: 1_000_000,
-            version: MachineVersion::CURRENT.number(),
+            version,
             requested: BTreeSet::new(),
             spans: Vec::new(),
             traceparents: BTreeMap::new(),
@@ -225,12 +230,13 @@ impl Shards {
             };
         }
         let mut loaded = State::new(state.config.clone());
-        for (key, value) in self.stores[shard].iter().filter(|(key, _)| key::RESIDENT_TABLES.contains(&key[0])) {
-            loaded.load(key, value).unwrap();
+        for (key, value) in &self.stores[shard] {
+            if loaded.needs_table(key[0]) {
+                loaded.load(key, value).unwrap();
+            }
         }
-        let timers = loaded.armed_timers(true);
-        let timer_key = |due_ms, tenant: &str, id: &pb::WfRunId| (due_ms, key::timer(due_ms, tenant, id));
-        self.timers[shard] = timers.iter().map(|it| timer_key(it.due_ms, &it.tenant, &it.wf_run_id)).collect();
+        let timers = self.stores[shard].keys().filter_map(|key| Some((key::timer_due_ms(key)?, key.clone())));
+        self.timers[shard] = timers.collect();
         self.states[shard] = loaded;
     }
 

@@ -98,7 +98,7 @@ impl Replica {
     pub fn restart(&mut self) {
         self.state = empty(self.shard);
         for (key, value) in &self.store {
-            if key::RESIDENT_TABLES.contains(&key[0]) {
+            if self.state.needs_table(key[0]) {
                 self.state.load(key, value).unwrap();
             }
         }

@@ -254,16 +254,12 @@ impl World {
     fn restart(&mut self) -> String {
         self.state = new_state();
         for (key, value) in &self.store {
-            if key::RESIDENT_TABLES.contains(&key[0]) {
+            if self.state.needs_table(key[0]) {
                 self.state.load(key, value).unwrap();
             }
         }
-        let timers: Vec<String> = self
-            .state
-            .armed_timers(false)
-            .iter()
-            .map(|timer| format!("timer {} {}\n", timer.due_ms, timer.wf_run_id.id))
-            .collect();
+        let stored_timers = self.store.keys().filter_map(|key| key::parse_timer(key));
+        let timers: Vec<String> = stored_timers.map(|(due_ms, _, id)| format!("timer {due_ms} {}\n", id.id)).collect();
         let queues: Vec<String> =
             self.state.queues().iter().map(|(_, task_def, length)| format!("queue {task_def} {length}\n")).collect();
         timers.concat() + &queues.concat()
