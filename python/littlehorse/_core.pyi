@@ -306,6 +306,9 @@ def certificate_valid_until(path: str, /) -> int:
 def available_processors() -> int:
     """Returns how many processors this process may use at a time, by its affinity and its control groups' quotas."""
 
+def resident_bytes() -> int:
+    """Returns the memory of this process, as it counts towards `--memory-limit`. OSError."""
+
 def machine_version() -> int:
     """Returns the machine version of this program. It can apply log entries of this version and of older ones."""
 

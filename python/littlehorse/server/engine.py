@@ -17,6 +17,7 @@ keys: KeyLayout = _core
 
 # `_core.pyi` documents these functions.
 available_processors = _core.available_processors
+resident_bytes = _core.resident_bytes
 carry_over_votes = _core.carry_over_votes
 certificate_valid_until = _core.certificate_valid_until
 copied_ms = _core.copied_ms

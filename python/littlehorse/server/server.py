@@ -50,6 +50,7 @@ from littlehorse.server.monitoring.audit import AuditLog
 from littlehorse.server.monitoring.dependencies import CertificateExpiry, MonitoredIdentityProvider
 from littlehorse.server.monitoring.health import Health
 from littlehorse.server.monitoring.memory import default_limit, split
+from littlehorse.server.monitoring.memory_watch import MemoryWatch
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.metrics import Exposition
 from littlehorse.server.monitoring.problem_log import ProblemLog
@@ -112,6 +113,7 @@ class Server:
         self._peers = PeerListenConfig.from_config(config)
         self._prepare_directory()
         limit = config.memory_limit or default_limit()
+        self._memory_watch = MemoryWatch(limit, engine.resident_bytes)
         self._stores: ShardStores | None = None
         self._cold = ColdRpcs()
         self._spans = SpanExporter(os.environ, config.trace_url)
@@ -494,11 +496,12 @@ class Server:
 
     def _monitor(self) -> None:
         problem_log = ProblemLog(self.lifecycle.samples, time.monotonic())
-        self.lifecycle.sources.append(lambda: problem_log.problems)
+        self.lifecycle.sources += [lambda: problem_log.problems, lambda: self._memory_watch.problems]
         while not self._stopping.is_set():
             reason = self._engine_failure(MONITOR_INTERVAL_MS)
             try:
                 problem_log.check(time.monotonic())
+                self._memory_watch.check(time.monotonic())
             except Exception:  # the loop must go on: it also detects that the engine has failed
                 logger.exception("The log says nothing about the last seconds")
             if reason is not None:

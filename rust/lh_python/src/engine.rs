@@ -158,6 +158,13 @@ pub fn available_processors() -> usize {
     std::thread::available_parallelism().map_or(1, NonZero::get)
 }
 
+/// Returns the memory of this process, as it counts towards `--memory-limit`.
+#[pyfunction]
+#[pyo3(signature = (/))]
+pub fn resident_bytes() -> PyResult<usize> {
+    Ok(lh_core::engine::memory::resident_bytes()?)
+}
+
 /// Frontend, shards and effects of one server process.
 #[pyclass(frozen, module = "littlehorse._core")]
 pub struct Engine {

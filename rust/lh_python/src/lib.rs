@@ -32,7 +32,7 @@ mod _core {
     use crate::{
         certificates::certificate_valid_until,
         doctor::examine,
-        engine::{Engine, EngineConfig, available_processors},
+        engine::{Engine, EngineConfig, available_processors, resident_bytes},
         groups::machine_version,
         heap::{
             HeapRules, NativeHeap,

@@ -35,7 +35,7 @@ pub async fn track_usage(run_limit: RunMemoryLimit, limit_bytes: usize, clock: A
 
 /// Returns the resident memory of this process.
 #[cfg(not(target_os = "macos"))]
-fn resident_bytes() -> io::Result<usize> {
+pub fn resident_bytes() -> io::Result<usize> {
     use io::Read;
 
     // The file reports no size, so without a buffer it would be read in many small steps.
@@ -48,7 +48,7 @@ fn resident_bytes() -> io::Result<usize> {
 /// Returns the footprint of this process, which includes the pages that macOS has compressed.
 #[cfg(target_os = "macos")]
 #[allow(unsafe_code, reason = "a system call that no dependency wraps")]
-fn resident_bytes() -> io::Result<usize> {
+pub fn resident_bytes() -> io::Result<usize> {
     let mut usage = mem::MaybeUninit::<libc::rusage_info_v0>::uninit();
     // SAFETY: the buffer has the type that belongs to the flavor, and a successful call fills it.
     let usage = unsafe {

@@ -22,7 +22,7 @@ pub mod fatal_error;
 mod leader_calls;
 mod listeners;
 pub mod log_copy;
-mod memory;
+pub mod memory;
 pub mod metrics;
 mod replicas;
 mod running_shards;
