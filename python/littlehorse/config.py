@@ -31,6 +31,7 @@ from littlehorse.connection.server_choice import (
     FailureObserver,
     Health,
     ServerChoice,
+    order_of_process,
     probe_channel,
 )
 from littlehorse.connection.server_choice import first_available as first_available  # a released name of this module
@@ -104,7 +105,7 @@ class LHConfig:
         self._settings = client_settings.ClientSettings()
         if redirection.current is None:  # they belong to another server than that of a test
             self._settings.load_program_defaults()
-        self._choice = ServerChoice()
+        self._choice = ServerChoice(order=order_of_process)
         self._channels = ChannelCache()
         self._tls_pauses: dict[str, float] = {}
         """Times of the monotonic clock until which the extension leaves a server to gRPC (09/E-1871)."""
@@ -155,8 +156,8 @@ class LHConfig:
     def bootstrap_server(self) -> str:
         """`host:port` of the first server to connect to. Raises ValueError if the settings are invalid.
 
-        If LHC_API_HOST lists several servers, separated by commas, this is the first that can do work. When it is
-        unavailable, stops answering or is cut off from the others, later calls use another one.
+        If LHC_API_HOST lists several servers, separated by commas, each process picks a working server at random. When
+        it is unavailable, stops answering or is cut off from the others, later calls use another one.
         """
         addresses = self.bootstrap_servers
         if len(addresses) == 1:

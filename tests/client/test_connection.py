@@ -75,6 +75,7 @@ WRITES: dict[str, Callable[[Client], object]] = {
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 def test_several_servers(lh_server: Server, monkeypatch: pytest.MonkeyPatch, write: Callable[[Client], object]) -> None:
     """The first one that accepts connections is used. A call that cannot reach it goes to another one."""
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     with Server() as first:
         monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {lh_server.address}")
         unconnected, connected = LHConfig(), LHConfig()
@@ -94,6 +95,7 @@ def test_several_servers(lh_server: Server, monkeypatch: pytest.MonkeyPatch, wri
 
 def test_several_servers_with_asyncio(lh_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """A call that cannot reach the chosen server goes to another one."""
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     with Server() as first:
         monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {lh_server.address}")
         config = LHConfig()
@@ -123,6 +125,7 @@ def test_only_reads_are_repeated_after_they_were_sent(lh_server: Server, monkeyp
 
     handler = Failing()
     failing = grpc.server(ThreadPoolExecutor(1), [handler])
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     monkeypatch.setenv("LHC_API_HOST", f"127.0.0.1:{failing.add_insecure_port('127.0.0.1:0')}, {lh_server.address}")
     failing.start()
     try:

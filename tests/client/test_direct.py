@@ -104,6 +104,7 @@ def test_a_broken_connection_is_an_outage(server: FakeServer, start: Start) -> N
 def test_a_start_that_reaches_no_server_goes_to_another(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first server stops while the extension is connected to it."""
     first = FakeServer()
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {server.address}")
     with Client() as client:
         client.start("any", key="a")

@@ -186,6 +186,7 @@ def test_calls_that_reach_no_server_go_to_another(
 ) -> None:
     """As single starts do."""
     first = FakeServer()
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     monkeypatch.setenv("LHC_API_HOST", f"{first.address}, {server.address}")
     with LHConfig() as config:
         assert config.bootstrap_server == first.address

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import enum
+import hashlib
 import math
+import os
 import socket
 import threading
 import time
@@ -30,6 +32,9 @@ CHECK_PAUSE_SECONDS = 1.0
 _CHECK_PATH = "/grpc.health.v1.Health/Check"
 _CHECK_REQUEST = b"\x0a\x0elhadmin.Shards"
 _NOT_SERVING = b"\x08\x02"
+
+# The main processes of containers all have the same id, so the id alone would not spread them.
+_SALT = os.urandom(8).hex()
 
 _log = Log("config", former="LHConfig")
 
@@ -92,11 +97,23 @@ def first_available(addresses: Sequence[str]) -> str:
     return addresses[0]
 
 
+def order_of_process(addresses: Sequence[str]) -> list[str]:
+    """Returns the servers in a random order that is the same throughout this process (03/E-4100).
+
+    Processes thus spread over the servers, also after a failure, while the clients of a process share a connection.
+    """
+    process = f"{_SALT} {os.getpid()}"
+    return sorted(addresses, key=lambda address: hashlib.sha256(f"{process} {address}".encode()).digest())
+
+
 class ServerChoice:
     """The server that a configuration calls. It needs no lock: a race costs one more probe."""
 
-    def __init__(self, chosen: str = "") -> None:
+    def __init__(self, chosen: str = "", order: Callable[[Sequence[str]], list[str]] = list) -> None:
+        """`order` ranks servers of equal health; by default as they are listed."""
         self._chosen = chosen
+        self._order = order
+        self._process_id = os.getpid()
         self._failed = ""
         self._next_check = -math.inf
         self.left: dict[str, Health] = {}
@@ -104,10 +121,14 @@ class ServerChoice:
 
     def server(self, addresses: Sequence[str], probe: Probe) -> str:
         """Returns the chosen server; chooses one if there is none."""
+        if self._process_id != os.getpid():
+            # Otherwise, all processes that a web server forks would call the server of their parent.
+            self._process_id = os.getpid()
+            self._chosen = ""
         if (chosen := self._chosen) not in addresses:
             # A server that was left would delay each choice if it came first. One at which a call has just failed may
             # not know yet that it is cut off.
-            ranked = sorted(addresses, key=lambda address: (address in self.left, address == self._failed))
+            ranked = sorted(self._order(addresses), key=lambda address: (address in self.left, address == self._failed))
             chosen = self._choose(best_server(ranked, probe))
         return chosen
 
@@ -135,7 +156,8 @@ class ServerChoice:
         try:
             if (health := probe(server, SILENCE_SECONDS)) is Health.SERVING:
                 return
-            other_health, other = _best([each for each in addresses if each != server] or addresses, probe)
+            others = [each for each in self._order(addresses) if each != server]
+            other_health, other = _best(others or addresses, probe)
         except (OSError, ValueError) as error:  # the channels were closed, or the certificates are being replaced
             _log.debug("The server at %s cannot be probed: %s", server, error)
             return

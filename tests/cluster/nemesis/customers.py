@@ -19,6 +19,7 @@ from google.protobuf.text_format import MessageToString
 
 from littlehorse.client import Client, ClientError, RunFailed
 from littlehorse.config import LHConfig
+from littlehorse.connection.server_choice import ServerChoice
 from littlehorse.model import ListTaskRunsRequest
 from tests.cluster.growth.calls import REPEATED, Wait
 from tests.cluster.nemesis import payments
@@ -38,6 +39,7 @@ READERS = 16
 def connect(addresses: str) -> LHConfig:
     """Returns the settings of a client that prefers the first of these servers."""
     config = LHConfig()
+    config._choice = ServerChoice()
     host, _, port = addresses.rpartition(":")
     config.load({"LHC_API_HOST": host, "LHC_API_PORT": port})
     return config

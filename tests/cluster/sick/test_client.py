@@ -61,6 +61,7 @@ def servers(monkeypatch: pytest.MonkeyPatch) -> Iterator[Servers]:
     """Two servers, which clients know in this order."""
     both = FakeServer(), FakeServer()
     monkeypatch.setenv("LHC_API_HOST", ",".join(each.address for each in both))
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     monkeypatch.setattr("littlehorse.connection.call_watch.SLOW_SECONDS", 0.02)
     monkeypatch.setattr("littlehorse.connection.server_choice.CHECK_PAUSE_SECONDS", 0.02)
     yield both

@@ -42,6 +42,7 @@ def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster
     with cluster(tmp_path) as servers:
         servers.start_first()
         servers.grow()
+        monkeypatch.setattr("littlehorse.config.order_of_process", list)
         monkeypatch.setenv("LHC_API_HOST", servers.addresses)
         with LHConfig() as config:
             create_workflow_spec(Workflow("file", keep_document), config)

@@ -59,6 +59,7 @@ def test_work_continues_at_other_servers(
     with cluster(tmp_path, links=links) as servers:
         servers.start_first()
         sick = servers.servers[0]
+        monkeypatch.setattr("littlehorse.config.order_of_process", list)
         monkeypatch.setenv("LHC_API_HOST", servers.addresses)
 
         async def scenario() -> None:

@@ -102,6 +102,7 @@ def test_a_client_leaves_a_server_whose_interpreter_hangs(
     """03/E-1962: rocksdict syncs a checkpoint with the GIL held. The threads without Python go on."""
     servers, _, _ = scene
     sick = servers.servers[0]
+    monkeypatch.setattr("littlehorse.config.order_of_process", list)
     monkeypatch.setenv("LHC_API_HOST", servers.addresses)
     with Client() as client, grpc.insecure_channel(sick.address) as channel, ThreadPoolExecutor(1) as thread:
         assert len(list(client.runs("nap"))) == 1

@@ -37,6 +37,7 @@ def test_the_last_copy_is_kept_and_reported(tmp_path: Path, monkeypatch: pytest.
         first, second, third = servers.servers
         servers.start_first()
         servers.grow()
+        monkeypatch.setattr("littlehorse.config.order_of_process", list)
         monkeypatch.setenv("LHC_API_HOST", servers.addresses)
         with LHConfig() as config:
             create_workflow_spec(Workflow("wait", lambda thread: thread.sleep(3600)), config)

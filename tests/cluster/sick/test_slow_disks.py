@@ -32,6 +32,7 @@ def servers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fix
         control_disks(servers, tmp_path)
         servers.start_first()
         servers.grow()
+        monkeypatch.setattr("littlehorse.config.order_of_process", list)
         monkeypatch.setenv("LHC_API_HOST", servers.addresses)
         with LHConfig() as config:
             create_workflow_spec(Workflow("nap", lambda thread: thread.sleep(3600)), config)
