@@ -81,3 +81,12 @@ def test_only_a_working_cluster_advises_a_removal(*, has_majority: bool) -> None
     finder.find(0)
     finder.find(PROBLEM_AFTER_SECONDS)
     assert ["lh cluster remove" in problem for problem in finder.problems] == [has_majority] * 2
+
+
+def test_a_member_without_an_address_is_reported() -> None:
+    """A server of a restored cluster has none until its first start."""
+    finder = PeerFinder(CLUSTER, 1, [], lambda: {3: ServerEntry(number=3)}, lambda: True, lambda *_: None)
+    finder.find(0)
+    finder.find(PROBLEM_AFTER_SECONDS)
+    [problem] = finder.problems
+    assert "server 3 (without an address) does not respond" in problem

@@ -93,7 +93,7 @@ class PeerFinder:
         self._in_other_cluster &= silent.keys()
         has_majority = bool(silent) and self._has_majority()
         addresses = list(dict.fromkeys([*by_address, *self._configured])) if silent else []
-        for address in self._next_of(addresses) if has_majority else addresses:
+        for address in self._next_of(addresses) if has_majority and addresses else addresses:
             request, expected = ClusterStatusRequest(), by_address.get(address, 0)
             if expected and has_majority:
                 request = ClusterStatusRequest(expected_cluster=self._cluster, expected_server=expected)
