@@ -41,6 +41,16 @@ def test_the_latest_term_counts() -> None:
     assert texts(cluster) == "1 of 3 servers may fail."
 
 
+@pytest.mark.parametrize(
+    ("size", "copies", "tones"), [(3, 0, []), (4, 0, ["wait"]), (5, 0, ["good"]), (6, 0, ["wait"]), (6, 3, [])]
+)
+def test_servers_that_add_no_capacity_are_pointed_out(size: int, copies: int, tones: list[str]) -> None:
+    """The advice ends as soon as the number of copies is set, although the replicas have yet to move."""
+    servers = range(1, size + 1)
+    found = advice(view(dict.fromkeys(servers, group(1, servers)), size, copies=dict.fromkeys(servers, copies)))
+    assert [one.tone for one in found if "`lh cluster set copies 3`" in one.text] == tones
+
+
 def test_a_silent_server_is_no_spare() -> None:
     """Neither if it does not respond at all, nor if only the leader gets no answer from it."""
     for cluster in (

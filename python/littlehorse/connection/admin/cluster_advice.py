@@ -83,6 +83,7 @@ def advice(cluster: ClusterView) -> list[Advice]:
         *_about_zones(cluster),
         *_about_clocks(cluster),
         *_about_copies(cluster),
+        *_about_capacity(cluster),
         *_about_replicas(cluster),
         *_about_moving_runs(cluster),
     ]
@@ -297,6 +298,20 @@ def _about_copies(cluster: ClusterView) -> Iterator[Advice]:
             f"{servers} servers cannot store {cluster.copies} copies of each shard: start {missing} more with --join, "
             "or use `lh cluster set copies 3`.",
         )
+
+
+def _about_capacity(cluster: ClusterView) -> Iterator[Advice]:
+    """Says how servers beyond the third add capacity. Five full copies are a sound choice, so they get only a hint."""
+    staying = [server for server, entry in cluster.servers.items() if entry.state != SERVER_LEAVING]
+    full_copies = sum(len(cluster.stored(server)) == len(cluster.shards) for server in staying)
+    if cluster.copies or full_copies <= 3:
+        return
+    safer = " With `copies 5`, two may fail." if full_copies > 5 else ""
+    yield Advice(
+        "good" if full_copies == 5 else "wait",
+        f"{full_copies} servers each store every shard, so they have no more capacity than three. To divide the work, "
+        f"use `lh cluster set copies 3`, after which one server may fail.{safer}",
+    )
 
 
 def _about_replicas(cluster: ClusterView) -> Iterator[Advice]:

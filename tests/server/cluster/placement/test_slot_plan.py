@@ -5,7 +5,16 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.server.cluster.placement.slot_plan import SLOTS, half_of_load, next_move, owners_of, settled, switched
+from littlehorse.server.cluster.placement.slot_plan import (
+    SLOTS,
+    begun,
+    can_become_even,
+    half_of_load,
+    next_move,
+    owners_of,
+    settled,
+    switched,
+)
 from littlehorse.server.internal.record_pb2 import SlotTable
 
 
@@ -15,7 +24,7 @@ def move_all(table: SlotTable) -> tuple[SlotTable, int]:
     while (move := next_move(table, 1)) is not None:
         owners = owners_of(table)
         assert {owners[slot] for slot in move.slots} == {move.source}, "a move has a single source"
-        table = settled(switched(SlotTable(shards=table.shards, owners=owners, move=move)))
+        table = settled(switched(begun(table, move)))
         moved += len(move.slots)
     return table, moved
 
@@ -38,6 +47,26 @@ def test_no_shard_keeps_the_remainder_of_many_shares(before: int, after: int) ->
     counts = Counter(table.owners)
     assert len(counts) == after
     assert max(counts.values()) <= SLOTS // after + 1
+
+
+@pytest.mark.parametrize("step", [1, 2, 9])
+def test_growth_relieves_every_shard(step: int) -> None:
+    """The largest shard limits a cluster, so a fourth server adds nothing while a shard keeps a third of the runs."""
+    table = SlotTable(shards=3)
+    for shards in range(3 + step, 40, step):
+        table = SlotTable(shards=shards, wanted_shards=shards, owners=owners_of(table))
+        assert can_become_even(table)
+        table, moved = move_all(table)
+        counts = Counter(table.owners)
+        assert min(counts[shard] for shard in range(shards)) == SLOTS // shards
+        assert max(counts.values()) <= SLOTS // shards + 1
+        assert moved == sum(counts[shard] for shard in range(shards - step, shards)), "only new shards receive slots"
+
+
+def test_growth_does_not_refill_the_halves_of_a_split() -> None:
+    """Only new shards may receive runs."""
+    owners = [0] * 512 + [1] * 256 + [2] * 128 + [3] * 128
+    assert [can_become_even(SlotTable(shards=shards, owners=owners)) for shards in (7, 8)] == [False, True]
 
 
 def test_an_even_table_stays() -> None:

@@ -77,6 +77,21 @@ def test_a_single_server_serves_while_it_splits_a_shard(tmp_path: Path) -> None:
             servers.call_admin(server, "SplitShard", shard="7")
 
 
+def test_a_new_shard_gets_its_full_share(tmp_path: Path) -> None:
+    """It takes runs from all three others. A later split is not evened out."""
+    with cluster(tmp_path, size=1, shards=3) as servers:
+        servers.start_first()
+        server = servers.servers[0]
+        assert server.terminate() == 0
+        servers.request_shards(4)
+        server.start()
+        eventually(lambda: server.log().count("shard 3 has ") == 3, "three moves have ended")
+        assert servers.slots() == [256] * 4
+        servers.call_admin(server, "SplitShard", shard="0")
+        eventually(lambda: "shard 4 has 128 slots" in server.log(), "the split has ended")
+        servers.call_admin(server, "SplitShard", shard="1")  # it is refused while further moves are planned
+
+
 def test_a_server_adds_no_store_without_open_files_for_it(tmp_path: Path) -> None:
     """It keeps serving with its present shards, and the status says why the split waits."""
     with cluster(tmp_path, size=1) as servers:

@@ -9,6 +9,7 @@ from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, own
 from littlehorse.server.cluster.resharding.shard_needs import (
     BUSY_LOAD,
     BUSY_SECONDS,
+    BUSY_SERVER_LOAD,
     EMPTY_SERVER_SECONDS,
     STABLE_SECONDS,
     STORE_BYTES_MAX,
@@ -140,6 +141,16 @@ def test_a_server_without_a_replica_causes_a_split_within_minutes() -> None:
     table = policy.wanted(TWO, size, EMPTY_SERVER_SECONDS)
     assert table is not None
     assert (table.wanted_shards, table.HasField("split_shard")) == (3, False)
+
+
+@pytest.mark.parametrize(("threads", "wanted"), [(8, 8), (0, 4)], ids=["default", "chosen shards"])
+def test_a_busy_cluster_gets_shards_for_a_new_server_within_minutes(threads: int, wanted: int) -> None:
+    """No single shard is busy enough to split, and there are enough replicas for four servers."""
+    for load, expected in ((BUSY_SERVER_LOAD, wanted), (BUSY_SERVER_LOAD / 2, None)):
+        policy, size = GrowthPolicy(), ClusterSize(threads, {}, shards_min=2, server_load=load, leaders_wanted=4)
+        assert policy.wanted(TWO, size, 0.0) is None
+        table = policy.wanted(TWO, size, EMPTY_SERVER_SECONDS)
+        assert (table.wanted_shards if table else None) == expected
 
 
 @pytest.mark.parametrize(

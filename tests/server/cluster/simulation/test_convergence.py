@@ -14,7 +14,9 @@ import pytest
 from littlehorse.server.cluster.membership.group_plan import MemberState
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING, SERVER_MEMBER, SERVER_REMOVED
+from littlehorse.server.internal.server_calls_pb2 import ServerReport
 from tests.server.cluster.simulation.cluster import SimulatedCluster
+from tests.server.cluster.simulation.servers import SimulatedServer
 from tests.support.variants import variants
 
 SEEDS = int(os.environ.get("LH_SIMULATION_SEEDS", "12"))
@@ -147,3 +149,25 @@ def test_a_new_server_has_a_shard_within_minutes(zones: str) -> None:
         cluster.run(6 * 60)
         assert any(new in cluster.groups[shard].members for shard in range(cluster.run_shards)), new
     check(cluster)
+
+
+@pytest.mark.parametrize(("load", "leaders"), [(0.2, 5), (0.02, 3)], ids=["busy", "calm"])
+def test_new_servers_of_a_busy_cluster_lead_within_minutes(
+    load: float, leaders: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Three shards have enough replicas for five servers, and none of them is busy enough to split."""
+    idle_reports = SimulatedServer.reports
+
+    def reports(server: SimulatedServer) -> dict[int, ServerReport]:
+        found = idle_reports(server)
+        for report in found.values():
+            report.threads = 1
+            report.loads.update(dict.fromkeys(report.store_bytes, load))
+        return found
+
+    monkeypatch.setattr(SimulatedServer, "reports", reports)
+    cluster = SimulatedCluster(random.Random(0), 3, 3)
+    for _ in range(4):
+        cluster.join()
+    cluster.run(7 * 60)
+    assert len({cluster.groups[shard].leader for shard in range(cluster.run_shards)}) == leaders

@@ -22,9 +22,12 @@ def owners_of(table: SlotTable) -> list[int]:
 
 
 def next_move(table: SlotTable, number: int) -> SlotMove | None:
-    """Returns the next move towards an even distribution; None if no shard has less than half of its share.
+    """Returns the next move towards an even distribution; None if every shard has enough slots.
 
-    A move has a single source, the shard with most slots. The source keeps at least its share. A shard that is split
+    If `wanted_shards` equals `shards`, each shard needs its exact share: with less, some old shards would keep all
+    their load. Otherwise half of its share is enough, because a split makes shards unequal on purpose.
+
+    A move has a single source, with most slots to spare. The source keeps at least its share. A shard that is split
     first gives the chosen slots to the last one, or half of its slots.
     """
     owners = owners_of(table)
@@ -33,16 +36,44 @@ def next_move(table: SlotTable, number: int) -> SlotMove | None:
         moving_slots = table.split_slots or slots[(len(slots) + 1) // 2 :]
         return SlotMove(number=number, source=table.split_shard, target=table.shards - 1, slots=moving_slots)
     counts = Counter(owners)
-    share = SLOTS // table.shards
-    source = max(range(table.shards), key=counts.__getitem__)
-    target = min(range(table.shards), key=counts.__getitem__)
-    # With few slots for each shard, the remainder of the division would be a large load for the first shards.
-    wanted = math.ceil(SLOTS / table.shards) if share < ROUNDED_UP_BELOW else share
-    moving = min(counts[source] - share, wanted - counts[target])
-    if counts[target] >= share / 2 or moving <= 0:
+    choose = _towards_exact_shares if table.wanted_shards == table.shards else _towards_half_shares
+    source, target, moving = choose(counts, table.shards)
+    if moving <= 0:
         return None
     slots = [slot for slot, owner in enumerate(owners) if owner == source]
     return SlotMove(number=number, source=source, target=target, slots=sorted(slots[-moving:]))
+
+
+def can_become_even(table: SlotTable) -> bool:
+    """Returns whether all shards get their exact shares although only the empty ones receive slots.
+
+    A bulk job that has finished an old shard would miss the runs that arrive there.
+    """
+    counts = Counter(owners_of(table))
+    return all(count >= _exact_share(shard, table.shards) for shard, count in counts.items())
+
+
+def _exact_share(shard: int, shards: int) -> int:
+    """Returns the number of slots that a shard has in a directory that was created with so many shards."""
+    return len(range(shard, SLOTS, shards))
+
+
+def _towards_exact_shares(counts: Counter[int], shards: int) -> tuple[int, int, int]:
+    """Returns the source, the target and the number of slots of a move."""
+    surplus = [counts[shard] - _exact_share(shard, shards) for shard in range(shards)]
+    most, least = max(surplus), min(surplus)
+    return surplus.index(most), surplus.index(least), min(most, -least)
+
+
+def _towards_half_shares(counts: Counter[int], shards: int) -> tuple[int, int, int]:
+    """Returns the same for a target that has less than half of its share."""
+    share = SLOTS // shards
+    source = max(range(shards), key=counts.__getitem__)
+    target = min(range(shards), key=counts.__getitem__)
+    # With few slots for each shard, the remainder of the division would be a large load for the first shards.
+    wanted = math.ceil(SLOTS / shards) if share < ROUNDED_UP_BELOW else share
+    moving = min(counts[source] - share, wanted - counts[target])
+    return source, target, moving if counts[target] < share / 2 else 0
 
 
 def half_of_load(slots: Sequence[int], loads: Mapping[int, int]) -> list[int]:
@@ -61,9 +92,17 @@ def half_of_load(slots: Sequence[int], loads: Mapping[int, int]) -> list[int]:
     return sorted(halves[1]) if sums[1] >= LOAD_SHARE_MIN * sum(sums) else []
 
 
+def begun(table: SlotTable, move: SlotMove) -> SlotTable:
+    """Returns the table in which this move is under way."""
+    result = SlotTable(shards=table.shards, owners=owners_of(table), move=move)
+    if table.wanted_shards == table.shards:
+        result.wanted_shards = table.shards
+    return result
+
+
 def switched(table: SlotTable) -> SlotTable:
     """Returns the table in which the target of the move owns its slots, and messages to them still wait."""
-    result = SlotTable(shards=table.shards, owners=owners_of(table), move=table.move)
+    result = begun(table, table.move)
     for slot in table.move.slots:
         result.owners[slot] = table.move.target
     result.move.is_switching = True
@@ -72,4 +111,4 @@ def switched(table: SlotTable) -> SlotTable:
 
 def settled(table: SlotTable) -> SlotTable:
     """Returns the table after the end of its move."""
-    return SlotTable(shards=table.shards, owners=table.owners)
+    return SlotTable(shards=table.shards, owners=table.owners, wanted_shards=table.wanted_shards)

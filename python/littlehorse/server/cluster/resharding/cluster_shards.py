@@ -14,7 +14,7 @@ from littlehorse.server.cluster.resharding.shard_needs import ClusterSize, Repli
 from littlehorse.server.engine_port import METADATA_SHARD
 from littlehorse.server.errors import RpcError
 from littlehorse.server.internal.cluster_pb2 import SERVER_LEAVING
-from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse
+from littlehorse.server.internal.server_calls_pb2 import AddShardsRequest, AddShardsResponse, ServerReport
 from littlehorse.server.settings.setting import SHARDS_MAX
 
 
@@ -118,12 +118,16 @@ class ClusterShards:
         copies = self._replicas.copies()
         staying = {server: it for server, it in self._cluster.known_servers().items() if it.state not in LEAVING_STATES}
         zones = {server: entry.zone for server, entry in staying.items() if server in reports}
-        shards_min = 0
+        shards_min = leaders_wanted = 0
         if copies and not self._replicas.plan()[0].has_all_members:
             shards_min = shards_for_all(zones, copies_wanted(copies, len(staying)))
+            leaders_wanted = len(zones) if len(zones) > copies else 0
         shards_max = EARLIER_SHARDS_MAX if self._cluster.servers_below(SHARDS_MAX) else SHARDS_MAX
         all_threads = sum(threads) if all(threads) else 0
-        return ClusterSize(all_threads, store_bytes, loads, responding_threads, shards_min, shards_max)
+        server_load = max(map(_server_load, reports.values()), default=0.0)
+        return ClusterSize(
+            all_threads, store_bytes, loads, responding_threads, shards_min, shards_max, server_load, leaders_wanted
+        )
 
     def slot_load(self, shard: int) -> dict[int, int]:
         """Returns the recent load of the hash slots of a shard, in proportion to each other."""
@@ -136,3 +140,9 @@ class ClusterShards:
     def _others(self) -> set[int]:
         entries = self._cluster.known_servers().items()
         return {server for server, entry in entries if entry.state not in LEAVING_STATES} - {self._cluster.this.number}
+
+
+def _server_load(report: ServerReport) -> float:
+    """Returns the mean load of those threads of a server that have replicas."""
+    threads_in_use = min(report.threads, len(report.loads))
+    return sum(report.loads.values()) / max(threads_in_use, 1)

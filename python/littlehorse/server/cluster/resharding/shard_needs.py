@@ -17,7 +17,10 @@ STORE_BYTES_MAX = 20 << 30
 STABLE_SECONDS = 1800.0
 """How long the servers must have needed more shards for their threads or data before they get them."""
 EMPTY_SERVER_SECONDS = 180.0
-"""The same if there are too few replicas for each server to have one. It lets several new servers cause one change."""
+"""The same if a server is busy, or if there are too few replicas for each server to have one. It lets several new
+servers cause one change."""
+BUSY_SERVER_LOAD = 0.3
+"""Share of its threads from which a server's replicas keep it busy. With their connections, they take about half."""
 BUSY_LOAD = 0.6
 """Share of a thread from which a shard keeps it busy: the connections of that thread need the rest."""
 BUSY_SECONDS = 300.0
@@ -49,6 +52,15 @@ class ClusterSize:
     """Number of shards with which each server can have a replica."""
     shards_max: int = SHARDS_MAX
     """Number of shards that all servers can run."""
+    server_load: float = 0.0
+    """Share of its threads with replicas that the busiest server uses for them."""
+    leaders_wanted: int = 0
+    """Number of servers, if there are more than copies. In a busy cluster, each of them should lead a shard."""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a server needs relief soon."""
+        return self.server_load >= BUSY_SERVER_LOAD
 
 
 def shards_for_all(zones: Mapping[int, str], copies: int) -> int:
@@ -86,7 +98,7 @@ class GrowthPolicy:
         wanted = _needed(table, size)
         if wanted != self._wanted:
             self._wanted, self._since = wanted, now
-        delay = EMPTY_SERVER_SECONDS if size.shards_min > table.shards else STABLE_SECONDS
+        delay = EMPTY_SERVER_SECONDS if size.is_busy or size.shards_min > table.shards else STABLE_SECONDS
         if wanted is not None and now - self._since >= delay:
             return SlotTable(shards=table.shards, owners=table.owners, wanted_shards=wanted[0], split_shard=wanted[1])
         return self._split_busy(table, size, now)
@@ -113,7 +125,8 @@ class GrowthPolicy:
 
 def _needed(table: SlotTable, size: ClusterSize) -> tuple[int, int | None] | None:
     """Returns the number of shards that servers, threads and data need, and the shard to split; None = no more."""
-    if (shards := min(max(size.threads, size.shards_min), size.shards_max)) > table.shards:
+    leaders = size.leaders_wanted if size.is_busy else 0
+    if (shards := min(max(size.threads, size.shards_min, leaders), size.shards_max)) > table.shards:
         return shards, None
     slots = Counter(owners_of(table))
     large = {

@@ -22,7 +22,15 @@ from typing import Protocol
 from littlehorse.connection.admin.admin_pb2 import RunMove
 from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.membership.groups import shard_name
-from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
+from littlehorse.server.cluster.placement.slot_plan import (
+    SLOTS,
+    begun,
+    can_become_even,
+    next_move,
+    owners_of,
+    settled,
+    switched,
+)
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
 from littlehorse.server.cluster.resharding.large_trees import PIECES_SINCE, pieces_of
 from littlehorse.server.cluster.resharding.shard_needs import GrowthPolicy
@@ -141,7 +149,7 @@ class SlotMover:
                 return self._grow(stored, table)
             self._next_check = 0.0
             logger.info("shard %d gives %d of %d slots to shard %d", move.source, len(move.slots), SLOTS, move.target)
-            self._write(stored, SlotTable(shards=table.shards, owners=owners_of(table), move=move))
+            self._write(stored, begun(table, move))
         elif not table.move.is_switching:
             if self._move_parts(table.move):
                 self._write(stored, switched(table))
@@ -235,6 +243,9 @@ class SlotMover:
             new.wanted_shards = wanted
         if table.HasField("split_shard"):
             new.split_shard, new.split_slots[:] = table.split_shard, table.split_slots
+        elif can_become_even(new):
+            # The number stays in the table, so that `next_move` gives each shard its exact share.
+            new.wanted_shards = wanted
         # If something was deployed in the meantime, the next step begins again.
         return 0.0 if self._write(stored, new, sequence) else RETRY_SECONDS
 
