@@ -39,6 +39,7 @@ spec:
     matchLabels:
       app: "littlehorse"
 ---
+# Without appProtocol, a service mesh would take the encrypted port for plain gRPC because of its name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,6 +50,7 @@ spec:
   ports:
     - name: grpc
       port: 2023
+      appProtocol: tls
     - name: health
       port: 1822
 ---
@@ -65,8 +67,10 @@ spec:
   ports:
     - name: grpc
       port: 2023
+      appProtocol: tls
     - name: peers
       port: 2030
+      appProtocol: tcp
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -21,8 +21,9 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "1823"
     spec:
-      # Longer than the longest timeout of a task without retries, for which a worker waits when it stops.
-      terminationGracePeriodSeconds: 90
+      # A stopping worker waits for its tasks without retries (a timeout of 60 s by default), and then up to 300 s for
+      # a server that takes their results. Raise this for longer timeouts. An idle worker stops at once.
+      terminationGracePeriodSeconds: 400
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -14,6 +14,8 @@ spec:
   ports:
     - name: grpc
       port: 2023
+      # Without this, a service mesh would take the encrypted port for plain gRPC because of its name.
+      appProtocol: tls
     - name: health
       port: 1822
 ---

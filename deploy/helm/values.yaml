@@ -14,9 +14,16 @@ clusterId: ""
 image: littlehorse-engine
 # For a private registry, e.g. [{name: registry-login}].
 imagePullSecrets: []
-# At least 3, because a new cluster waits for its first three servers. An odd number: a fourth server
-# tolerates no further failure. An upgrade keeps the present number unless you change this one, and never lowers it.
+# At least 3, because a new cluster waits for its first three servers. Without `copies`, choose 3 or 5.
+# An upgrade keeps the present number unless you change this one, and never lowers it.
 replicas: 3
+# How many servers store each shard: 3 or 5. With 0, all of them do, so further servers add no capacity.
+# Once the cluster has a number, only `lh cluster set copies` changes it.
+copies: 0
+# The minimum number of shards. 0 = one for each thread of the servers.
+shards: 0
+# Spreads the pods, and the copies of each shard, over the zones of the nodes. Needs Kubernetes 1.35.
+zones: false
 # Secret with tls.crt, tls.key and ca.crt, valid for the service and for each pod.
 tlsSecret: littlehorse-tls
 cpu: "1"

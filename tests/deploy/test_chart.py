@@ -16,6 +16,10 @@ from typing import Any
 
 import pytest
 import yaml
+from cryptography import x509
+
+from littlehorse.server.settings.config import resolve_settings
+from littlehorse.worker.settings import DELIVERY_SECONDS
 
 Helm = Callable[..., str]
 
@@ -82,6 +86,57 @@ def test_values_arrive_where_they_belong(helm: Helm) -> None:
     assert data["resources"]["requests"]["storage"] == "1Ti"
 
 
+def test_copies_shards_and_zones_reach_the_servers(helm: Helm) -> None:
+    """A server takes its zone from the label that Kubernetes copies from its node."""
+    import kubernetes_validate  # slow to load
+
+    values = "replicas=6,copies=3,shards=12,zones=true"
+    found, variables = workload(helm("template", "orders", "--kube-version=1.35.2-gke.1", "--set", values))
+    kubernetes_validate.validate(found, kubernetes_validate.latest_version(), strict=True)
+    settings = {name: variables[name] for name in ("LHS_COPIES", "LHS_SHARDS", "LHS_ZONE")}
+    config = resolve_settings([], "lh", settings).config
+    assert (config.copies, config.shards, config.zone) == (3, 12, ""), "a node may have no zone"
+    pod = found["spec"]["template"]["spec"]
+    [spread] = pod["topologySpreadConstraints"]
+    [zone] = (row["valueFrom"] for row in pod["containers"][0]["env"] if row["name"] == "LHS_ZONE")
+    assert zone["fieldRef"]["fieldPath"] == f"metadata.labels['{spread['topologyKey']}']"
+
+
+@pytest.mark.parametrize(("value", "reason"), [("copies=5", "cannot store 5"), ("zones=true", "needs Kubernetes")])
+def test_helm_refuses_safety_that_the_cluster_cannot_give(helm: Helm, value: str, reason: str) -> None:
+    """The servers would start, and tolerate fewer failures than the values suggest."""
+    with pytest.raises(AssertionError, match=reason):
+        helm("template", "orders", "--kube-version=1.34.0", "--set", value)
+
+
+def test_encrypted_ports_are_opaque_to_a_service_mesh(repository: Path, helm: Helm) -> None:
+    """Without `appProtocol`, Istio takes the protocol from the name of a port."""
+    web = "web.url=https://flows.example.com/,web.issuer=https://id.example.com,web.clientId=flows"
+    found = objects(helm("template", "orders", "--set", web))
+    found |= objects((repository / "deploy/kubernetes.yaml").read_text())
+    ports = [port for (kind, _), it in found.items() if kind == "Service" for port in it["spec"]["ports"]]
+    assert {port["name"] for port in ports if port.get("appProtocol") not in ("tls", "tcp")} == {"health", "http"}
+
+
+def test_the_sample_certificate_names_every_pod(repository: Path, helm: Helm, tmp_path: Path) -> None:
+    """The commands of the manual create it, for the defaults of the chart and for the manifest."""
+    section = (repository / "docs/operating/kubernetes.md").read_text().partition("## Certificates")[2]
+    commands = section.partition("```sh\n")[2].partition("kubectl")[0]
+    subprocess.run(["sh", "-ec", commands], cwd=tmp_path, check=True)
+    certificate = x509.load_pem_x509_certificate((tmp_path / "tls.crt").read_bytes())
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    expected = {"littlehorse", "littlehorse.default.svc"}
+    for manifest in (helm("template", "littlehorse"), (repository / "deploy/kubernetes-three.yaml").read_text()):
+        expected.update(re.findall(r"(\S+):2023", workload(manifest)[1]["LHS_SERVERS"]))
+    assert set(names.get_values_for_type(x509.DNSName)) == expected
+
+
+def test_workers_have_time_to_deliver_their_results(repository: Path) -> None:
+    """A task with the default timeout may end while no server answers."""
+    workers = objects((repository / "deploy/kubernetes-workers.yaml").read_text())["Deployment", "shop-workers"]
+    assert workers["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] > 60 + DELIVERY_SECONDS
+
+
 def test_names_stay_text(helm: Helm) -> None:
     """Without quotes, YAML reads these as a boolean and as numbers."""
     manifest = helm("template", "no", "--set-string", "tlsSecret=2026,image=1e3")
@@ -92,7 +147,17 @@ def test_names_stay_text(helm: Helm) -> None:
 
 
 @pytest.mark.parametrize(
-    "value", ["replicas=2", "name=Orders", "datasize=1Ti", "dataSize=100GB", "backupSize=500m", "memoryLimit=2gi"]
+    "value",
+    [
+        "replicas=2",
+        "copies=4",
+        "shards=2000",
+        "name=Orders",
+        "datasize=1Ti",
+        "dataSize=100GB",
+        "backupSize=500m",
+        "memoryLimit=2gi",
+    ],
 )
 def test_helm_refuses_unusable_values(helm: Helm, value: str) -> None:
     """Two pods would wait for the third one for ever, and a misspelt size would leave volumes that cannot change."""

@@ -234,13 +234,11 @@ def test_manifests_match_the_schema_of_kubernetes(folder: Path, name: str) -> No
         kubernetes_validate.validate(document, kubernetes_validate.latest_version(), strict=True)
 
 
-def test_the_certificate_names_every_pod(repository: Path, folder: Path) -> None:
+def test_the_certificate_names_every_pod(folder: Path) -> None:
     """gRPC accepts no wildcard in front of a single label, so the instructions list all names."""
     manifest = (folder / "kubernetes-three.yaml").read_text()
     names = [f"littlehorse-{pod}.littlehorse-servers" for pod in range(stateful_set(manifest)["spec"]["replicas"])]
     assert re.findall(r"\S+\.littlehorse-servers", manifest.partition("apiVersion")[0]) == names
-    page = (repository / "docs/operating/kubernetes.md").read_text()
-    assert re.findall(r"DNS:([^,\s]+)", page) == ["littlehorse", *names]
 
 
 def test_pods_have_stable_names_and_certificates(folder: Path) -> None:

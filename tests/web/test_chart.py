@@ -36,7 +36,7 @@ def test_the_ingress_leads_to_the_dashboard(helm: Helm) -> None:
     pod = found["Deployment", "orders-web"]["spec"]["template"]
     assert found["Service", path["backend"]["service"]["name"]]["spec"]["selector"] == pod["metadata"]["labels"]
     assert pod["spec"]["volumes"][0]["secret"]["items"] == [{"key": "ca.crt", "path": "ca.crt"}]
-    assert {"name": "tokens", "port": 2024} in found["Service", "orders"]["spec"]["ports"]
+    assert {"name": "tokens", "port": 2024, "appProtocol": "tls"} in found["Service", "orders"]["spec"]["ports"]
     assert {"port": "tokens"} in found["NetworkPolicy", "orders-servers"]["spec"]["ingress"][1]["ports"]
     with pytest.raises(AssertionError, match=r"web\.url needs web\.issuer"):
         helm("template", "orders", "--set", VALUES)

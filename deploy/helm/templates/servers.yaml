@@ -39,6 +39,13 @@ certificate may lack other DNS names. Earlier charts called every release `littl
 {{- end -}}
 {{- /* With `helm upgrade --reuse-values`, the values of an earlier chart have no `web`. */ -}}
 {{- $web := .Values.web | default dict -}}
+{{- if gt (int .Values.copies) $replicas -}}
+  {{- fail (printf "%d servers cannot store %d copies: raise the value `replicas`" $replicas (int .Values.copies)) -}}
+{{- end -}}
+{{- if and .Values.zones (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) -}}
+  {{- fail "the value `zones` needs Kubernetes 1.35, which tells each pod the zone of its node" -}}
+{{- end -}}
+# Without appProtocol, a service mesh would take the encrypted port for plain gRPC because of its name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,11 +56,13 @@ spec:
   ports:
     - name: grpc
       port: 2023
+      appProtocol: tls
     - name: health
       port: 1822
     {{- if $web.url }}
     - name: tokens
       port: 2024
+      appProtocol: tls
     {{- end }}
 ---
 # DNS names of the servers, which they need before they are ready.
@@ -69,8 +78,10 @@ spec:
   ports:
     - name: grpc
       port: 2023
+      appProtocol: tls
     - name: peers
       port: 2030
+      appProtocol: tcp
 ---
 # Only servers may connect to the peer port. Networks that ignore policies still have the certificates.
 apiVersion: networking.k8s.io/v1
@@ -144,6 +155,16 @@ spec:
                 labelSelector:
                   matchLabels:
                     app: {{ quote $name }}
+      {{- if .Values.zones }}
+      # Only a preference, because a pod must stay in the zone of its volume.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app: {{ quote $name }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -178,6 +199,20 @@ spec:
                 {{ $name }}-0.{{ $domain }}:2023,
                 {{ $name }}-1.{{ $domain }}:2023,
                 {{ $name }}-2.{{ $domain }}:2023
+            {{- with .Values.copies }}
+            - name: LHS_COPIES
+              value: {{ quote . }}
+            {{- end }}
+            {{- with .Values.shards }}
+            - name: LHS_SHARDS
+              value: {{ quote . }}
+            {{- end }}
+            {{- if .Values.zones }}
+            - name: LHS_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            {{- end }}
             - name: LHS_REQUIRE_AUTHENTICATION
               value: "on"
             {{- if $web.url }}
