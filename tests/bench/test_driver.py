@@ -1,14 +1,17 @@
 """The load driver itself: its output, and that its counts are consistent. Its speed is not tested."""
 
+import contextlib
 import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from bench.contract import Contract
 from bench.driver import Drive, drive
-from bench.server import BenchError
+from bench.server import BenchError, running_server
 from bench.summary import MEDIANS, SAME_IN_ALL_ROUNDS, problems
+from littlehorse.model import SearchWfRunRequest
 
 LENGTH = 4
 # Building the driver for the first time takes longer than the default timeout.
@@ -45,6 +48,7 @@ def test_the_window_is_a_part_of_the_drive(transport: Drive) -> None:
     """Rates cover the window only, and each counted report has a latency."""
     assert 0 < transport["tasks"] <= transport["total"]["tasks_reported"]
     assert 0 < transport["runs"] <= transport["total"]["runs_finished"]
+    assert 0 < transport["gap_ms"]["count"] <= (LENGTH - 1) * transport["total"]["runs_finished"]
     assert transport["report_ms"]["count"] == transport["tasks"]
     assert transport["tasks_per_s"] == pytest.approx(transport["tasks"] / transport["window_s"], rel=0.02)
     assert transport["p50_ms"] <= transport["p95_ms"] <= transport["p99_ms"] <= transport["max_ms"]
@@ -63,6 +67,18 @@ def test_an_open_loop_measures_each_start(driver: Path) -> None:
     assert problems(result) == []
     assert 0 < result["schedule_ms"]["count"] <= result["total"]["runs_finished"]
     assert result["p50_ms"] == result["schedule_ms"]["p50"]
+
+
+def test_starts_are_spread_over_the_listed_servers(driver: Path, tmp_path: Path) -> None:
+    """The servers are separate, so each has only the runs that were sent to it."""
+    with contextlib.ExitStack() as stack:
+        servers = [stack.enter_context(running_server(tmp_path / name, 1, tmp_path / f"{name}.log")) for name in "ab"]
+        contracts = [stack.enter_context(Contract(server.address)) for server in servers]
+        for contract in contracts:
+            contract.put_wf_spec("empty", [])
+        listed = ",".join(server.address for server in servers)
+        drive("start", {"server": listed, "wf-spec": "empty", "count": 8, "in-flight": 8}, driver)
+        assert [len(it.search(SearchWfRunRequest(wf_spec_name="empty")).results) for it in contracts] == [4, 4]
 
 
 def test_a_server_that_stores_no_runs_is_detected(driver: Path) -> None:

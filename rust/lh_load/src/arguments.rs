@@ -7,16 +7,21 @@ use crate::{
     load::{
         plan::{Plan, StartPolicy},
         start::StartPlan,
+        tls::TlsFiles,
     },
     transport::server::ListenOptions,
 };
 
 /// Shortest payload. It must have room for the run's sequence number as 16 hexadecimal digits.
 const PAYLOAD_BYTES_MIN: usize = 16;
-const SHARED: [&str; 20] = [
+/// Default number of connections, which is rounded up to the same number for each server.
+const CONNECTIONS: usize = 3;
+const SHARED: [&str; 22] = [
     "server",
     "name",
     "ca",
+    "cert",
+    "key",
     "server-pid",
     "length",
     "loop",
@@ -76,13 +81,33 @@ impl Options {
         Duration::try_from_secs_f64(seconds).map_err(|error| format!("--{name}: {error}"))
     }
 
+    /// Returns the addresses that `--server` lists, and none without that option.
+    fn servers(&self) -> Vec<String> {
+        let listed = self.0.get("server").into_iter().flat_map(|list| list.split(','));
+        listed.map(|server| server.trim().to_owned()).collect()
+    }
+
+    fn connections(&self) -> Result<usize, String> {
+        let servers = self.servers().len().max(1);
+        self.at_least("connections", CONNECTIONS.next_multiple_of(servers), servers)
+    }
+
+    fn tls_files(&self) -> Result<Option<TlsFiles>, String> {
+        match (self.get("ca")?, self.get("cert")?, self.get("key")?) {
+            (None, None, None) => Ok(None),
+            (Some(authority), None, None) => Ok(Some(TlsFiles { authority, identity: None })),
+            (Some(authority), Some(cert), Some(key)) => Ok(Some(TlsFiles { authority, identity: Some((cert, key)) })),
+            _ => Err("--cert and --key need each other, and --ca".to_owned()),
+        }
+    }
+
     fn plan(&self, case: &'static str, pace: StartPolicy, length: u32, polls: usize) -> Result<Plan, String> {
         Ok(Plan {
             case,
             pace,
-            server: self.get("server")?.unwrap_or_default(),
+            servers: self.servers(),
             name: self.get("name")?,
-            authority: self.get("ca")?,
+            tls: self.tls_files()?,
             server_process: self.get("server-pid")?,
             length: self.at_least("length", length, 1)?,
             is_loop: self.get("loop")?.unwrap_or(false),
@@ -93,7 +118,7 @@ impl Options {
             warmup: self.seconds("warmup", 2.0)?,
             warmup_tasks: self.get("warmup-tasks")?,
             window_tasks: self.get("tasks")?,
-            connections: self.at_least("connections", 3, 1)?,
+            connections: self.connections()?,
             streams: self.at_least("streams", 2, 1)?,
             uses_session: self.get("session")?.unwrap_or(false),
             polls: self.at_least("polls", polls, 1)?,
@@ -128,12 +153,14 @@ pub fn latency(words: &[String]) -> Result<Plan, String> {
 /// Parses the options of `lh_load start`.
 pub fn start(words: &[String]) -> Result<StartPlan, String> {
     let options = Options::parse(words, &["server", "wf-spec", "count", "in-flight", "connections", "variable"])?;
+    let servers = options.servers();
+    require_servers(&servers)?;
     Ok(StartPlan {
-        server: options.get("server")?.ok_or("--server HOST:PORT is missing")?,
+        servers,
         wf_spec: options.get("wf-spec")?.ok_or("--wf-spec NAME is missing")?,
         count: options.at_least("count", 1000, 1)?,
         in_flight: options.at_least("in-flight", 64, 1)?,
-        connections: options.at_least("connections", 3, 1)?,
+        connections: options.connections()?,
         variable: options.get("variable")?,
     })
 }
@@ -155,7 +182,7 @@ pub fn transport(words: &[String]) -> Result<(Plan, Option<PathBuf>), String> {
     let known: Vec<&str> = SHARED
         .iter()
         .copied()
-        .filter(|name| !["server", "ca", "server-pid", "verify", "nops", "running"].contains(name))
+        .filter(|name| !["server", "ca", "cert", "key", "server-pid", "verify", "nops", "running"].contains(name))
         .collect();
     let options = Options::parse(words, &[&known[..], &["in-flight", "rate", "log"]].concat())?;
     let is_open_loop = options.get::<f64>("rate")?.is_some();
@@ -173,8 +200,18 @@ pub fn transport_server(words: &[String]) -> Result<ListenOptions, String> {
     })
 }
 
+/// Parses the options of `lh_load relay`; returns the round trip.
+pub fn relay(words: &[String]) -> Result<Duration, String> {
+    Options::parse(words, &["round-trip"])?.seconds("round-trip", 0.002)
+}
+
 fn with_server(plan: Plan) -> Result<Plan, String> {
-    if plan.server.is_empty() { Err("--server HOST:PORT is missing".to_owned()) } else { Ok(plan) }
+    require_servers(&plan.servers)?;
+    Ok(plan)
+}
+
+fn require_servers(servers: &[String]) -> Result<(), String> {
+    if servers.is_empty() { Err("--server HOST:PORT is missing".to_owned()) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -192,6 +229,14 @@ mod tests {
         assert!(matches!(plan.pace, StartPolicy::InFlight(512)));
         assert_eq!((plan.polls, plan.length, plan.window), (512, 10, Duration::from_millis(1500)));
         assert_eq!(latency(&words("--server h:1 --rate 2.5")).unwrap().length, 1);
+    }
+
+    #[test]
+    fn each_server_gets_the_same_number_of_connections() {
+        for (servers, connections) in [("a:1", 3), ("a:1,b:1", 4), ("a:1,b:1,c:1,d:1,e:1", 5)] {
+            let plan = chain(&words(&format!("--server {servers}"))).unwrap();
+            assert_eq!((plan.servers.join(",").as_str(), plan.connections), (servers, connections));
+        }
     }
 
     #[test]
@@ -225,6 +270,8 @@ mod tests {
             ("--server h:1 --length zero", "--length"),
             ("--server h:1 --length 0", "at least 1"),
             ("--server h:1 --payload 3", "at least 16"),
+            ("--server h:1,h:2 --connections 1", "at least 2"),
+            ("--server h:1 --cert c --key k", "--ca"),
             ("--server h:1 --polls", "--polls"),
             ("--server h:1 64", "'64'"),
         ] {

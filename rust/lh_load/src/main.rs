@@ -10,6 +10,7 @@
 //!                           │ ledger        counts, latencies, errors
 //!                           └ verify        reads finished runs back
 //!   attack/                                 broken and hostile clients
+//!   relay                                   a network with a longer round trip
 //!   transport/                              a server without an engine, as the upper limit
 //! ```
 #![forbid(unsafe_code)]
@@ -18,6 +19,7 @@ mod arguments;
 mod attack;
 mod load;
 mod process;
+mod relay;
 mod transport;
 
 use std::process::ExitCode;
@@ -28,7 +30,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str = "\
 usage: lh_load chain     --server HOST:PORT [options]   keep runs in flight; measures throughput
-       lh_load latency   --server HOST:PORT [options]   start runs at a rate; measures start -> task received
+       lh_load latency   --server HOST:PORT [options]   start runs at a rate; measures start -> task, and task -> task
        lh_load start     --server HOST:PORT --wf-spec NAME [--count N] [--in-flight N] [--connections N]
                          [--variable NAME]              start N runs of a WfSpec that exists, as fast as it goes;
                                                         each gives VARIABLE a STR of its own
@@ -38,7 +40,10 @@ usage: lh_load chain     --server HOST:PORT [options]   keep runs in flight; mea
                                                         without an engine, which syncs to FILE before it answers
        lh_load transport-server --listen HOST:PORT [--log FILE]
                                                         that server alone; prints `ready HOST:PORT`
+       lh_load relay [--round-trip S]                   prints `ready HOST:PORT`, reads a server's address from its
+                                                        input, and relays to it with a delay until the input ends
 options:
+  --server A,B,C      several servers of a cluster, over which the connections are spread (not for attack)
   --length N          tasks per run                     (chain, transport: 10; latency: 1)
   --name NAME         use this WfSpec and TaskDef: a chain of --length tasks, both with one STR called `input`
   --loop true         two TASK nodes visited --length times together, instead of as many nodes
@@ -50,7 +55,7 @@ options:
   --warmup S          load before the window            (2)
   --tasks N           end the window after N tasks; --seconds is then its longest
   --warmup-tasks N    begin the window after N tasks; --warmup is then the longest it may take
-  --connections N     HTTP/2 connections                (3)
+  --connections N     HTTP/2 connections                (3, rounded up to the same number for each server)
   --streams N         poll streams per connection       (2)
   --session true      each stream is a worker session, with its reports (not for transport)
   --polls N           waiting polls over all streams    (as many as runs in flight; latency: 64)
@@ -59,6 +64,7 @@ options:
   --drain S           time limit for runs still in flight after the window (30)
   --verify N          finished runs to read back        (chain, latency: 200)
   --ca FILE           encrypt connections; this authority (PEM) has signed the server's certificate
+  --cert FILE         certificate of this client (PEM), with its private key in --key FILE
   --server-pid PID    process whose CPU time is measured over the window
 exit status: 0 = all runs finished as expected; 1 = the JSON shows those that did not; 2 = could not run";
 
@@ -87,10 +93,11 @@ fn run() -> Result<bool, String> {
         "start" => runtime.block_on(start(arguments::start(&words)?)),
         "attack" => runtime.block_on(attack(arguments::attack(&words)?)),
         "latency" => runtime.block_on(drive(arguments::latency(&words)?)),
+        "relay" => relay::serve(arguments::relay(&words)?).map(|()| true),
         "transport" => {
             let (mut plan, log) = arguments::transport(&words)?;
             let server = transport::child::ServerProcess::start(log.as_deref())?;
-            plan.server = server.address.clone();
+            plan.servers = vec![server.address.clone()];
             plan.server_process = Some(server.process_id());
             runtime.block_on(drive(plan))
         }

@@ -4,7 +4,6 @@
 
 use std::{
     future::Future,
-    path::Path,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -26,7 +25,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming, body::Body, client::Grpc, codegen::Service};
 use tonic_prost::ProstCodec;
 
-use crate::load::tls;
+use crate::load::tls::{self, TlsFiles};
 
 /// Flow-control windows far above what the load needs, so that they do not limit it.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -65,15 +64,23 @@ impl Connection {
         Self::open_to(server, None).await
     }
 
-    /// Connects to `HOST:PORT`, with TLS if a certificate authority (PEM file) is given.
-    pub async fn open_to(server: &str, authority: Option<&Path>) -> Result<Self, String> {
+    /// Opens `count` connections, to each of the servers in turn. They use TLS if its files are given.
+    pub async fn open_spread(servers: &[String], count: usize, files: Option<&TlsFiles>) -> Result<Vec<Self>, String> {
+        let mut connections = Vec::new();
+        for server in servers.iter().cycle().take(count) {
+            connections.push(Self::open_to(server, files).await?);
+        }
+        Ok(connections)
+    }
+
+    async fn open_to(server: &str, files: Option<&TlsFiles>) -> Result<Self, String> {
         let refused = |error: &dyn std::fmt::Display| format!("cannot connect to {server}: {error}");
         let stream = TcpStream::connect(server).await.map_err(|error| refused(&error))?;
         stream.set_nodelay(true).map_err(|error| refused(&error))?;
-        match authority {
+        match files {
             None => Self::over(stream, server).await,
-            Some(authority) => {
-                let stream = tls::connect(stream, server, authority).await.map_err(|error| refused(&error))?;
+            Some(files) => {
+                let stream = tls::connect(stream, server, files).await.map_err(|error| refused(&error))?;
                 Self::over(stream, server).await
             }
         }

@@ -19,6 +19,14 @@ const SEQUENCE_DIGITS: usize = 16;
 /// Interval between two checks of a count.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
+/// The task that a run must deliver next.
+#[derive(Debug)]
+struct ExpectedTask {
+    number: u32,
+    /// When the previous task was completed. The driver completes a task at the moment of its arrival.
+    since: Instant,
+}
+
 /// The counts and latencies of a drive so far.
 #[derive(Debug, Default)]
 pub struct LedgerEntries {
@@ -31,8 +39,8 @@ pub struct LedgerEntries {
     pub live: usize,
     /// Times at which RunWf was sent, by sequence number, until the first task arrives.
     sent: HashMap<u64, Instant>,
-    /// Number of the next expected task, by run.
-    expected: HashMap<String, u32>,
+    /// The next task of each run.
+    expected: HashMap<String, ExpectedTask>,
     /// RunWf calls that succeeded.
     pub runs_started: u64,
     /// Runs whose last report was acknowledged.
@@ -57,6 +65,8 @@ pub struct LedgerEntries {
     pub report_micros: Vec<u32>,
     /// Times from sending RunWf to receiving the first task, inside the window, in microseconds.
     pub schedule_micros: Vec<u32>,
+    /// Times from completing a task to receiving the next task of its run, inside the window, in microseconds.
+    pub gap_micros: Vec<u32>,
     /// Ids of finished runs, evenly spread over the drive.
     pub sample: Sample,
 }
@@ -178,13 +188,17 @@ impl Ledger {
         entries.tasks_received += 1;
         let next = match entries.expected.get_mut(run) {
             Some(next) => next,
-            None => entries.expected.entry(run.to_owned()).or_insert(1),
+            None => entries.expected.entry(run.to_owned()).or_insert(ExpectedTask { number: 1, since: now }),
         };
-        if *next != number {
+        if next.number != number {
             entries.misdelivered += 1;
             return;
         }
-        *next += 1;
+        let gap = now - next.since;
+        *next = ExpectedTask { number: number + 1, since: now };
+        if number > 1 && entries.recording {
+            entries.gap_micros.push(micros(gap));
+        }
         if number == 1
             && let Some(sent) = sequence(task).and_then(|sequence| entries.sent.remove(&sequence))
             && entries.recording
@@ -318,6 +332,7 @@ mod tests {
         assert_eq!((sequence, entries.live, entries.runs_finished, entries.misdelivered), (Some(1), 0, 1, 0));
         assert_eq!((entries.window_tasks, entries.window_runs), (2, 1));
         assert_eq!((&entries.report_micros[..], entries.schedule_micros.len()), (&[2000, 4000][..], 1));
+        assert_eq!(entries.gap_micros.len(), 1);
         assert_eq!(entries.sample.take(), ["a"]);
     }
 

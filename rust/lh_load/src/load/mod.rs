@@ -29,10 +29,7 @@ use crate::process::cpu_time;
 
 /// Runs the plan. Returns an error message if the load cannot start.
 pub async fn run(plan: Plan) -> Result<DriveResult, String> {
-    let mut connections = Vec::new();
-    for _ in 0..plan.connections {
-        connections.push(Connection::open_to(&plan.server, plan.authority.as_deref()).await?);
-    }
+    let connections = Connection::open_spread(&plan.servers, plan.connections, plan.tls.as_ref()).await?;
     let name = plan.name.clone().unwrap_or_else(|| definitions::unique_name(plan.case));
     if plan.name.is_none() {
         register(&connections[0], &name, &plan).await?;

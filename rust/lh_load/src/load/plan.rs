@@ -1,6 +1,8 @@
 //! Defines the settings of a drive.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
+
+use super::tls::TlsFiles;
 
 /// Policy for starting runs.
 #[derive(Clone, Copy, Debug)]
@@ -18,12 +20,12 @@ pub struct Plan {
     pub case: &'static str,
     /// When runs start.
     pub pace: StartPolicy,
-    /// `HOST:PORT` of the server.
-    pub server: String,
+    /// `HOST:PORT` of each server.
+    pub servers: Vec<String>,
     /// Name of an existing WfSpec and of its TaskDef; `None` = the drive registers its own.
     pub name: Option<String>,
-    /// Certificate authority of the server (PEM file); `None` = connections are not encrypted.
-    pub authority: Option<PathBuf>,
+    /// Certificates; `None` = connections are not encrypted.
+    pub tls: Option<TlsFiles>,
     /// Process id of the server, if its CPU time is to be measured.
     pub server_process: Option<u32>,
     /// TASK nodes per run.
@@ -46,7 +48,7 @@ pub struct Plan {
     pub warmup_tasks: Option<u64>,
     /// Number of tasks reported in the window after which it ends.
     pub window_tasks: Option<u64>,
-    /// HTTP/2 connections.
+    /// HTTP/2 connections, over all servers.
     pub connections: usize,
     /// Poll streams per connection.
     pub streams: usize,

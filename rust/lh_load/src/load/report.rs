@@ -4,6 +4,7 @@
 //!
 //! * `window_s`: the measured length of the window; `tasks`, `runs`: counts within it.
 //! * `max_ms`, `report_ms`, `schedule_ms`: all latencies within the window, of both kinds.
+//! * `gap_ms`: the times from the completion of a task to the arrival of the next task of its run.
 //! * `total`: counts for the whole load; `misdelivered` tasks came twice or out of order.
 //! * `refused`: temporarily refused calls, by RPC; `errors`: other failed calls, by RPC and status.
 //! * `verified`: how many `runs` were read back, and what was `wrong` with them.
@@ -63,7 +64,7 @@ pub fn outcome(plan: &Plan, entries: &LedgerEntries, window: &Window, verified: 
         "tasks_per_s": per_second(entries.window_tasks), "wf_per_s": per_second(entries.window_runs),
         "server_cpu_us_per_task": per_task(window.server_cpu), "driver_cpu_us_per_task": per_task(window.driver_cpu),
         "p50_ms": headline["p50"], "p95_ms": headline["p95"], "p99_ms": headline["p99"], "max_ms": headline["max"],
-        "report_ms": report, "schedule_ms": schedule,
+        "report_ms": report, "schedule_ms": schedule, "gap_ms": percentiles(&entries.gap_micros),
         "total": {
             "runs_started": entries.runs_started, "runs_finished": entries.runs_finished,
             "runs_unfinished": entries.live, "tasks_received": entries.tasks_received,

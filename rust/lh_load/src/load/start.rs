@@ -30,8 +30,8 @@ const PAYLOAD_BYTES: usize = 16;
 /// Settings of `lh_load start`.
 #[derive(Clone, Debug)]
 pub struct StartPlan {
-    /// `HOST:PORT` of the server.
-    pub server: String,
+    /// `HOST:PORT` of each server.
+    pub servers: Vec<String>,
     /// Name of the WfSpec.
     pub wf_spec: String,
     /// Number of runs.
@@ -55,10 +55,7 @@ struct StartCounts {
 
 /// Starts all runs. Returns an error message if it cannot start.
 pub async fn run(starts: StartPlan) -> Result<DriveResult, String> {
-    let mut connections = Vec::new();
-    for _ in 0..starts.connections {
-        connections.push(Connection::open(&starts.server).await?);
-    }
+    let connections = Connection::open_spread(&starts.servers, starts.connections, None).await?;
     let starts = Arc::new(starts);
     let counts = Arc::new(StartCounts::default());
     let start = Instant::now();
