@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -161,6 +161,9 @@ bench: export EXTENSION = release
 bench: release $(STAMPS)/load $(STAMPS)/machine $(WIRE)/stamp ## measure all quick cases (BENCH_ARGS="--only chain10", COMPARE=REV)
 	$(PY) -m bench $(if $(COMPARE),--compare $(COMPARE)) $(BENCH_ARGS)
 
+bench-goals: release $(STAMPS)/load ## tasks per second and the gap between tasks, beside their goals (BENCH_ARGS="--on one,cloud")
+	$(PY) -m bench.goals $(BENCH_ARGS)
+
 bench-suites: release $(STAMPS)/load $(STAMPS)/machine ## pytest-benchmark suites: latency of single calls, cost of the machine
 	$(PY) -m pytest bench/suites $(BENCH_ARGS)
 
@@ -168,7 +171,7 @@ load: release $(STAMPS)/load ## put a steady load on a new server (LOAD_ARGS="--
 	$(PY) -m bench.steady $(LOAD_ARGS)
 
 load-web: release $(LOCUST)/stamp ## Locust with its web page, on a new server (LOCUST_ARGS="--profile steady")
-	$(LOCUST)/bin/python -m loadtest $(LOCUST_ARGS)
+	PYTHONPATH=python $(LOCUST)/bin/python -m loadtest $(LOCUST_ARGS)
 
 ##@ Inject faults into real servers
 kill-walk: build ## inject a fault into every disk call, with strace (WALK_ARGS="--surface log --step 5")

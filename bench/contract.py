@@ -66,8 +66,10 @@ class Contract:
             "PutTaskDef", PutTaskDefRequest(name=name, input_vars=[value], return_type=ReturnType(return_type=_text()))
         )
 
-    def put_wf_spec(self, name: str, nodes: Sequence[Node], *, is_searchable: bool = True) -> None:
-        """Registers a WfSpec with these nodes in a row between ENTRYPOINT and EXIT."""
+    def put_wf_spec(
+        self, name: str, nodes: Sequence[Node], *, is_searchable: bool = True, retention_s: int = 0
+    ) -> None:
+        """Registers a WfSpec with these nodes in a row between ENTRYPOINT and EXIT. A retention of 0 is for ever."""
         chain = [Node(entrypoint=EntrypointNode()), *nodes, Node(exit=ExitNode())]
         names = [f"{index}-{node.WhichOneof('node')}" for index, node in enumerate(chain)]
         for node, following in zip(chain, names[1:], strict=False):
@@ -79,6 +81,8 @@ class Contract:
         )
         thread = ThreadSpec(nodes=dict(zip(names, chain, strict=True)), variable_defs=[variable])
         request = PutWfSpecRequest(name=name, thread_specs={"entrypoint": thread}, entrypoint_thread_name="entrypoint")
+        if retention_s:
+            request.retention_policy.seconds_after_wf_termination = retention_s
         self.call("PutWfSpec", request)
 
     def put_external_event_def(self, name: str) -> None:

@@ -10,6 +10,8 @@ IDLE_SHARE = 0.05
 """Share of one core below which a process counts as idle."""
 PARENT, OWN_TIMES, ENDED_CHILDREN_TIMES = 1, slice(11, 13), slice(13, 15)
 """Places among the fields of `_stat`."""
+LISTENING = "0A"
+"""State of a listening socket in /proc."""
 
 
 def cpu_seconds(process_id: int) -> float | None:
@@ -80,6 +82,20 @@ def written_bytes(process_id: int) -> int:
     """
     lines = Path(f"/proc/{process_id}/io").read_text(encoding="ascii").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("wchar:"))
+
+
+def listening_ports(process_id: int) -> set[int]:
+    """Returns the IPv4 ports at which a process listens. Raises OSError without /proc."""
+    files = set()
+    for descriptor in Path(f"/proc/{process_id}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # the process has closed it
+            files.add(os.readlink(descriptor))
+    ports = set()
+    for line in Path(f"/proc/{process_id}/net/tcp").read_text(encoding="ascii").splitlines()[1:]:
+        _, address, _, state, *_, inode = line.split()[:10]
+        if state == LISTENING and f"socket:[{inode}]" in files:
+            ports.add(int(address.partition(":")[2], 16))
+    return ports
 
 
 def disk_bytes(folder: Path) -> int:

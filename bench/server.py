@@ -1,5 +1,6 @@
 """Starts a server for the bench, with an empty data directory and a free port, and stops it afterwards."""
 
+import argparse
 import contextlib
 import os
 import re
@@ -33,6 +34,14 @@ class Server:
     ready_s: float = 0.0
     """Time from starting the process until the server was ready."""
     metrics_url: str | None = None
+
+
+def listed_addresses(text: str) -> list[str]:
+    """Parses an option that names running servers."""
+    addresses = [address.strip() for address in text.split(",")]
+    if not all(re.fullmatch(r"\S+:\d+", address) for address in addresses):
+        raise argparse.ArgumentTypeError("give each server as HOST:PORT, separated by commas")
+    return addresses
 
 
 @contextlib.contextmanager
@@ -85,7 +94,8 @@ def running_server(
             yield Server(address, process.pid, shards, time.monotonic() - start, _metrics_url(log))
         finally:
             code = _stop(process, signal.SIGKILL if ends_by_kill else signal.SIGTERM)
-    if code != (-signal.SIGKILL if ends_by_kill else 0):
+    # Ctrl-C also reaches the server, which may then have stopped in order before the kill.
+    if code not in (0, -signal.SIGKILL if ends_by_kill else 0):
         raise BenchError(f"the server ended with {code}; it said:\n{_tail(log)}")
     if not is_kept:
         shutil.rmtree(folder)

@@ -1,4 +1,4 @@
-"""Runs `python -m loadtest`: starts a server, unless one is given, and runs Locust against it."""
+"""Runs `python -m loadtest`: starts servers, unless some are given, and runs a worker and Locust against them."""
 
 import argparse
 import contextlib
@@ -8,9 +8,10 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from bench.clusters.local import Layout, local_cluster
+from bench.clusters.workers import address_settings, running_workers
 from bench.driver import ROOT
-from bench.server import BenchError, running_server
-from bench.setting import default_shards
+from bench.server import BenchError, listed_addresses
 from loadtest.profiles import PROFILES
 
 OUT = ROOT / "loadtest" / "out"
@@ -21,9 +22,14 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m loadtest", description=__doc__)
     parser.add_argument("--profile", choices=list(PROFILES), default="steady", help="default: %(default)s")
     parser.add_argument("--peak", type=int, default=50, help="maximum number of users (default: %(default)s)")
-    parser.add_argument("--server", metavar="HOST:PORT", help="a running server (default: starts its own)")
+    servers = parser.add_mutually_exclusive_group()
+    servers.add_argument(
+        "--servers", "--server", type=listed_addresses, metavar="HOST:PORT,...", help="running servers"
+    )
+    servers.add_argument("--cluster", type=int, default=1, metavar="N", help="start N servers (default: %(default)s)")
+    parser.add_argument("--workers", type=int, default=1, help="worker processes (default: %(default)s)")
     parser.add_argument(
-        "--lh", default=str(ROOT / ".venv" / "bin" / "lh"), help="its own server (default: %(default)s)"
+        "--lh", type=Path, default=ROOT / ".venv" / "bin" / "lh", help="servers and workers (default: %(default)s)"
     )
     parser.add_argument("--web", metavar="PORT", default="8089", help="port of the page (default: %(default)s)")
     parser.add_argument("--headless", action="store_true", help="no page; figures on the terminal")
@@ -31,8 +37,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = parser.parse_args(argv)
     OUT.mkdir(parents=True, exist_ok=True)
     try:
-        with _server(arguments) as address:
-            return _locust(arguments, address)
+        with _servers(arguments) as addresses:
+            settings = address_settings(addresses)
+            with running_workers(arguments.lh.absolute(), "loadtest.program", settings, OUT, arguments.workers):
+                return _locust(arguments, addresses)
     except BenchError as error:
         print(f"loadtest: {error}", file=sys.stderr)
         return 1
@@ -41,17 +49,17 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 @contextlib.contextmanager
-def _server(arguments: argparse.Namespace) -> Iterator[str]:
-    if arguments.server:
-        yield arguments.server
+def _servers(arguments: argparse.Namespace) -> Iterator[list[str]]:
+    if arguments.servers:
+        yield arguments.servers
         return
-    with running_server(OUT / "data", default_shards(), OUT / "server.log", Path(arguments.lh)) as server:
-        yield server.address
+    with local_cluster(Layout(arguments.cluster), OUT / "server", arguments.lh) as cluster:
+        yield cluster.addresses
 
 
-def _locust(arguments: argparse.Namespace, address: str) -> int:
+def _locust(arguments: argparse.Namespace, addresses: Sequence[str]) -> int:
     command = [sys.executable, "-m", "locust", "--locustfile", str(ROOT / "loadtest" / "locustfile.py")]
-    command += ["--host", address, "--load", arguments.profile, "--peak", str(arguments.peak)]
+    command += ["--host", ",".join(addresses), "--load", arguments.profile, "--peak", str(arguments.peak)]
     command += ["--run-time", arguments.run_time] if arguments.run_time else []
     command += ["--csv", str(OUT / "figures")]
     if arguments.headless:

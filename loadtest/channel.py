@@ -1,21 +1,23 @@
-"""Provides a gRPC connection for Locust: calls wait in greenlets, and each is an entry on Locust's page."""
+"""Provides gRPC connections for Locust: calls wait in threads, and each is an entry on Locust's page."""
 
 import time
 from collections.abc import Callable
-from typing import Any
 
 import grpc
-import grpc.experimental.gevent
+from gevent.threadpool import ThreadPool
+from google.protobuf.message import Message
 
-from littlehorse.model.service_pb2_grpc import LittleHorseStub
+from littlehorse.connection.admin.client import rpc_on
 
 TIMEOUT_S = 30.0
+THREADS_MAX = 10_000
+"""More than a process has users, so that no call waits for a thread. Threads start only when they are needed."""
 
-grpc.experimental.gevent.init_gevent()
+_threads = ThreadPool(THREADS_MAX)
 
 
 class Channel:
-    """A connection that all users of a process share.
+    """The connection of a user.
 
     Args:
         address: `HOST:PORT`.
@@ -23,28 +25,34 @@ class Channel:
     """
 
     def __init__(self, address: str, fire: Callable[..., None]) -> None:
-        self.stub = LittleHorseStub(grpc.insecure_channel(address))
+        self._channel = grpc.insecure_channel(address)
         self._fire = fire
 
-    def call(self, rpc: str, request: Any) -> Any:
-        """Sends a unary call. A failure is shown on the page, and None is returned."""
-        start = time.perf_counter()
-        response, failure = None, None
-        try:
-            response = getattr(self.stub, rpc)(request, timeout=TIMEOUT_S)
-        except grpc.RpcError as error:
-            failure = error
-        size = response.ByteSize() if response is not None else 0
-        self.record(rpc, (time.perf_counter() - start) * 1000, size, failure)
-        return response
+    def call(
+        self, rpc: str, request: Message, name: str = "", check: Callable[[Message], Exception | None] = lambda _: None
+    ) -> Message | None:
+        """Sends a unary call, and records it under `name` or its RPC. Returns None if the call has failed.
 
-    def record(self, name: str, milliseconds: float, size: int = 0, failure: Exception | None = None) -> None:
-        """Adds one measurement to Locust's statistics."""
+        `check` returns what is wrong with the response, which the page then shows as a failure.
+        """
+        outcome, seconds = _threads.apply(self._timed_call, (rpc, request))
+        has_failed = isinstance(outcome, grpc.RpcError)
         self._fire(
             request_type="gRPC",
-            name=name,
-            response_time=milliseconds,
-            response_length=size,
-            exception=failure,
+            name=name or rpc,
+            response_time=seconds * 1000,
+            response_length=0 if has_failed else outcome.ByteSize(),
+            exception=outcome if has_failed else check(outcome),
             context={},
         )
+        return None if has_failed else outcome
+
+    def _timed_call(self, rpc: str, request: Message) -> tuple[Message | grpc.RpcError, float]:
+        """Takes the time in the call's thread, so that it excludes the wait for other users' greenlets."""
+        method = rpc_on(self._channel, rpc)
+        start = time.perf_counter()
+        try:
+            outcome = method(request, timeout=TIMEOUT_S)
+        except grpc.RpcError as error:
+            outcome = error
+        return outcome, time.perf_counter() - start

@@ -9,24 +9,22 @@ import itertools
 import random
 import shutil
 import statistics
-import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import grpc
 
 from bench.cases.cluster import wait_until
 from bench.cases.throughput import progress
+from bench.clusters.restore import restore_members
 from bench.contract import INPUT, TIMEOUT_S, Contract
 from bench.process import cpu_seconds
 from bench.server import BenchError, Server, running_server
 from bench.setting import Setting
 from bench.summary import Durability, Summary
-from littlehorse.connection.admin.admin_pb2 import BackupRequest, ClusterStatusRequest
+from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.connection.admin.client import AdminClient
 from littlehorse.model import LHStatus, RunWfRequest, SearchWfRunRequest, VariableMatch, VariableValue
 
@@ -85,16 +83,10 @@ def _restored_cluster(source: Server, size: int, setting: Setting) -> Iterator[l
     folder = setting.out / "many-data"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
-    backup, plan, numbers = folder / "backup", folder / "plan", range(1, size + 1)
-    with grpc.insecure_channel(source.address) as channel:
-        AdminClient(channel).call("Backup", BackupRequest(directory=str(backup.absolute())), TIMEOUT_S)
-    _lh(setting, "restore", backup, plan, "--servers", size)
-    with ThreadPoolExecutor(2) as pool:
-        restore = ("restore", backup)
-        list(pool.map(lambda it: _lh(setting, *restore, folder / str(it), "--plan", plan, "--server", it), numbers))
+    restore_members(source, size, folder, setting.lh)
     with contextlib.ExitStack() as running:
         servers: list[Server] = []
-        for number in numbers:
+        for number in range(1, size + 1):
             known = ("--servers", ",".join(it.address for it in servers[:METADATA_VOTERS])) if servers else ()
             data, log = folder / str(number), setting.out / f"many-{number}.log"
             server = running_server(data, source.shards, log, setting.lh, is_fresh=False, flags=(*FLAGS, *known))
@@ -103,13 +95,6 @@ def _restored_cluster(source: Server, size: int, setting: Setting) -> Iterator[l
         wait_until(lambda: _has_even_leaders(servers[0]), "the leaders are even", SETTLE_TIMEOUT_S)
         yield servers
     shutil.rmtree(folder)
-
-
-def _lh(setting: Setting, *arguments: object) -> None:
-    program = setting.lh or Path(sys.executable).with_name("lh")
-    result = subprocess.run([program, *map(str, arguments)], capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise BenchError(f"lh {arguments[0]} failed: {result.stderr.strip()}")
 
 
 def _has_even_leaders(server: Server) -> bool:

@@ -21,6 +21,7 @@ TARGETS = {
     "verify",
     "fix",
     "bench",
+    "bench-goals",
     "bench-suites",
     "load",
     "load-web",

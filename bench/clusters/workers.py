@@ -1,0 +1,49 @@
+"""Deploys a program of this repository, and runs its workers."""
+
+import contextlib
+import os
+import signal
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from bench.cases.cluster import wait_until
+from bench.driver import ROOT
+from bench.server import BenchError
+
+WORKER_STOP_S = 10
+
+
+def address_settings(addresses: Sequence[str]) -> dict[str, str]:
+    """Returns the settings of a client that knows these servers."""
+    hosts, _, last_port = ",".join(addresses).rpartition(":")
+    return {"LHC_API_HOST": hosts, "LHC_API_PORT": last_port}
+
+
+@contextlib.contextmanager
+def running_workers(
+    lh: Path, source: str, settings: Mapping[str, str], folder: Path, count: int = 1, flags: Sequence[str] = ()
+) -> Iterator[None]:
+    """Runs `lh work` for a module during the block, with only these `LHC_` variables. Its log is in `folder`."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
+    environment.update(settings)
+    deployed = subprocess.run([lh, "deploy", source], cwd=ROOT, env=environment, capture_output=True, text=True)
+    if deployed.returncode:
+        raise BenchError(f"lh deploy failed: {deployed.stdout}{deployed.stderr}")
+    log = folder / f"{source}.log"
+    with log.open("w") as output, contextlib.ExitStack() as running:
+        for _ in range(count):
+            command = [lh, "work", source, *flags]
+            worker = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, stderr=output, process_group=0)
+            running.callback(_stop, worker)
+        wait_until(lambda: log.read_text().count("Working on") >= count, f"the workers have started; see {log}")
+        yield
+
+
+def _stop(worker: subprocess.Popen[bytes]) -> None:
+    worker.terminate()
+    try:
+        worker.wait(WORKER_STOP_S)
+    except subprocess.TimeoutExpired:  # without servers, it would keep its results for minutes
+        os.killpg(worker.pid, signal.SIGKILL)
+        worker.wait()

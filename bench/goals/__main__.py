@@ -1,0 +1,7 @@
+"""Runs `python -m bench.goals`."""
+
+import sys
+
+from bench.goals.run import main
+
+sys.exit(main())

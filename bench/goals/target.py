@@ -1,0 +1,41 @@
+"""Describes the servers under test, and the options of all cases."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from bench.clusters.workers import address_settings
+from littlehorse.config import LHConfig
+
+
+@dataclass(frozen=True)
+class Options:
+    """The options of the command line, whose `--help` describes them."""
+
+    seconds: float
+    warmup: float
+    worker_age: float
+    in_flight: int | None
+    capacity_rate: float
+    runs: int | None
+    memory_mib: int
+    folder: Path
+    lh: Path
+    driver: Path
+
+
+@dataclass(frozen=True)
+class Target:
+    """Running servers."""
+
+    addresses: Sequence[str]
+    process_ids: Sequence[int] = ()
+    """Empty for an existing cluster."""
+    settings: Mapping[str, str] = field(default_factory=dict)
+    """Further `LHC_` settings of its clients, such as certificates."""
+
+    def config_for(self, address: str) -> LHConfig:
+        """Returns the configuration of a client of one server."""
+        config = LHConfig()
+        config.load({**self.settings, **address_settings([address])})
+        return config
