@@ -55,6 +55,8 @@ class Engine:
     ) -> Engine: ...
     def start(self, /) -> list[str]:
         """Recovers every shard, then listens. Returns the HOST:PORT of each listener."""
+    def stop_dispatching(self) -> None:
+        """Ends all present and later polls with UNAVAILABLE, and keeps serving every other call."""
     def prepare_stop(self, drain_ms: int, /) -> None:
         """After this time, methods that wait for a slow reply raise RpcError with DEADLINE_EXCEEDED."""
     def stop(self, drain_ms: int, /) -> None:

@@ -291,6 +291,15 @@ class FailingEngine:
         has_failed = self._fails == "while it runs" or self.stopped.wait(timeout_ms / 1000)
         return ("OTHER", "fsync failed") if has_failed else None
 
+    def stop_dispatching(self) -> None:
+        """No worker polls."""
+
+    def flush_all(self, shards: list[int], timeout_ms: int) -> list[int]:
+        return shards
+
+    def task_loads(self, timeout_ms: int) -> list[Any]:
+        return []
+
     def prepare_stop(self, drain_ms: int) -> None:
         """No method waits for a reply."""
 

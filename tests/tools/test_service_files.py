@@ -64,10 +64,10 @@ def drain_seconds() -> float:
     return resolve_settings([], "lh server start", {}).config.drain_seconds
 
 
-def unit(folder: Path) -> dict[str, list[str]]:
+def unit(folder: Path, file: str = "littlehorse.service") -> dict[str, list[str]]:
     """Returns the settings of the systemd unit."""
     found: dict[str, list[str]] = {}
-    for line in (folder / "littlehorse.service").read_text().splitlines():
+    for line in (folder / file).read_text().splitlines():
         if "=" in line and not line.startswith("#"):
             name, _, value = line.partition("=")
             found.setdefault(name, []).append(value)
@@ -93,6 +93,15 @@ def test_the_unit_restarts_after_a_crash_only(folder: Path) -> None:
     serves(dict([service["Environment"][0].split("=", 1)]))
 
 
+def test_workers_stop_before_their_server(folder: Path) -> None:
+    """systemd and Compose stop services in the reverse order of their start."""
+    assert "littlehorse.service" in unit(folder, "littlehorse-workers.service")["After"][0].split()
+    project = yaml.safe_load((folder / "compose-workers.yaml").read_text())
+    [server] = yaml.safe_load((folder / project["include"][0]).read_text())["services"]
+    assert server in project["services"]["workers"]["depends_on"]
+    assert "name" not in project, "another project would give the server a new, empty volume"
+
+
 def test_services_keep_their_files_private(folder: Path) -> None:
     """systemd and Kubernetes set the permissions of the directories at each start, whatever the server has set."""
     service = unit(folder)
@@ -104,12 +113,13 @@ def test_services_keep_their_files_private(folder: Path) -> None:
         assert pod["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch", name
 
 
-def test_systemd_understands_the_unit(folder: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("file", ["littlehorse.service", "littlehorse-workers.service"])
+def test_systemd_understands_the_unit(file: str, folder: Path, tmp_path: Path) -> None:
     """Every directive and value; the program is replaced."""
     if shutil.which("systemd-analyze") is None:
         pytest.skip("systemd-analyze is not here")
-    text = (folder / "littlehorse.service").read_text().replace("/opt/littlehorse/bin/lh", "/bin/true")
-    copy = tmp_path / "littlehorse.service"
+    text = re.sub(r"/opt/\S+/lh", "/bin/true", (folder / file).read_text())
+    copy = tmp_path / file
     copy.write_text(text)
     result = subprocess.run(["systemd-analyze", "verify", str(copy)], capture_output=True, text=True)
     assert (result.returncode, result.stderr) == (0, "")

@@ -3,6 +3,7 @@
 ```text
 app.py, server.py       assemble the parts
 web_supervisor.py       runs the web process as a child
+attempt_drain.py        lets running tasks end before a single server stops
 rpc/                    handlers of cold RPCs
 notifications/, jobs/   work of the leader of the metadata group
 traces/                 sends spans to a collector

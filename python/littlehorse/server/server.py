@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
 from littlehorse.server import engine
+from littlehorse.server.attempt_drain import drain_attempts
 from littlehorse.server.backup.archive_service import ArchiveService
 from littlehorse.server.backup.backup_list import BackupList
 from littlehorse.server.backup.backup_runner import BackupRunner
@@ -445,13 +446,15 @@ class Server:
                 return self._events.get(timeout=MONITOR_INTERVAL_MS / 1000)
 
     def stop(self) -> ServerFailure | None:
-        """Lets calls in progress finish for as long as configured, then stops everything and releases the directory.
+        """Lets tasks and calls finish for as long as configured, then stops everything and releases the directory.
 
         Returns the reason if the stores could not be brought up to date, else None. The log still has all data then.
         """
         self._stopping.set()
         self.lifecycle.set_state(State.STOPPING)
         drain_seconds = self._config.drain_seconds
+        if self._stores is not None and self._cluster.is_alone():  # otherwise, the other servers take the reports
+            drain_seconds = drain_attempts(self._engine, self._stores.directory.run_shards, drain_seconds)
         # Without a majority, each step of a job waits long. No job may begin one while the stop waits for another.
         self._engine.prepare_stop(int(drain_seconds * 1000))
         for job in self._jobs:

@@ -241,6 +241,10 @@ impl Engine {
         py.detach(|| self.engine.start()).map_err(errors::start_error)
     }
 
+    fn stop_dispatching(&self, py: Python<'_>) {
+        py.detach(|| self.engine.stop_dispatching());
+    }
+
     #[pyo3(signature = (drain_ms, /))]
     fn prepare_stop(&self, drain_ms: u64) {
         self.engine.prepare_stop(Duration::from_millis(drain_ms));

@@ -149,6 +149,13 @@ class Membership:
         """Whether this server has ever had an address for peers."""
         return bool(self.this.peer_address)
 
+    def is_alone(self) -> bool:
+        """Returns whether this server is known to have no other in its cluster."""
+        try:
+            return not self.has_peers or self.known_servers().keys() <= {self.this.number}
+        except (RpcError, RuntimeError):  # its copy of the metadata does not respond
+            return False
+
     def start(self) -> None:
         """Listens for peers, if there are any. The engine must run. Raises StartError or OSError if that is
         impossible."""

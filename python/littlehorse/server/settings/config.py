@@ -108,8 +108,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "drain_seconds", "SECONDS", "5", parse_seconds, "seconds",
-        "How long calls in progress may continue after SIGTERM before the server ends them. Shutdown takes a moment "
-        "longer than this, and Docker kills the process after 10 seconds.",
+        "How long calls in progress, and the running tasks of a single server, get to finish after SIGTERM. Shutdown "
+        "takes a moment longer, and Docker kills the process after 10 seconds.",
     ),
     DASHBOARD,
     Setting(

@@ -61,11 +61,13 @@ use crate::{
         stop_deadline::StopDeadline,
     },
     environment,
-    frontend::{call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler},
+    frontend::{
+        call_metrics::CallMetrics, caller::audit::AuditQueue, cold_handler::ColdHandler, status::SHUTTING_DOWN,
+    },
     peers::Peers,
     ports::{
-        GroupRequest, MemberChange, MetaSnapshot, ServerCallHandler, ServerFailure, ServerMetrics, ShardError,
-        ShardMessage, Store, TaskDefLoad,
+        GroupRequest, MemberChange, MetaSnapshot, PollService, ServerCallHandler, ServerFailure, ServerMetrics,
+        ShardError, ShardMessage, Store, TaskDefLoad,
     },
     shard::log::{SegmentPin, SegmentPins, SyncedExtent},
 };
@@ -221,6 +223,15 @@ impl Engine {
                 let _ = thread.join();
                 Err(error)
             }
+        }
+    }
+
+    /// Ends all present and later polls with `UNAVAILABLE`, and keeps serving every other call (04/E-4600). Harmless if
+    /// the engine is not running.
+    pub fn stop_dispatching(&self) {
+        if let Some(running) = self.lock().as_ref() {
+            let _runtime = running.runtime.enter();
+            running.effects.dispatcher.close_all(SHUTTING_DOWN);
         }
     }
 
