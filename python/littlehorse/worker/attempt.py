@@ -37,7 +37,7 @@ undelivered_counts: Counter[str] = Counter()
 class Cancellation(enum.Enum):
     """The reason why the function of an attempt is cancelled. A later member replaces an earlier one."""
 
-    BUSY = "the worker had polled for it in advance, and its other tasks became slow"
+    BUSY = "the worker had polled for it in advance, and could not begin it at once"
     FULL = "the worker had reached its total concurrency"
     """The task returns to the server, which gives it to a worker with a free slot."""
 

@@ -164,6 +164,10 @@ class Dispatcher:
     def _start_task(self, attempt: RunningAttempt) -> None:
         attempt.is_extra = self.slots.unfinished >= self.slots.limit
         self.slots.unfinished += 1
+        if self.slots.prefetch is not None and not attempt.delivered.has_retry_left:
+            self.slots.prefetch.pause()
+            if attempt.is_extra:
+                attempt.cancel(Cancellation.BUSY)
         preview = None
         if self._hosts and self._task.has_checked_result and settings.USE_EARLY_ACTIVATIONS:
             delivered = attempt.delivered.activation_preview

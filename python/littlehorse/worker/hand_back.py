@@ -34,7 +34,7 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
     reason = attempt.cancellation or attempt.expiry_reason()
     what = "was cancelled" if attempt.has_begun else "was not called"
     log = _log.about(attempt.task)
-    write = log.info if reason is Cancellation.FULL else log.warning
+    write = log.info if reason in (Cancellation.BUSY, Cancellation.FULL) else log.warning
     write("the function %s, because %s", what, reason.value)
     if reason is Cancellation.ENDED and attempt.has_begun:
         if attempt.cancellation is None:  # the function has noticed it first

@@ -135,6 +135,9 @@ PREFETCH_TIMEOUT_MIN: float = 25
 PREFETCH_WAIT_SECONDS: float = 0.5
 """Time after which a task that was polled in advance, and has not begun, is handed back."""
 
+PREFETCH_PAUSE_SECONDS: float = 60
+"""Time for which a function does not poll in advance after an attempt that no retry would follow."""
+
 PROGRESS_INTERVAL_SECONDS: float = 0.02
 """Delay between two messages with progress. What tasks report meanwhile is sent together."""
 

@@ -16,6 +16,9 @@ class Prefetch:
     An attempt beyond the concurrency waits for its turn, and is handed back if it does not get one soon. The additional
     polls are withdrawn when tasks become slow or rare. `on_change` is called when their number changes.
 
+    The death of a worker fails all attempts that it holds, so only those that may be repeated are prefetched. A call
+    can have its own retries, so the latest attempts decide, and not the options of the function (04/E-4610).
+
     Attributes:
         is_possible: Whether all servers can take polls back.
         timeouts: Return the shortest timeout among the latest attempts of each connection.
@@ -26,6 +29,7 @@ class Prefetch:
         self.extra_polls = 0
         self.is_possible = False
         self.timeouts: list[Callable[[], float]] = []
+        self._paused_until = -math.inf
         self._begin_period()
 
     def _begin_period(self) -> None:
@@ -40,13 +44,21 @@ class Prefetch:
         if self.extra_polls == 0 and self._finished >= settings.PREFETCH_TASKS:
             self.review()
 
+    def pause(self) -> None:
+        """Must be called when an attempt arrives that no retry would follow."""
+        self._paused_until = time.monotonic() + settings.PREFETCH_PAUSE_SECONDS
+        if self.extra_polls:
+            self.extra_polls = 0
+            self._on_change()
+
     def review(self) -> None:
         """Decides by the attempts since the last review whether to poll in advance."""
         rate = self._finished / max(time.monotonic() - self._period_start, 1e-6)
         is_short = self._busy_seconds < self._finished * settings.PREFETCH_TASK_SECONDS
         timeout = min((shortest() for shortest in self.timeouts), default=math.inf)
         is_useful = is_short and rate >= settings.PREFETCH_RATE_MIN and timeout >= settings.PREFETCH_TIMEOUT_MIN
-        extra_polls = settings.PREFETCH_TASKS if is_useful and self.is_possible else 0
+        is_safe = time.monotonic() >= self._paused_until
+        extra_polls = settings.PREFETCH_TASKS if is_useful and is_safe and self.is_possible else 0
         self._begin_period()
         if extra_polls != self.extra_polls:
             self.extra_polls = extra_polls

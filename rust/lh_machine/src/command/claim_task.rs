@@ -228,6 +228,8 @@ fn claim(
     attempt.task_worker_version = Some(command.task_worker_version.clone().unwrap_or_default());
     task_run.set_status(TaskStatus::TaskRunning);
     let mut task = crate::node::task::scheduled_task(task_run);
+    // Only our own workers, whose polls have an origin, read this field (04/E-4610).
+    task.has_retry_left = command.origin.is_some() && (task_run.attempts.len() as i32) < task_run.total_attempts;
     crate::node::task_rescue::add_replaced(&mut task, state);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;

@@ -56,7 +56,7 @@ async def until(condition: Callable[[], object]) -> None:
 async def warm_up(client: AsyncClient, workers: Workers) -> LHConnection:
     """Gives the worker enough quick tasks to decide; returns its connection."""
     await workers.ready()
-    for job in await client.start_many(client.task("gate").prepare("quick") for _ in range(EXTRA)):
+    for job in await client.start_many(client.task("gate", retries=1).prepare("quick") for _ in range(EXTRA)):
         await job.result(timeout=SECONDS)
     (connection,) = workers._workers["gate"]._connections.values()
     return connection
@@ -74,9 +74,11 @@ def stream_of(connection: LHConnection) -> PollStream:
     return connection._transport.stream
 
 
-async def start_slow(client: AsyncClient) -> list[AsyncRun]:
-    """Starts more slow jobs than the worker can hold. They have no retries."""
-    return await client.start_many(client.task("gate").prepare("slow") for _ in range(CONCURRENCY + EXTRA + 3))
+async def start_slow(client: AsyncClient, retries: int = 1) -> list[AsyncRun]:
+    """Starts more slow jobs than the worker can hold."""
+    return await client.start_many(
+        client.task("gate", retries=retries).prepare("slow") for _ in range(CONCURRENCY + EXTRA + 3)
+    )
 
 
 async def statuses(client: AsyncClient, jobs: list[AsyncRun]) -> list[list[int]]:
@@ -104,7 +106,7 @@ def test_prefetched_tasks_wait_for_their_turn() -> None:
 
 
 def test_tasks_after_slow_ones_are_handed_back_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They need no retry, and the worker does not take them again before it has a free slot."""
+    """The worker does not take them again before it has a free slot."""
 
     async def work() -> None:
         async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
@@ -124,6 +126,23 @@ def test_tasks_after_slow_ones_are_handed_back_once(monkeypatch: pytest.MonkeyPa
             attempts = Counter(status for job in await statuses(client, jobs) for status in job)
             assert attempts == {TaskStatus.TASK_SUCCESS: len(jobs), TaskStatus.TASK_FAILED: EXTRA}
             assert (gate.most, gate.slow_calls) == (CONCURRENCY, len(jobs))
+
+    asyncio.run(work())
+
+
+def test_a_call_without_retries_ends_prefetching() -> None:
+    """04/E-4610: the polls that were already sent bring further tasks, which return to the server and still succeed."""
+
+    async def work() -> None:
+        async with Workers({"gate": (gate := Gate())}) as workers, AsyncClient() as client:
+            connection = await warm_up(client, workers)
+            slots = connection._slots
+            await until(lambda: slots.open_polls() == CONCURRENCY + EXTRA)
+            jobs = await start_slow(client, retries=0)
+            await until(lambda: not slots.open_polls() and running(connection) == gate.running == CONCURRENCY)
+            gate.is_open.set()
+            await statuses(client, jobs)
+            assert (gate.slow_calls, slots.is_prefetching()) == (len(jobs), False)
 
     asyncio.run(work())
 
@@ -162,9 +181,9 @@ def test_tasks_with_a_short_timeout_do_not_wait_in_the_worker(monkeypatch: pytes
             prefetch = (await warm_up(client, workers))._slots.prefetch
             assert prefetch is not None
             assert prefetch.extra_polls == EXTRA
-            job = await client.task("gate", timeout=20)("slow")
+            job = await client.task("gate", retries=1, timeout=20)("slow")
             await until(lambda: prefetch.timeouts[0]() <= 20 + 8 / 2)
-            await (await client.task("gate")("quick")).result(timeout=SECONDS)
+            await (await client.task("gate", retries=1)("quick")).result(timeout=SECONDS)
             prefetch.review()
             assert prefetch.extra_polls == 0
             gate.is_open.set()
