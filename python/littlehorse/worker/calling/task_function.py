@@ -16,10 +16,10 @@ from typing import Any
 from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.values.registry.hooks import with_lazy_parts_loaded
 from littlehorse.worker.attempt import AttemptCancelled, RunningAttempt, current_attempt
+from littlehorse.worker.calling.function_queue import call_in_thread
 from littlehorse.worker.calling.hooks import Hook, await_with_hooks, call_with_hooks, task_info
 from littlehorse.worker.calling.processes import ProcessPool
 from littlehorse.worker.calling.retry_advice import call_as, current_function
-from littlehorse.worker.calling.task_threads import FUNCTION_THREADS
 from littlehorse.worker.calling.traits import is_coroutine_function
 
 
@@ -76,8 +76,8 @@ class TaskFunction:
             call = partial(_call_plain, self._function, arguments)
             if self._plain_hooks:
                 call = partial(call_with_hooks, self._plain_hooks, task_info(attempt.task, attempt.arguments), call)
-            executor = FUNCTION_THREADS if threads is None else threads()
-            result = await loop.run_in_executor(executor, variables.run, self._call_in_thread, call, attempt, loop)
+            call = partial(variables.run, self._call_in_thread, call, attempt, loop)
+            result = await (call_in_thread(call, attempt) if threads is None else loop.run_in_executor(threads(), call))
             if not inspect.isawaitable(result):
                 return result
             if inspect.iscoroutine(result) and attempt.must_stop():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import atexit
-import concurrent.futures
 import os
 import sys
 import threading
@@ -20,7 +19,10 @@ from littlehorse.worker.calling.threads import start_in_thread
 
 T = TypeVar("T")
 
-unfinished_calls: dict[Future[Any], RunningAttempt | None] = {}
+_EXIT_CHECK_SECONDS = 0.02
+"""Interval at which a process that exits checks whether its calls have ended."""
+
+unfinished_calls: dict[object, RunningAttempt | None] = {}
 """The calls of all pools, each with the attempt that has made it."""
 
 
@@ -72,10 +74,6 @@ class TaskThreads(ThreadPoolExecutor):
             _wait_for_calls()
 
 
-FUNCTION_THREADS = TaskThreads(sys.maxsize)
-"""Calls the functions of tasks, whose slots limit their number."""
-
-
 def _make_call(future: Future[T], call: Callable[[], T]) -> Callable[[], object]:
     """Makes a call unless its future is cancelled, and returns the function that completes the future."""
     if not future.set_running_or_notify_cancel():
@@ -116,8 +114,8 @@ def _wait_for_calls() -> None:
     def is_needed(attempt: RunningAttempt | None) -> bool:
         return attempt is None or not (attempt.has_ended() or attempt.has_ended_long_ago())
 
-    while calls := [call for call, attempt in unfinished_calls.copy().items() if is_needed(attempt)]:
-        concurrent.futures.wait(calls, settings.WATCH_INTERVAL_SECONDS)
+    while any(map(is_needed, unfinished_calls.copy().values())):
+        time.sleep(_EXIT_CHECK_SECONDS)
 
 
 if hasattr(os, "register_at_fork"):  # not on Windows
