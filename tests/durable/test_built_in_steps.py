@@ -230,7 +230,7 @@ async def test_absent_workers_do_not_use_up_a_limit_for_other_workflows() -> Non
 async def test_a_run_says_that_its_workflow_has_no_worker(caplog: pytest.LogCaptureFixture) -> None:
     """04/TW-81: the workers of other workflows do not count, but those that serve all do."""
     deploy_released(title, unserved)
-    caplog.set_level("INFO")
+    caplog.set_level("DEBUG", "littlehorse")
     async with AsyncClient() as client, Workers([title]) as workers:
         await workers.ready()
         assert "Worker of the built-in steps for workflow title: starting" in caplog.text

@@ -110,7 +110,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "__main__",
         "app",
         "server",
-        "server_jobs engine_settings web_supervisor",
+        "server_jobs engine_settings web_supervisor attempt_drain",
         "rpc",
         "notifications jobs traces",
         "delivery",

@@ -14,18 +14,21 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig, has_own_channels
-from littlehorse.connection.trouble import explained
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, ScheduledTask
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.misfits import Misfits
 from littlehorse.worker.dispatcher import Dispatcher
+from littlehorse.worker.session.problem_log import ProblemLog
 from littlehorse.worker.session.transport import Transport
 from littlehorse.worker.session.worker_session import WorkerSession
 from littlehorse.worker.slots import Slots
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
+
+_RECOVERY_SECONDS = 0.5
+"""Time for which a stream must be open to end a problem. A server opens a stream before it refuses the polls."""
 
 
 class LHConnection:
@@ -52,6 +55,7 @@ class LHConnection:
     ) -> None:
         self.server = server
         self._log = Log("worker.connection", former="LHConnection").of(task.task_name, task.workflow)
+        self._problem_log = ProblemLog(config)
         self.running = False
         self.is_denied = False
         """Whether the latest stream that broke lacked the right to poll."""
@@ -94,6 +98,7 @@ class LHConnection:
         self.running = True
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(setattr, self, "running", False)
+            cleanup.callback(self._problem_log.close)
             session = None
             if settings.USE_SESSION and not has_own_channels(self._config):
                 session = WorkerSession.acquire(self.server, self._config)
@@ -136,17 +141,26 @@ class LHConnection:
     async def _serve_stream(self, transport: Transport, dispatcher: Dispatcher) -> None:
         """Polls on one stream until it ends or breaks."""
         closer = asyncio.create_task(self._close_after_stop(transport))
+        recovery = asyncio.create_task(self._notice_recovery(transport))
         try:
             await transport.serve(dispatcher.connect())
             if not self._is_stopping:
-                self._log.info("the stream to %s ended", self.server)
+                self._log.debug("the stream to %s ended", self.server)
         except grpc.RpcError as error:
             self.is_denied = hasattr(error, "code") and error.code() is grpc.StatusCode.PERMISSION_DENIED
-            self._log.warning("the stream to %s broke: %s", self.server, describe(error))
+            self._problem_log.on_failure(self._log, f"the stream to {self.server} broke", self.server, error)
         except Exception:  # the worker must continue after any error of a stream
             self._log.exception("the stream to %s broke", self.server)
         finally:
             closer.cancel()
+            recovery.cancel()
+
+    async def _notice_recovery(self, transport: Transport) -> None:
+        was_open = False
+        while not was_open:
+            was_open = transport.stream is not None
+            await asyncio.sleep(_RECOVERY_SECONDS)
+        self._problem_log.on_success()
 
     async def _close_after_stop(self, transport: Transport) -> None:
         """Closes a stream that the server leaves open after it was half-closed (TW-34f).
@@ -207,12 +221,3 @@ class LHConnection:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._stopped.wait()
-
-
-def describe(error: BaseException) -> str:
-    """Describes an error: code and details for RPC errors, with advice on certificates; type and text for others."""
-    code, details = getattr(error, "code", None), getattr(error, "details", None)
-    if callable(code) and callable(details):
-        text = details() or ""
-        return f"{code().name}: {explained(text) or text}"
-    return str(error) if isinstance(error, grpc.RpcError) else f"{type(error).__name__}: {error}"

@@ -33,7 +33,7 @@ _SESSION_BYTES_MAX = 256 * 1024
 """A larger report gets a call of its own, because heartbeats would wait behind it."""
 
 _LOGGED_FAILURES = 15
-"""During an outage, one in this many failures of a report is logged."""
+"""During an outage, one in this many failures of a report is logged. Its connection logs the outage itself."""
 
 
 class ReportSender:
@@ -161,6 +161,6 @@ async def send_with_retries(
                 log.error("the server did not accept the report: %s", error)
                 return False
             failures += 1
-            if not is_outage or failures % _LOGGED_FAILURES == 1:
+            if not is_outage or failures % _LOGGED_FAILURES == 0:
                 log.warning("sending the report failed, trying again: %s", error)
         await asyncio.sleep(settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS)

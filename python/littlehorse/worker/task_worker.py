@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Callable
 from functools import cached_property, partial
 from typing import Any
@@ -23,9 +24,10 @@ from littlehorse.worker.calling.forks import isolate_forks
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.overruns import stuck_activations
 from littlehorse.worker.calling.task_threads import stuck_calls
-from littlehorse.worker.connection import LHConnection, describe
+from littlehorse.worker.connection import LHConnection
 from littlehorse.worker.failover import first_response
 from littlehorse.worker.health import LHLivenessController, LHTaskWorkerHealth, TaskWorkerHealthReason
+from littlehorse.worker.session.problem_log import ProblemLog, describe
 from littlehorse.worker.slots import Slots
 from littlehorse.worker.step_workers import for_workflow
 from littlehorse.worker.task import LHTask
@@ -39,6 +41,9 @@ class LHTaskWorker:
     Parameters: `callable` is a coroutine function, or any other callable, which runs in a thread; `task_def_name` is
     the name of a TaskDef, which must be registered before `start` is called. Raises ValueError if an argument is None.
     """
+
+    _routine_level = logging.INFO
+    """The level at which it logs its start and its stop."""
 
     def __init__(self, callable: Callable[..., Any], task_def_name: str, config: LHConfig) -> None:
         if config is None:
@@ -54,6 +59,7 @@ class LHTaskWorker:
         self._log = Log("worker", former="LHTaskWorker").of(task_def_name)
         self._liveness = LHLivenessController()
         self._problem = ""
+        self._problem_log = ProblemLog(config)
         self.registered = asyncio.Event()
         """Set after the first successful heartbeat."""
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -116,7 +122,7 @@ class LHTaskWorker:
         function does not match it, and RuntimeError under gevent.
         """
         self._loop = asyncio.get_running_loop()
-        self._log.info("starting")
+        self._log.log(self._routine_level, "starting")
         isolate_forks()
         contain_exits(self._loop)
         try:
@@ -133,6 +139,7 @@ class LHTaskWorker:
                 await self._heartbeats(task)
                 await self._drain()
         finally:
+            self._problem_log.close()
             for connection_task in self._connection_tasks:
                 connection_task.cancel()
 
@@ -153,6 +160,12 @@ class LHTaskWorker:
             self._log.error("%s", problem, exc_info=error)
         self._problem = problem
 
+    def _on_heartbeat_failed(self, error: Exception) -> None:
+        self._liveness.notify_worker_failure()
+        self._problem = f"the heartbeat failed: {describe(error)}"
+        server = next(iter(self._connections), None) or self._config.bootstrap_servers[0]  # it has tried them all
+        self._problem_log.on_failure(self._log, "the heartbeat failed", server, error, logging.ERROR)
+
     def _create_task(self, task_def: TaskDef) -> LHTask:
         return LHTask(self._callable, task_def, log_level=self._log_level)
 
@@ -166,7 +179,7 @@ class LHTaskWorker:
 
     def stop(self) -> None:
         """Accepts no more tasks and lets `start` return. May be called from any thread and from signal handlers."""
-        self._log.info("stopping")
+        self._log.log(self._routine_level, "stopping")
         self._is_retiring = False
         self._liveness.stop()
         if self._loop is not None and not self._loop.is_closed():
@@ -232,13 +245,14 @@ class LHTaskWorker:
                 calls = [partial(self._register, server, request) for server in (None, *known)]
                 reply = await first_response(calls, settings.FAILOVER_SECONDS)
             except Exception as error:  # after any error, connections and heartbeats must continue
-                self._report_problem(f"the heartbeat failed: {describe(error)}")
+                self._on_heartbeat_failed(error)
                 await self._sleep(min(retry_after, settings.HEARTBEAT_INTERVAL_SECONDS))
                 retry_after = min(retry_after * 2, settings.RECONNECT_MAX_SECONDS)
                 continue
             retry_after = settings.RECONNECT_MIN_SECONDS
             self._liveness.notify_success_call(reply)
             self._problem = ""
+            self._problem_log.on_success()
             self.registered.set()
             if self.is_running:
                 self._connect(reply, task)
@@ -268,11 +282,11 @@ class LHTaskWorker:
         """Closes connections to servers that are no longer listed, and opens the missing ones."""
         hosts = [f"{host.host}:{host.port}" for host in reply.your_hosts]
         for host in [host for host in self._connections if host not in hosts]:
-            self._log.info("leaving server %s", host)
+            self._log.debug("leaving server %s", host)
             self._connections.pop(host).stop()
         for host in hosts:
             if host not in self._connections:
-                self._log.info("connecting to server %s", host)
+                self._log.debug("connecting to server %s", host)
                 # A broken stream may mean that the server has left. The next heartbeat returns the present list.
                 connection = LHConnection(
                     host,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
 from types import TracebackType
@@ -157,6 +156,8 @@ class Workers:
     gevent.
     """
 
+    _is_retiring = False
+
     def __init__(
         self,
         functions: Iterable[Definition | object] | Mapping[str, Callable[..., Any]],
@@ -251,6 +252,7 @@ class Workers:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        _log.info("The workers are stopping")
         for background in self._background:
             background.cancel()
         for worker in self._all:
@@ -304,13 +306,13 @@ class Workers:
         """Returns the TaskDefs that have lost half of their concurrency to such code."""
         return [name for name, it in self._workers.items() if 2 * it.stuck_functions() >= it.slots.limit]
 
-    def _longest_attempt(self) -> float:
-        """Returns the age of the oldest attempt that has not used up its time, in seconds."""
-        attempts = (attempt for worker in self._all for attempt in worker._open_attempts())
-        return max((time.monotonic() - attempt.received for attempt in attempts), default=0)
+    def _has_open_attempts(self) -> bool:
+        """Returns whether an attempt is running that has not used up its time."""
+        return any(worker._open_attempts() for worker in self._all)
 
     async def _retire(self) -> None:
         """Takes no more tasks, and returns when the present ones are reported or have timed out. None is cancelled."""
+        self._is_retiring = True
         for worker in self._all:
             worker._retire()
         await asyncio.sleep(settings.HALF_CLOSE_GRACE_SECONDS)  # tasks that are claimed still arrive

@@ -20,6 +20,7 @@ import pytest
 
 from littlehorse.cli.commands.tasks import dev
 from tests.cli.conftest import Result
+from tests.sdk.worker.runs import children_of, has_ended
 from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
@@ -120,8 +121,9 @@ def test_changes_take_effect_and_runs_stay(lh: Lh, tmp_path: Path, monkeypatch: 
         assert "lh:" not in session.log.read_text()
         source.write_text(SOURCE.format(word="hello", mark="!"))
         session.await_text("Working on")
+        server, workers = children_of(session.process.pid)
         session.process.kill()
-        session.await_text("The workers have ended")
+        eventually(lambda: has_ended(server) and has_ended(workers), "its processes end")
         eventually(lambda: not is_listening(session.port), "the server ends")
 
 

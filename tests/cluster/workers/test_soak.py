@@ -12,9 +12,17 @@ from tests.cluster.workers.soak.run import Plan, run_soak
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("plan", [Plan(seed=1, faults=8), Plan(seed=2, faults=9, kills_workers=True)], ids=str)
+@pytest.mark.parametrize(
+    "plan",
+    [
+        Plan(seed=1, faults=8),
+        Plan(seed=2, faults=9, kills_workers=True),
+        Plan(seed=3, faults=2, reboots=True),
+    ],
+    ids=str,
+)
 def test_no_run_fails_and_each_effect_happens_once(plan: Plan, tmp_path: Path) -> None:
-    """04/E-2300, E-2302, E-2305: each kind of fault once."""
+    """04/E-2300, E-2302, E-2305, E-4600: each kind of fault once."""
     outcome = run_soak(plan, tmp_path)
     assert outcome.violations == []
     assert len(outcome.faults) == plan.faults

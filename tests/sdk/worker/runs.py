@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -50,6 +52,18 @@ def process_ids(path: Path) -> list[int]:
 def release(path: Path, order: str = "done") -> None:
     """Lets `hold` end."""
     Path(f"{path}.go").write_text(order)
+
+
+def children_of(process_id: int) -> list[int]:
+    """Returns the processes that the main thread of a process has started, such as the workers of `lh work`."""
+    return [int(word) for word in Path(f"/proc/{process_id}/task/{process_id}/children").read_text().split()]
+
+
+def signal_with_children(process_id: int, number: int) -> None:
+    """Sends a signal that a supervisor cannot pass on, such as SIGSTOP."""
+    for each in (process_id, *children_of(process_id)):
+        with contextlib.suppress(ProcessLookupError):  # a retiring process has just ended
+            os.kill(each, number)
 
 
 def has_ended(process_id: int) -> bool:

@@ -38,7 +38,13 @@ def lh_work(folder: Path, *words: str, process_group: int | None = None) -> Iter
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     with (folder / "output").open("w") as log:
         process = subprocess.Popen(
-            [LH, "work", *words], cwd=folder, stdout=log, stderr=log, env=environment, process_group=process_group
+            [LH, "work", *words],
+            cwd=folder,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            env=environment,
+            process_group=process_group,
         )
     try:
         work = Work(process, folder / "output")
@@ -99,7 +105,6 @@ def test_processes_of_tasks_are_separate_from_the_worker(tmp_path: Path) -> None
     with lh_work(tmp_path, "jobs.py", "--in-processes=hold", "--in-processes=fork-in-pool") as work, Client() as client:
         for task in ("fork", "fork-in-pool"):
             assert [result(task, how) for how in ("terminate", "none")] == [str(-signal.SIGTERM), "0"]
-        work.wait_for("INFO Worker of fork: starting")
         assert "stopping" not in work.log.read_text()
         release(held, "compute")
         client.run_task("hold", str(held))

@@ -5,6 +5,7 @@ package, and uninstalling it removes them. So this module is outside that folder
 content.
 """
 
+import os
 import sys
 
 EXPLANATION = (
@@ -15,6 +16,11 @@ EXPLANATION = (
 
 def main() -> int:
     """Runs `lh`; returns its exit code."""
+    if os.getpid() == 1:
+        import signal
+
+        # Linux drops a signal for which the first process of a container has no handler yet.
+        signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     try:
         from littlehorse.cli.main import main as run
 

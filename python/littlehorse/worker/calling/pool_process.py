@@ -2,6 +2,7 @@
 
 For each task, the worker sends a request, and the process replies when it has imported the function. The worker then
 sends BEGIN or SKIP. After BEGIN, the process sends the log when the function has ended, and then the outcome.
+Between two tasks, the worker may send MEASURE, and the process replies with its memory in megabytes.
 """
 
 from __future__ import annotations
@@ -33,9 +34,10 @@ from littlehorse.values.passing.saved_rows import current_rows
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.calling.forks import STOP_SIGNALS, isolate_forks
+from littlehorse.worker.calling.memory import resident_megabytes
 from littlehorse.worker.calling.task_log import TaskLog, collect_records, current_log
 
-BEGIN, SKIP = b"begin", b"skip"
+BEGIN, SKIP, MEASURE = b"begin", b"skip", b"measure"
 
 _NOTE_BYTES = 128
 """Space for the note of a truncated log, so that the worker does not truncate that again."""
@@ -90,6 +92,9 @@ def serve(pipe: Connection) -> None:
 def _serve_task(pipe: Connection) -> None:
     current_rows.set(None)
     request = pipe.recv_bytes()
+    if request == MEASURE:
+        pipe.send_bytes(b"%d" % resident_megabytes())
+        return
     call, failure = _outcome(partial(pickle.loads, request))
     pipe.send_bytes(b"")
     if pipe.recv_bytes() == SKIP:

@@ -24,6 +24,7 @@ from concurrent.futures.process import BrokenProcessPool
 from typing import Any
 
 from littlehorse.cgroups import available_processors
+from littlehorse.logs import Log
 from littlehorse.worker.attempt import AttemptCancelled, Cancellation, RunningAttempt
 from littlehorse.worker.calling import pool_process
 from littlehorse.worker.calling.hooks import Hook
@@ -31,6 +32,8 @@ from littlehorse.worker.calling.task_log import current_log
 from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.context import WorkerContext
 from littlehorse.worker.task_definition import function_name, resolved_signature
+
+_log = Log("worker")
 
 _CHECK_SECONDS = 0.02
 """Interval at which a waiting thread checks whether its attempt was cancelled; far below LEASE_MARGIN_SECONDS."""
@@ -95,6 +98,17 @@ class _Process:
         except (EOFError, OSError):
             raise self._crash() from None
 
+    def exceeds(self, megabytes: int) -> bool:
+        """Returns whether the idle process uses more memory than this, or has ended."""
+        try:
+            self._pipe.send_bytes(pool_process.MEASURE)
+            used = int(self.receive())
+        except (OSError, BrokenProcessPool):  # the result of its last task is still valid
+            return True
+        if used > megabytes:
+            _log.info("Pool process %s is being replaced, because it uses %s MB", self._process.pid, used)
+        return used > megabytes
+
     def _crash(self) -> BrokenProcessPool:
         self._process.join(1)
         code = self._process.exitcode
@@ -120,6 +134,8 @@ class ProcessPool:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self.size = available_processors()
+        self.megabytes_max: int | None = None
+        """A process that uses more memory than this after a task is replaced (09/E-4622)."""
         self._free = self.size
         self._waiting: deque[threading.Event] = deque()
         self._idle: list[_Process] = []
@@ -181,14 +197,15 @@ class ProcessPool:
 
     @contextlib.contextmanager
     def _use_process(self, attempt: RunningAttempt) -> Iterator[_Process]:
-        """Provides a process, and ends the turn. Afterwards the process is killed, unless it is idle."""
+        """Provides a process, and ends the turn. Afterwards the process is killed if it is busy or too large."""
         try:
             process = self._take(attempt)
             try:
                 yield process
             finally:
+                is_usable = process.is_idle and not (self.megabytes_max and process.exceeds(self.megabytes_max))
                 with self._lock:
-                    is_kept = process.is_idle and process in self._busy
+                    is_kept = is_usable and process in self._busy
                     self._busy.discard(process)
                     if is_kept:
                         self._idle.append(process)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -19,8 +20,8 @@ from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
 from littlehorse.worker.calling.hooks import Hook
 from littlehorse.worker.calling.processes import ProcessPool, check_for_process
 from littlehorse.worker.calling.traits import traits_of
-from littlehorse.worker.connection import describe
 from littlehorse.worker.serving.former_children import STAND_IN
+from littlehorse.worker.session.problem_log import describe
 from littlehorse.worker.task import LHTask
 from littlehorse.worker.task_definition import put_task_def_request, request_with_defaults, require_name
 from littlehorse.worker.task_registration import differences
@@ -36,6 +37,8 @@ class RetryingWorker(LHTaskWorker):
 
     is_needed = True
     """Whether it counts for the health of its program."""
+
+    _routine_level = logging.DEBUG  # a program may have hundreds
 
     def __init__(
         self,
@@ -69,6 +72,13 @@ class RetryingWorker(LHTaskWorker):
         self._processes = processes
         self._liveness.notify_worker_failure()  # until the first successful heartbeat
         self._problem = "it is starting, and has not reached its server yet"
+
+    async def start(self) -> None:
+        """See `LHTaskWorker`."""
+        try:
+            await super().start()
+        finally:
+            self._problem_log.close()  # it may have ended while it waited for its server
 
     def _create_task(self, task_def: TaskDef) -> LHTask:
         task = LHTask(self._callable, task_def, self._hooks, self._processes, self._log_level)
@@ -111,23 +121,23 @@ class RetryingWorker(LHTaskWorker):
             try:
                 return await client.GetTaskDef(TaskDefId(name=self._task_def_name), timeout=timeout)
             except grpc.aio.AioRpcError as error:
-                problem, code = describe(error), error.code()
-            if code is grpc.StatusCode.NOT_FOUND and self._registers:
+                failure = error
+            if failure.code() is grpc.StatusCode.NOT_FOUND and self._registers:
                 try:
                     return await client.PutTaskDef(self._request, timeout=timeout)
                 except grpc.aio.AioRpcError as error:
                     if error.code() is grpc.StatusCode.INVALID_ARGUMENT:
                         raise  # no retry can succeed
-                    problem, code = describe(error), error.code()
-            await self._on_waiting(problem, code)
+                    failure = error
+            await self._on_waiting(failure)
             await self._sleep(delay)
             delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
         return None
 
-    async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
-        if problem != self._problem:  # logged once for each reason, not for each attempt
-            self._problem = problem
-            self._log.warning("waiting for its server and its TaskDef: %s", problem)
+    async def _on_waiting(self, error: grpc.RpcError) -> None:
+        self._problem = describe(error)
+        server = self._config.bootstrap_servers[0]
+        self._problem_log.on_failure(self._log, "waiting for its server and its TaskDef", server, error)
 
 
 class ActivationWorker(RetryingWorker):
@@ -143,9 +153,9 @@ class ActivationWorker(RetryingWorker):
             await activations.on_start(self._config)
         return task_def
 
-    async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
-        await super()._on_waiting(problem, code)
-        if code in _ABSENT_CODES:
+    async def _on_waiting(self, error: grpc.RpcError) -> None:
+        await super()._on_waiting(error)
+        if error.code() in _ABSENT_CODES:
             self.is_needed = not await self._has_earlier_release()
             if not self.is_needed:
                 self.registered.set()
@@ -179,15 +189,15 @@ class EarlierStepsWorker(RetryingWorker):
         task_def = await self._await_task_def()
         return None if task_def is None or differences(task_def, self._request) else task_def  # it may be a user's task
 
-    async def _on_waiting(self, problem: str, code: grpc.StatusCode) -> None:
-        if code in _ABSENT_CODES:
+    async def _on_waiting(self, error: grpc.RpcError) -> None:
+        if error.code() in _ABSENT_CODES:
             self.registered.set()
-        if code is grpc.StatusCode.PERMISSION_DENIED:
+        if error.code() is grpc.StatusCode.PERMISSION_DENIED:
             self.stop()
 
-    def _report_problem(self, problem: str, error: BaseException | None = None) -> None:
+    def _on_heartbeat_failed(self, error: Exception) -> None:
         self.registered.set()
-        super()._report_problem(problem, error)
+        super()._on_heartbeat_failed(error)
 
     def _connect(self, reply: RegisterTaskWorkerResponse, task: LHTask) -> None:
         if any(connection.is_denied for connection in self._connections.values()):

@@ -136,7 +136,12 @@ class Transport:
                     raise
             await asyncio.sleep(settings.SESSION_RETRY_SECONDS)
             error = await session.open()
-            if error is not None and error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+            if (
+                error is not None
+                and error.code() is not grpc.StatusCode.UNIMPLEMENTED
+                and not session.is_refusal_logged
+            ):
+                session.is_refusal_logged = True
                 log = _log.of(self._poll.task_def_id.name)
                 log.warning("polling without a session, and so without heartbeats: %s", error)
         return error is None

@@ -82,6 +82,7 @@ class WorkerSession:
 
     Attributes:
         is_open: Whether the server has accepted the present stream.
+        is_refusal_logged: Whether a worker has logged that it must poll without the session.
         responses: Number of responses so far.
         receipt_listeners: Functions that get the receipts of heartbeats, in any thread.
         activation_hosts: The connections that execute activations, by their TaskDefs.
@@ -89,6 +90,7 @@ class WorkerSession:
 
     def __init__(self, server: str, config: LHConfig) -> None:
         self.is_open = False
+        self.is_refusal_logged = False
         self.responses = 0
         self.receipt_listeners: list[ReceiptListener] = []
         self.activation_hosts: dict[str, ActivationHost] = {}
@@ -281,6 +283,7 @@ class WorkerSession:
     def _on_response(self, response: SessionNews) -> None:
         if self._opening is not None and not self.is_open:
             self.is_open = True
+            self.is_refusal_logged = False
             self._opening.set_result(None)
             self._stop_timer()
             self._pings.start()

@@ -20,6 +20,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--kills-workers", action="store_true", help="also kill workers, and give the tasks retries")
     parser.add_argument("--outages", action="store_true", help="add faults that outlast heartbeats and timeouts")
+    parser.add_argument("--reboots", action="store_true", help="use a single server, and reboot it with its workers")
     parser.add_argument("--retries", action="store_true", help="give the tasks retries; none may finish twice")
     parser.add_argument("--minutes", type=float, default=math.inf, help="begin no further fault after this time")
     parser.add_argument("--call-seconds", type=float, default=Plan.call_seconds, help="longest time of a usual task")

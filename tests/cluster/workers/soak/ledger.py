@@ -17,6 +17,9 @@ RECORDS_ENDS = "SOAK_RECORDS_ENDS"
 CALL_SECONDS = "SOAK_CALL_SECONDS"
 """The one with the longest time that a usual call takes."""
 
+SLOW_CALL = "slow-call"
+"""A file beside the ledger. The next call removes it, and takes most of a server's default drain time."""
+
 PARCELS = 3
 STEPS = ["reserve", "charge", *(f"parcel-{number}" for number in range(PARCELS)), "tip", "book"]
 

@@ -29,9 +29,11 @@ import grpc
 
 from littlehorse.client import Client, ClientError, RunFailed, TimedOut, Unreachable
 from littlehorse.config import LHConfig
+from littlehorse.server.settings.config import resolve_settings
 from tests.cluster.links import Links
 from tests.cluster.servers import Cluster, cluster
 from tests.cluster.workers.soak import ledger
+from tests.sdk.worker.runs import signal_with_children
 from tests.support.driver import LH, ROOT, eventually
 from tests.support.relay import Relay
 
@@ -58,6 +60,8 @@ class Plan:
     kills_workers: bool = False
     outages: bool = False
     retries: bool = False
+    reboots: bool = False
+    """Whether one machine has a single server and the workers, all with their default drain times."""
     minutes: float = math.inf
     """Time after which no further fault begins."""
     call_seconds: float = 0.02
@@ -81,14 +85,22 @@ def run_soak(plan: Plan, folder: Path) -> Outcome:
     """Runs a whole soak. Raises AssertionError if a process fails, or if something waits for ever."""
     with contextlib.ExitStack() as stack:
         links = stack.enter_context(contextlib.closing(Links(plan.seed)))
-        servers = stack.enter_context(cluster(folder, shards=2, links=links))
+        servers = stack.enter_context(cluster(folder, size=1 if plan.reboots else 3, shards=2, links=links))
         relays = [Relay(server.address, DELAY_SECONDS) for server in servers.servers]
         for server, relay in zip(servers.servers, relays, strict=True):
             stack.callback(relay.close)
             server.arguments += ("--advertise", relay.address)
+            if plan.reboots:
+                server.arguments += ("--drain-seconds", str(resolve_settings([], "lh", {}).config.drain_seconds))
         servers.start_first()
         servers.grow()
         return stack.enter_context(contextlib.closing(_Soak(plan, folder, servers, links, relays))).run()
+
+
+def _settings_for(addresses: str) -> dict[str, str]:
+    """Only a list of hosts may contain their ports."""
+    host, _, port = addresses.rpartition(":")
+    return {"LHC_API_HOST": addresses if "," in addresses else host, "LHC_API_PORT": port}
 
 
 class _Soak:
@@ -111,7 +123,7 @@ class _Soak:
         self._customers: list[Future[None]] = []
         self._threads = ThreadPoolExecutor(CUSTOMERS)
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith(("LHC_", "LHW_"))}
-        self._environment["LHC_API_HOST"] = ",".join(relay.address for relay in relays)
+        self._environment |= _settings_for(",".join(relay.address for relay in relays))
         self._environment[ledger.LEDGER] = str(folder / "ledger")
         self._environment[ledger.CALL_SECONDS] = str(plan.call_seconds)
         (folder / "ledger").touch()
@@ -125,6 +137,8 @@ class _Soak:
             "moved leader or runs": self._move,
             "restarted worker": lambda: self._replace_worker(signal.SIGTERM),
         }
+        if plan.reboots:
+            self._faults = {"reboot": self._reboot, "stopped server": self._stop_server}
         self._is_cut_off = False
         self._open_orders: set[str] = set()
         self._failed_orders: set[str] = set()
@@ -187,7 +201,7 @@ class _Soak:
     def _buy(self, customer: int) -> None:
         """Places one order after another."""
         config = LHConfig()
-        config.load({"LHC_API_HOST": self._servers.addresses})
+        config.load(_settings_for(self._servers.addresses))
         with config, Client(config) as client:
             for number in itertools.count():
                 if self._is_closing.is_set():
@@ -238,7 +252,7 @@ class _Soak:
     def _start_worker(self) -> None:
         log = self._folder / f"worker-{next(self._worker_numbers)}.log"
         with log.open("w") as output:
-            command = [LH, "work", PROGRAM, "--drain=1"]
+            command = [LH, "work", PROGRAM, *([] if self._plan.reboots else ["--drain=1"])]
             self._workers.append(
                 subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT, env=self._environment)
             )
@@ -286,11 +300,29 @@ class _Soak:
         for _ in range(WORKERS):
             self._start_worker()
 
+    def _reboot(self) -> None:
+        """Sends SIGTERM to the server and the workers in any order. No old worker sees the server again."""
+        [server] = self._servers.servers
+        (request := self._folder / ledger.SLOW_CALL).touch()
+        eventually(lambda: not request.exists(), "a slow call has begun", STUCK_SECONDS)
+        for process in self._rng.sample([server.process, *self._workers], 1 + WORKERS):
+            process.terminate()
+            time.sleep(self._rng.choice([0, 0, 0.1]))
+        assert server.process.wait(STUCK_SECONDS) == 0
+        server.kill()
+        while self._workers:
+            worker = self._workers.pop()
+            worker.kill()
+            worker.wait()
+        self._restore_servers()
+        for _ in range(WORKERS):
+            self._start_worker()
+
     def _pause_worker(self) -> None:
         worker = self._rng.choice(self._workers)
-        worker.send_signal(signal.SIGSTOP)
+        signal_with_children(worker.pid, signal.SIGSTOP)
         time.sleep(BEYOND_HEARTBEATS_SECONDS)
-        worker.send_signal(signal.SIGCONT)
+        signal_with_children(worker.pid, signal.SIGCONT)
         self._finish_open_orders()
 
     def _drop_connections(self) -> None:

@@ -1,13 +1,15 @@
 """The program of the soak. Its tasks write their effects to a ledger, and have default options unless workers die."""
 
 import asyncio
+import contextlib
 import os
 import random
 import time
+from pathlib import Path
 
 from littlehorse.durable import CONTEXT, on, set_task_defaults, task, until, workflow
 from littlehorse.worker import WorkerContext
-from tests.cluster.workers.soak.ledger import CALL_SECONDS, LEDGER, PARCELS, RECORDS_ENDS, WITH_RETRIES
+from tests.cluster.workers.soak.ledger import CALL_SECONDS, LEDGER, PARCELS, RECORDS_ENDS, SLOW_CALL, WITH_RETRIES
 
 if WITH_RETRIES in os.environ:
     set_task_defaults(retries=5, timeout=20)
@@ -23,6 +25,9 @@ def record(order: str, step: str, context: WorkerContext) -> None:
 
 def pause() -> float:
     """Returns how long another system takes. A few calls outlast the drain time of a worker."""
+    with contextlib.suppress(FileNotFoundError):
+        Path(os.environ[LEDGER]).with_name(SLOW_CALL).unlink()
+        return 3
     return 2 if random.random() < 0.01 else random.uniform(0, float(os.environ[CALL_SECONDS]))
 
 

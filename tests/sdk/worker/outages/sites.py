@@ -19,9 +19,9 @@ class Site:
         self._folder = folder
         self.start()
 
-    def start(self) -> None:
+    def start(self, *options: str) -> None:
         """Starts the server."""
-        self.server = ServerProcess(self._folder, "--shards", "1", "--advertise", self.relay.address)
+        self.server = ServerProcess(self._folder, "--shards", "1", "--advertise", self.relay.address, *options)
         self.relay.target = self.server.start()
         self.relay.refuses = False
         self.config = LHConfig()

@@ -12,7 +12,7 @@ import pytest
 from littlehorse.client import Client
 from tests.sdk.worker.outages import programs
 from tests.sdk.worker.outages.sites import Site, outlast
-from tests.sdk.worker.runs import SECONDS, attempts, has_ended, process_ids, release
+from tests.sdk.worker.runs import SECONDS, attempts, has_ended, process_ids, release, signal_with_children
 from tests.sdk.worker.test_work_command import lh_work
 from tests.support.driver import eventually
 
@@ -53,10 +53,10 @@ def test_a_paused_worker_keeps_its_attempts(site: Site, tmp_path: Path) -> None:
     with lh_work(tmp_path, program(tmp_path, SESSION_TIMEOUT_SECONDS=2)) as work:
         run = site.client.run_task(programs.in_loop, str(path := tmp_path / "calls"))
         begun(path)
-        work.process.send_signal(signal.SIGSTOP)
+        signal_with_children(work.process.pid, signal.SIGSTOP)
         outlast(3)
         assert run.status() == "RUNNING"
-        work.process.send_signal(signal.SIGCONT)
+        signal_with_children(work.process.pid, signal.SIGCONT)
         release(path)
         assert (run.result(timeout=SECONDS), len(process_ids(path))) == ("done", 1)
 
@@ -79,20 +79,24 @@ def test_the_attempts_of_a_dead_process_end_at_once(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("lh_server")
 @pytest.mark.parametrize("options", [(), pytest.param(("--processes=1",), marks=pytest.mark.slow)], ids=str)
 def test_hung_calls_do_not_stop_a_task(tmp_path: Path, options: tuple[str, ...]) -> None:
-    """09/E-2840"""
+    """09/E-2840: a long attempt of another task neither delays the successor nor is cancelled."""
     source = program(tmp_path, STUCK_FUNCTION_SECONDS=0.5)
     with lh_work(tmp_path, source, "--concurrency=1", "--drain=0.1", *options) as work, Client() as client:
+        long = client.task(programs.in_loop, timeout=3600)(str(tmp_path / "long"))
+        begun(tmp_path / "long")
         assert client.task(programs.in_thread, timeout=2)(str(tmp_path / "hung")).wait(SECONDS) == "ERROR"
         release(path := tmp_path / "next")
         assert client.run_task(programs.in_thread, str(path)).result(timeout=SECONDS) == "done"
         work.wait_for("calls of in-thread hang")
+        release(tmp_path / "long")
+        assert long.result(timeout=SECONDS) == "done"
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("lh_server")
 def test_a_process_whose_event_loop_hangs_is_replaced(tmp_path: Path) -> None:
     """09/E-2840"""
-    with lh_work(tmp_path, program(tmp_path), "--processes=1"), Client() as client:
+    with lh_work(tmp_path, program(tmp_path)), Client() as client:
         assert client.task(programs.blocking, timeout=5)(str(path := tmp_path / "hung")).wait(SECONDS) == "ERROR"
         assert client.run_task(programs.process_id).result(timeout=3 * SECONDS) != begun(path)
 

@@ -267,7 +267,7 @@ def test_a_result_outlasts_an_outage(
 ) -> None:
     """03/E-1334: also that of an attempt without a heartbeat timeout."""
     monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_FAIL_RETRIES", 1)
-    monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_RETRIES_INTERVAL_SECONDS", 0.1)
+    monkeypatch.setattr(littlehorse.worker, "REPORT_TASK_RETRIES_INTERVAL_SECONDS", 0.05)
 
     async def scenario() -> None:
         job, loop = Job(), asyncio.get_running_loop()

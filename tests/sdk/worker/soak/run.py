@@ -36,6 +36,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.workflow import Workflow, WorkflowThread
+from tests.sdk.worker.runs import signal_with_children
 from tests.sdk.worker.soak import tasks
 from tests.sdk.worker.soak.records import read_calls, violations
 from tests.support.driver import LH, ROOT, ServerProcess, eventually
@@ -95,7 +96,10 @@ class WorkerProcess:
         eventually(lambda: "Working on" in self._log.read_text(), f"{self._log} says that it is ready", STUCK_SECONDS)
         assert self.process.poll() is None, f"the worker of {self._log} has ended with {self.process.returncode}"
         self._is_killed |= number == signal.SIGKILL
-        self.process.send_signal(number)
+        if number in (signal.SIGSTOP, signal.SIGCONT):
+            signal_with_children(self.process.pid, number)
+        else:
+            self.process.send_signal(number)
 
     def wait(self) -> None:
         """Waits for the end of a worker that has got a signal."""

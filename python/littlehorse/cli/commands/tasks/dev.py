@@ -17,7 +17,6 @@ from concurrent.futures import Future, InvalidStateError, wait
 from importlib import import_module
 from pathlib import Path
 
-from littlehorse.cli import tied_process
 from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES
 from littlehorse.cli.commands.tasks.supervisor import Supervisor
 from littlehorse.cli.display.output import CommandResult
@@ -39,6 +38,9 @@ _SERVER_OPTIONS = {
 _DASHBOARD = re.compile(r"The dashboard is at \S+")
 _DASHBOARD_SECONDS = 5.0
 """The server names the address of its dashboard within this time after it is ready, unless it has none."""
+_LAST_OUTPUT_SECONDS = 5.0
+"""How long to read the output of a server that has ended: its own children may keep the pipe open."""
+_PYTHON = (sys.executable, "-P", "-m")  # -P: a file in the working directory must not replace a module of `lh`
 _ROUTINE = re.compile(r"\bINFO\b")
 
 
@@ -70,14 +72,15 @@ def dev(arguments: argparse.Namespace) -> CommandResult:
     options = {flag: getattr(arguments, flag[2:].replace("-", "_")) for flag in _SERVER_OPTIONS}
     flags += [f"{flag}={value}" for flag, value in options.items() if value]
     # In a session of its own, the server does not get the terminal's Ctrl-C.
-    with tied_process.running(
-        ["server", "start", *flags],
-        stdin=subprocess.DEVNULL,
+    server = subprocess.Popen(
+        [*_PYTHON, "littlehorse.cli.tied_process", "server", "start", *flags],
+        stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         errors="replace",
         start_new_session=True,
-    ) as server:
+    )
+    try:
         output = server.stdout or ()
         address = _await_address(output)
         dashboard: Future[str] = Future()
@@ -87,7 +90,10 @@ def dev(arguments: argparse.Namespace) -> CommandResult:
         wait([dashboard], _DASHBOARD_SECONDS if has_dashboard else 0)
         exit_code = _work(arguments.source, address, server, "" if dashboard.cancel() else dashboard.result())
         has_failed = server.poll() is not None
-    log.join(tied_process.LAST_OUTPUT_SECONDS)
+    finally:
+        server.terminate()
+        server.wait()
+    log.join(_LAST_OUTPUT_SECONDS)
     if has_failed:
         raise CliError(f"The server has ended with exit code {server.returncode}.")
     return CommandResult({}, [], f"The server has stopped. Its runs are in {arguments.data_dir}.", exit_code)
@@ -124,10 +130,10 @@ def _work(source: str, address: str, server: subprocess.Popen[str], dashboard: s
     export = "" if address == DEFAULT_ADDRESS else f"In another terminal: export {API_HOST}={host} {API_PORT}={port}"
     environment |= {API_HOST: host, API_PORT: port, DEV_ADDRESSES: " | ".join(filter(None, [dashboard, export]))}
     command = ["work", "--deploy", "--reload", f"--config-file={os.devnull}", "--", source]
-    workers = Supervisor(source, command, environment)
+    workers = Supervisor([*_PYTHON, "littlehorse.cli.main", *command], environment, watched_source=source)
     threading.Thread(target=_end_after, args=(server, workers), name="server-end", daemon=True).start()
     # Between two restarts, the workers have no handlers of signals.
-    return 0 if workers.run() in (0, 128 + signal.SIGINT, 128 + signal.SIGTERM) else 1
+    return 0 if workers.run() in (0, -signal.SIGINT, -signal.SIGTERM) else 1
 
 
 def _end_after(server: subprocess.Popen[str], workers: Supervisor) -> None:

@@ -10,12 +10,12 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.admin.task_claims_pb2 import ClaimSettlement, SettleClaimsRequest, SettleClaimsResponse
-from littlehorse.worker.connection import describe
-from littlehorse.worker.session.claims import CALL_SECONDS, SETTLEMENTS_PER_CALL
 
 
 def report_death(config: LHConfig, workers: Sequence[int]) -> None:
     """Ends the attempts that were claimed under these numbers. If that fails, the heartbeat timeout ends them."""
+    from littlehorse.worker.session.claims import SETTLEMENTS_PER_CALL  # a supervisor rarely needs that package
+
     try:
         settlements = [
             ClaimSettlement(claim=claim, outcome=ClaimSettlement.DISCONNECTED, evidence=ClaimSettlement.EXIT)
@@ -25,7 +25,7 @@ def report_death(config: LHConfig, workers: Sequence[int]) -> None:
         for start in range(0, len(settlements), SETTLEMENTS_PER_CALL):
             _call(config, SettleClaimsRequest(settlements=settlements[start : start + SETTLEMENTS_PER_CALL]))
     except grpc.RpcError as error:
-        print(f"lh: The end of a worker process cannot be reported: {describe(error)}", file=sys.stderr, flush=True)
+        print(f"lh: The end of a worker process cannot be reported: {error.details()}", file=sys.stderr, flush=True)
 
 
 def may_have_attempts(config: LHConfig, workers: Sequence[int]) -> bool:
@@ -38,6 +38,8 @@ def may_have_attempts(config: LHConfig, workers: Sequence[int]) -> bool:
 
 
 def _call(config: LHConfig, request: SettleClaimsRequest) -> SettleClaimsResponse:
+    from littlehorse.worker.session.claims import CALL_SECONDS
+
     def call() -> SettleClaimsResponse:
         response: SettleClaimsResponse = rpc_on(config.channel(), "SettleClaims")(request, timeout=CALL_SECONDS)
         return response

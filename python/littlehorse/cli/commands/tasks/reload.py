@@ -1,26 +1,18 @@
-"""Restarts `lh work --reload` when the user's code changes.
-
-The process of the workers replaces itself; its parent in `supervisor.py` acts only if it ends. Windows cannot replace
-a process: there the first one stays, and starts all later ones.
-"""
+"""Notices when the user's code changes, for `lh work --reload`."""
 
 from __future__ import annotations
 
 import contextlib
 import importlib.util
 import inspect
-import logging
 import os
-import signal
 import site
-import subprocess
 import sys
 import sysconfig
-import threading
 import time
 import traceback
+from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn
 
 import littlehorse
 from littlehorse.cli.user_code import place_in_package
@@ -30,11 +22,8 @@ POLL_SECONDS = 0.3
 
 WAITING = "Waiting for a change. Press Ctrl-C to stop."
 
-SUPERVISED = "LH_RELOAD_SUPERVISED"
-"""Variable in the environment of a process that its parent starts again; on Windows, after `_RESTART_CODE`."""
 DEV_ADDRESSES = "LH_DEV_ADDRESSES"
 """Variable in the environment of the workers of `lh dev`. They print one line when they are ready, with this text."""
-_RESTART_CODE = 75
 
 _FileState = tuple[int, int]
 """Time of the last change in ns, which tools that copy or move files cannot preserve, and size."""
@@ -45,8 +34,7 @@ class Reloader:
 
     def __init__(self, source: str) -> None:
         self._started_ns = time.time_ns()
-        # The user's code may change both.
-        self._directory, self._environment = Path.cwd(), dict(os.environ)
+        self._directory = Path.cwd()  # the user's code may change it
         installed = [*site.getsitepackages(), site.getusersitepackages(), sysconfig.get_path("stdlib")]
         self._libraries = [Path(folder).resolve() for folder in (*installed, *littlehorse.__path__)]
         self._known_modules: set[str] = set()
@@ -72,15 +60,14 @@ class Reloader:
             self._add_file(getattr(error, "filename" if isinstance(error, SyntaxError) else "path", None))
             error = error.__cause__
 
-    def wait_for_change(self, ended: threading.Event) -> Path | None:
-        """Returns a file that was changed, added or removed; None as soon as `ended` is set."""
-        while not ended.wait(POLL_SECONDS):
-            if self._scan():
-                # Editors write a file in several steps, and tools write many files.
-                while not ended.wait(POLL_SECONDS) and self._scan():
-                    pass
-                return None if ended.is_set() else min(self._changed)
-        return None
+    def changed_file(self) -> Path | None:
+        """Returns a file that was changed, added or removed, once the changes have ceased: editors write in steps."""
+        return None if self._scan() else min(self._changed, default=None)
+
+    def wait_for_change(self, has_ended: Callable[[], bool] = bool) -> None:
+        """Returns when there is such a file, or when `has_ended` returns True."""
+        while not has_ended() and self.changed_file() is None:
+            time.sleep(POLL_SECONDS)
 
     def remove_compiled_code(self) -> None:
         """Removes that of changed files. Python takes it for current if the size and second of its source match."""
@@ -88,23 +75,6 @@ class Reloader:
         for path in self._changed:
             with contextlib.suppress(OSError):
                 os.unlink(importlib.util.cache_from_source(str(path)))
-
-    def restart(self) -> NoReturn:
-        """Replaces this process by a new one with the same command line."""
-        self.remove_compiled_code()
-        logging.shutdown()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os.chdir(self._directory)
-        command = [sys.executable, *sys.orig_argv[1:]]
-        if sys.platform != "win32":
-            os.execve(sys.executable, command, self._environment)
-        code = _RESTART_CODE
-        if SUPERVISED not in self._environment:
-            signal.signal(signal.SIGINT, lambda _number, _frame: None)  # the console sends Ctrl-C to the child as well
-            while code == _RESTART_CODE:
-                code = subprocess.call(command, env=self._environment | {SUPERVISED: "1"})
-        os._exit(code)  # like `execve`, it waits for no thread
 
     def _add_file(self, file: object) -> None:
         if not isinstance(file, str) or not file.endswith(".py"):

@@ -1,79 +1,60 @@
 """Decides when a process of `lh work` makes way for a new one: it is stuck, or has reached a limit (09/E-2840)."""
 
-from __future__ import annotations
-
 import asyncio
-import logging
-import mmap
 import os
 import sys
-from dataclasses import dataclass, field
-from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
 
-from littlehorse.connection.debugger import is_debugged
+from littlehorse.cli.commands.tasks.own_status import OwnStatus
+from littlehorse.connection.debugger import may_be_at_breakpoint
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
-
-if TYPE_CHECKING:
-    from littlehorse.cli.commands.tasks.probes import OwnStatus
-    from littlehorse.worker import Workers
+from littlehorse.worker import Workers
+from littlehorse.worker.calling.memory import resident_megabytes
 
 _CHECK_SECONDS = 0.25
-"""Interval at which a process compares itself with its limits."""
+"""Interval at which a process counts its tasks and its hung calls."""
 
-_SHORT_TASK_SECONDS = 5
-"""A single process takes no tasks while it retires, so it waits for a moment in which none is older than this."""
-
-
-@dataclass(frozen=True, slots=True)
-class Retirement:
-    """The limits of this process. Must be created before the user's code can change directory or environment."""
-
-    is_in_group: bool
-    tasks_max: int | None
-    megabytes_max: int | None
-    _directory: Path = field(default_factory=Path.cwd)
-    _environment: dict[str, str] = field(default_factory=lambda: dict(os.environ))
-
-    async def wait_until_due(self, workers: Workers) -> None:
-        """Returns when the process must be replaced, after saying why."""
-        while not (reason := self._reason(workers)):  # noqa: ASYNC110  # nothing announces that memory has grown
-            await asyncio.sleep(_CHECK_SECONDS)
-        print(f"lh: Worker process {os.getpid()} is being replaced, because {reason}.", file=sys.stderr, flush=True)
-
-    async def wait_until_dispensable(self, workers: Workers, status: OwnStatus) -> None:
-        """Returns when the process has a successor or is idle. Otherwise a long task would stop all other work."""
-        while status.awaits_successor() and workers._longest_attempt():  # noqa: ASYNC110
-            await asyncio.sleep(_CHECK_SECONDS)
-
-    def _reason(self, workers: Workers) -> str:
-        names = workers._clogged()
-        if names and not is_debugged() and (self.is_in_group or workers._longest_attempt() < _SHORT_TASK_SECONDS):
-            return f"calls of {', '.join(names)} hang after their timeouts"
-        if self.tasks_max is None and self.megabytes_max is None:
-            return ""
-        ended = {name: load.ended for name, load in workers.load().items()}
-        tasks = sum(count for name, count in ended.items() if not name.endswith(COMPUTING_TASK))
-        if self.tasks_max is not None and tasks >= self.tasks_max:
-            return f"it has executed {tasks:,} tasks"
-        # A program that is too large from its start would otherwise never work.
-        if self.megabytes_max is not None and any(ended.values()) and (used := _megabytes()) > self.megabytes_max:
-            return f"it uses {used:,} MB"
-        return ""
-
-    def restart(self) -> NoReturn:
-        """Replaces the program of a single process, which ends its threads and keeps its id."""
-        logging.shutdown()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os.chdir(self._directory)
-        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], self._environment)
+_MEMORY_CHECK_SECONDS = 0.02
+"""Interval at which it measures its memory. Short tasks can leak a lot between two checks."""
 
 
-def _megabytes() -> int:
-    """Returns the resident memory of this process; on macOS, its highest value so far."""
-    if sys.platform == "darwin":
-        import resource
+async def retire_when_due(
+    workers: Workers, status: OwnStatus, tasks_max: int | None, megabytes_max: int | None
+) -> None:
+    """Returns when the process has had to ask for a successor, and has finished its tasks."""
+    checks = [asyncio.create_task(_until_dispensable(workers, status, tasks_max))]
+    if megabytes_max is not None:
+        checks.append(asyncio.create_task(_until_too_large(workers, status, megabytes_max)))
+    try:
+        await next(asyncio.as_completed(checks))
+    finally:
+        for check in checks:
+            check.cancel()
+    await workers._retire()
 
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1_000_000
-    return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE // 1_000_000
+
+async def _until_dispensable(workers: Workers, status: OwnStatus, tasks_max: int | None) -> None:
+    """Waits for a reason to retire, and then for a successor. Otherwise a long task would stop all other work."""
+    while not status.facts.wants_successor:
+        await asyncio.sleep(_CHECK_SECONDS)
+        if (names := workers._clogged()) and not may_be_at_breakpoint():
+            _ask_for_successor(status, f"calls of {', '.join(names)} hang after their timeouts")
+        elif tasks_max is not None:
+            tasks = sum(load.ended for name, load in workers.load().items() if not name.endswith(COMPUTING_TASK))
+            if tasks >= tasks_max:
+                _ask_for_successor(status, f"it has executed {tasks:,} tasks")
+    while not status.is_replaced.is_set() and workers._has_open_attempts():  # noqa: ASYNC110
+        await asyncio.sleep(_CHECK_SECONDS)
+
+
+async def _until_too_large(workers: Workers, status: OwnStatus, megabytes_max: int) -> None:
+    """Waits for no successor, because the process would keep growing meanwhile (09/E-4622)."""
+    while True:
+        await asyncio.sleep(_MEMORY_CHECK_SECONDS)
+        # A program that is too large from its start would never work if it could retire before its first task.
+        if (used := resident_megabytes()) > megabytes_max and any(load.ended for load in workers.load().values()):
+            return _ask_for_successor(status, f"it uses {used:,} MB")
+
+
+def _ask_for_successor(status: OwnStatus, reason: str) -> None:
+    print(f"lh: Worker process {os.getpid()} is being replaced, because {reason}.", file=sys.stderr, flush=True)
+    status.update(wants_successor=True)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import atexit
 import contextlib
 import gc
 import logging
 import os
 import signal
 import sys
-import threading
 from collections.abc import Callable, Collection
 from pathlib import Path
 from types import ModuleType
@@ -28,14 +28,11 @@ from littlehorse.cli.commands.deploy import (
     task_function,
     workflows_in,
 )
-from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, SUPERVISED, WAITING, Reloader
-from littlehorse.cli.commands.tasks.retirement import Retirement
-from littlehorse.cli.commands.tasks.supervisor import (
-    SAME_SIGNAL_SECONDS,
-    Supervisor,
-    ignore_forwarded_interrupts,
-    stop_signals,
-)
+from littlehorse.cli.commands.tasks import signals
+from littlehorse.cli.commands.tasks.own_status import SUPERVISOR_PIPE, OwnStatus
+from littlehorse.cli.commands.tasks.probes import serving_probes
+from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, POLL_SECONDS, WAITING, Reloader
+from littlehorse.cli.commands.tasks.supervisor import Supervisor
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.parser import whole_number
@@ -47,7 +44,6 @@ from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.fallback.names import queue_title
 
 if TYPE_CHECKING:
-    from littlehorse.cli.commands.tasks.probes import OwnStatus
     from littlehorse.worker import Workers
 
 Functions = dict[str, Callable[..., Any]]
@@ -118,7 +114,7 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
         "--processes",
         type=_process_count,
         metavar="N",
-        help="run all functions in each of N worker processes, and replace one that dies or hangs; the limits of "
+        help="run all functions in each of N worker processes, and replace those that die; the limits of "
         "--concurrency apply to each process",
     )
     parser.add_argument("--max-tasks", type=_limit, metavar="N", help="replace a process after about N tasks")
@@ -137,58 +133,76 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
 
 def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Runs the workers until a signal ends them."""
-    from littlehorse.cli.commands.tasks.probes import URL_FILE, OwnStatus, serving_probes
-
-    url_file = os.environ.pop(URL_FILE, None)  # a task that starts `lh work` must not inherit it
-    if (arguments.processes or arguments.max_tasks or arguments.max_memory) and url_file is None:
-        sys.exit(_run_processes(connection, arguments))  # the processes have printed their results
-    if arguments.reload and SUPERVISED in os.environ:
-        ignore_forwarded_interrupts()
-    elif arguments.reload and _is_own_program() and sys.platform != "win32" and _exists(arguments.source):
-        sys.exit(Supervisor(arguments.source, sys.argv[1:], os.environ).run())  # the child has printed the result
-    with contextlib.ExitStack() as stack:
-        if arguments.output == "json":
-            stack.enter_context(output_to_stderr())
-        status = OwnStatus(url_file)
-        if url_file is not None:
-            status.url = stack.enter_context(serving_probes(("127.0.0.1", 0), status.read))
-        elif arguments.health is not None:
-            _announce_probes(stack.enter_context(serving_probes(arguments.health, status.read)))
-        reloader = Reloader(arguments.source) if arguments.reload else None
-        retirement = None
-        if status.is_in_group or (reloader is None and _is_own_program() and sys.platform != "win32"):
-            retirement = Retirement(status.is_in_group, arguments.max_tasks, arguments.max_memory)
-        must_restart = _work_once(connection, arguments, reloader, status, retirement)
-    if must_restart and (restarter := reloader or retirement) is not None:
-        restarter.restart()
+    descriptor = os.environ.pop(SUPERVISOR_PIPE, None)  # a task that starts `lh work` must not inherit it
+    if descriptor is not None:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C may come from both the terminal and the supervisor
+    elif _needs_supervisor(arguments):
+        sys.exit(_supervise(connection, arguments))  # the processes have printed their results
+    status = OwnStatus(descriptor)
+    reloader = Reloader(arguments.source) if arguments.reload else None
+    with (
+        output_to_stderr() if arguments.output == "json" else contextlib.nullcontext(),
+        serving_probes(None if status.is_supervised else arguments.health, lambda: [status.read()]),
+    ):
+        must_restart = _work_once(connection, arguments, reloader, status)
+    if must_restart and reloader is not None:
+        reloader.remove_compiled_code()
+        logging.shutdown()
+        sys.stdout.flush()
+        status.update(wants_successor=True)
+        status.is_replaced.wait()
+        os._exit(0)  # the threads of the old code must not keep their ports and files from the new code
+    if status.facts.wants_successor:
+        sys.exit(0)
     return CommandResult({}, [], "The workers have ended.")
 
 
-def _run_processes(connection: Connection, arguments: argparse.Namespace) -> int:
-    """Runs this command in several processes, and returns the exit code. Raises CliError."""
-    from littlehorse.cli.access.command_config import CommandConfig
-    from littlehorse.cli.commands.tasks.probes import serving_probes
-    from littlehorse.cli.commands.tasks.process_group import ProcessGroup
-
-    flag = "--processes" if arguments.processes else "--max-tasks" if arguments.max_tasks else "--max-memory"
+def _needs_supervisor(arguments: argparse.Namespace) -> bool:
+    """Returns False if the workers belong in this process: that of another program or a debugger. Raises CliError."""
+    if arguments.max_memory and sys.platform == "win32":
+        raise CliError("--max-memory needs Linux or macOS: use --max-tasks instead.")
+    if arguments.processes or arguments.max_tasks or arguments.max_memory:
+        flag = "--processes" if arguments.processes else "--max-tasks" if arguments.max_tasks else "--max-memory"
+        if arguments.reload:
+            raise CliError(f"{flag} is for production and --reload for development: use one of them.")
+        if not _is_own_program():
+            raise CliError(f"{flag} needs the program `lh`: start `lh work` several times instead.")
+        return True
     if arguments.reload:
-        raise CliError(f"{flag} is for production and --reload for development: use one of them.")
-    if sys.platform == "win32" or not _is_own_program():
-        raise CliError(f"{flag} needs the program `lh` on Linux or macOS: start `lh work` several times instead.")
-    group = ProcessGroup(arguments.processes or 1, sys.argv[1:], os.environ, CommandConfig(connection.settings))
-    with contextlib.ExitStack() as stack:
-        if arguments.health is not None:
-            _announce_probes(stack.enter_context(serving_probes(arguments.health, group.statuses)))
-        return group.run()
+        return _exists(arguments.source)
+    return _is_own_program() and not (is_debugged() or sys.gettrace() or sys.getprofile())
 
 
-def _announce_probes(url: str) -> None:
-    print(f"Probes and metrics are at {url}", file=sys.stderr, flush=True)
+def _supervise(connection: Connection, arguments: argparse.Namespace) -> int:
+    """Runs this command again in child processes, and returns the exit code. Raises CliError."""
+    from littlehorse.cli.access.command_config import CommandConfig
+
+    count = arguments.processes or (1 if arguments.max_tasks or arguments.max_memory else None)
+    # The whole command line keeps the options of Python and the set-up of `manage.py`, which may call `chdir`.
+    script = str(getattr(sys.modules["__main__"], "__file__", ""))
+    _, first, *others = sys.orig_argv
+    command = [sys.executable, script if script.endswith(os.sep + first) else first, *others]
+    source = arguments.source if arguments.reload else None
+    supervisor = Supervisor(command, _child_environment(), CommandConfig(connection.settings), count, source)
+    with serving_probes(arguments.health, supervisor.statuses):
+        code = supervisor.run()
+    if supervisor.ends_with_child and -code in signals.stop_signals():  # systemd takes that for a clean stop
+        signal.signal(-code, signal.SIG_DFL)
+        atexit.register(signal.raise_signal, -code)
+    return code if code >= 0 else 128 - code
+
+
+def _child_environment() -> dict[str, str]:
+    """Keeps `opentelemetry-instrument` in effect, whose `sitecustomize` takes its own folder out of PYTHONPATH."""
+    file = Path(getattr(sys.modules.get("sitecustomize"), "__file__", None) or "")
+    if "opentelemetry" not in file.parts:
+        return dict(os.environ)
+    return os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(file.parent), os.environ.get("PYTHONPATH")]))}
 
 
 def _is_own_program() -> bool:
     """Returns False in a program that calls `main`: it may have other arguments, its own set-up and further work."""
-    return Path(sys.argv[0]).name == "lh"
+    return any(map(Path(sys.argv[0]).match, ["lh", "lh.exe", "littlehorse/cli/main.py"]))
 
 
 def _relieve_garbage_collector() -> None:
@@ -199,11 +213,7 @@ def _relieve_garbage_collector() -> None:
 
 
 def _work_once(
-    connection: Connection,
-    arguments: argparse.Namespace,
-    reloader: Reloader | None,
-    status: OwnStatus,
-    retirement: Retirement | None,
+    connection: Connection, arguments: argparse.Namespace, reloader: Reloader | None, status: OwnStatus
 ) -> bool:
     """Runs the present code; returns whether the process must start again."""
     from littlehorse.durable.debugging import without_shortcuts_if
@@ -217,23 +227,23 @@ def _work_once(
             functions = _functions(module, arguments.source)
         if not functions and arguments.deploy and reloader is not None:
             print(f"{arguments.source} has no tasks, so it needs no workers.", WAITING, *_dev_addresses(), flush=True)
-            must_restart = reloader.wait_for_change(threading.Event()) is not None
         else:
             workers, names = _create_workers(connection, arguments, module, functions)
             greeting = f"Working on {names} for the server at {connection.settings.address}. Press Ctrl-C to stop."
             if DEV_ADDRESSES in os.environ:
                 greeting = " ".join([f"Working on {arguments.source} until you press Ctrl-C.", *_dev_addresses()])
-            if _is_own_program() or status.is_in_group:
+            if _is_own_program():
                 _relieve_garbage_collector()
-            must_restart = asyncio.run(_work_and_exit(workers, greeting, reloader, status, retirement))
+            workers._processes.megabytes_max = arguments.max_memory
+            return asyncio.run(_work_and_exit(workers, greeting, reloader, status, arguments))
     except CliError as error:
         if reloader is None or not _exists(arguments.source):
             raise
         lines = [*_dev_addresses(), f"lh: {one_line(str(error))}", *error.details, WAITING]
         print(*lines, sep="\n", file=sys.stderr, flush=True)
         reloader.add_files_of(error)
-        must_restart = reloader.wait_for_change(threading.Event()) is not None
-    return must_restart
+    reloader.wait_for_change()
+    return True
 
 
 def _dev_addresses() -> list[str]:
@@ -342,7 +352,7 @@ def _complete_logging() -> None:
 
 
 async def _work_and_exit(
-    workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, retirement: Retirement | None
+    workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, arguments: argparse.Namespace
 ) -> bool:
     """Does the same as `_work`, and limits the time that the process takes to exit afterwards."""
     import littlehorse.worker.settings as settings
@@ -354,14 +364,14 @@ async def _work_and_exit(
     undelivered_before = undelivered_counts.copy()
     code: int | None = 1 if reloader is None else None  # with --reload, an error does not end the command
     try:
-        must_restart = await _work(workers, greeting, reloader, status, retirement)
-        if (undelivered := undelivered_counts - undelivered_before) and not must_restart and reloader is None:
+        must_restart = await _work(workers, greeting, reloader, status, arguments)
+        if (undelivered := undelivered_counts - undelivered_before) and reloader is None:
             counts = ", ".join(f"{count} of {name}" for name, count in undelivered.items())
             raise CliError(f"No server has confirmed some results: {counts}. The log above names their runs.")
         code = None if must_restart else 0
         return must_restart
     finally:
-        if code is not None and (_is_own_program() or status.is_in_group):
+        if code is not None and _is_own_program():
             exit_soon(code)
 
 
@@ -386,81 +396,48 @@ async def _start(workers: Workers, stack: contextlib.AsyncExitStack, signalled: 
 
 
 async def _work(
-    workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, retirement: Retirement | None
+    workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, arguments: argparse.Namespace
 ) -> bool:
     """Runs the workers; returns whether the process must start again. Raises the error of one that can never work."""
+    from littlehorse.cli.commands.tasks.retirement import retire_when_due
     from littlehorse.exceptions import TaskSchemaMismatchException
     from littlehorse.worker.calling.task_threads import TaskThreads
 
     asyncio.get_running_loop().set_default_executor(TaskThreads(None))  # for `asyncio.to_thread`
-    is_signalled, has_ended = _handle_stop_signals(), threading.Event()
+    status.update(own_signals=[number for number in signals.program_signals() if number not in signals.stop_signals()])
+    is_signalled = signals.handle_stop_signals()
     ends: list[asyncio.Task[object]] = [asyncio.create_task(is_signalled.wait())]
     async with contextlib.AsyncExitStack() as stack:
         if not await _start(workers, stack, ends[0]):
             return False
         status.on_started(workers)
-        stack.callback(status.on_stopping)
+        stack.callback(status.update, is_stopping=True)
         if reloader is not None:
-            ends.append(asyncio.create_task(_wait_for_change(reloader, has_ended)))
+            ends.append(asyncio.create_task(_wait_for_change(reloader)))
         ready = asyncio.create_task(workers.ready())
         try:
             await asyncio.wait([ready, *ends], return_when=asyncio.FIRST_COMPLETED)
             if ready.done():
                 ready.result()
-                status.on_ready()
+                status.update(has_worked=True)
                 print(greeting, flush=True)
-                if retirement is not None:
-                    ends.append(asyncio.create_task(_retire_when_due(workers, retirement, status)))
-                    stack.callback(ends[-1].cancel)
+                if status.is_supervised:
+                    retirement = retire_when_due(workers, status, arguments.max_tasks, arguments.max_memory)
+                    ends.append(asyncio.create_task(retirement))
             done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
             done.pop().result()
         except TaskSchemaMismatchException as error:
             raise CliError(" ".join([f"{error}.", *getattr(error, "__notes__", ())])) from error
         finally:
-            ready.cancel()
-            has_ended.set()
-    return not is_signalled.is_set() and not status.is_in_group
+            for waiting in (ready, *ends):
+                waiting.cancel()
+    return not is_signalled.is_set() and reloader is not None
 
 
-async def _retire_when_due(workers: Workers, retirement: Retirement, status: OwnStatus) -> None:
-    await retirement.wait_until_due(workers)
-    status.on_retiring()
-    await retirement.wait_until_dispensable(workers, status)
-    status.on_stopping()
-    await workers._retire()
-
-
-async def _wait_for_change(reloader: Reloader, has_ended: threading.Event) -> None:
-    """Returns when a file has changed, or `has_ended` is set."""
-    path = await asyncio.to_thread(reloader.wait_for_change, has_ended)
-    if path is not None:
-        print(f"{path} has changed. Restarting after the current tasks.", flush=True)
-
-
-def _handle_stop_signals() -> asyncio.Event:
-    """Returns an event that the first signal to stop sets. A second signal ends the process."""
-    from littlehorse.worker.calling.forks import isolate_forks
-
-    numbers = stop_signals()
-    loop, is_signalled = asyncio.get_running_loop(), asyncio.Event()
-
-    def on_signal() -> None:
-        is_signalled.set()
-        loop.call_later(SAME_SIGNAL_SECONDS, restore_defaults)
-
-    def restore_defaults() -> None:
-        for number in numbers:
-            with contextlib.suppress(NotImplementedError):
-                loop.remove_signal_handler(number)
-            signal.signal(number, signal.SIG_DFL)  # a KeyboardInterrupt would still wait for the threads of tasks
-
-    for number in numbers:
-        try:
-            loop.add_signal_handler(number, on_signal)
-        except NotImplementedError:  # an event loop without signal support, as on Windows
-            signal.signal(number, lambda _number, _frame: loop.call_soon_threadsafe(on_signal))
-    isolate_forks(always=True, handled=numbers)
-    return is_signalled
+async def _wait_for_change(reloader: Reloader) -> None:
+    while (path := await asyncio.to_thread(reloader.changed_file)) is None:  # noqa: ASYNC110
+        await asyncio.sleep(POLL_SECONDS)
+    print(f"{path} has changed. Restarting after the current tasks.", flush=True)
 
 
 def _functions(module: ModuleType, source: str) -> Functions:

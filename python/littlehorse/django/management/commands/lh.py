@@ -30,7 +30,7 @@ class Command(BaseCommand):
         parser.add_argument("words", nargs=argparse.REMAINDER, help="the command, without the name of a file")
 
     def run_from_argv(self, argv: Sequence[str]) -> None:
-        """Runs `lh` as the program of this process, which may then restart itself and limit its time to exit."""
+        """Runs `lh` as the program of this process, which may then start its own command line as a child."""
         words = _without_options_of_django(argv[2:])
         _export_settings()
         sys.argv = ["lh", *_for_project(words)]
