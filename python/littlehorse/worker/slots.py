@@ -25,6 +25,9 @@ from littlehorse.worker.session.total_limit import TotalLimit
 _UNCONFIRMED_CHECKS_MAX = 2
 """Number of checks after which a server that has not confirmed the withdrawal of polls counts as frozen."""
 
+_POLLED_SERVERS_MIN = 4
+"""Number of servers with polls from which idle polls stay where they are: more than a shard can lose at a time."""
+
 
 class PollStream(ABC):
     """An open stream of polls to one server.
@@ -176,10 +179,14 @@ class Slots:
         self.release(0)
 
     def _move_idle_polls(self) -> None:
-        """Moves polls on while some server has none, because the server that has them may be frozen or cut off."""
+        """Moves polls on while few servers have any, because those servers may be frozen or cut off.
+
+        Moving has a price: leaders look for polls where they have found some before.
+        """
         self._timer = None
         in_session = [stream for stream in self._streams if stream.is_in_session]
-        is_short = not all(stream.pending for stream in in_session)
+        polled_servers = sum(bool(stream.pending) for stream in in_session)
+        is_short = polled_servers < min(len(in_session), _POLLED_SERVERS_MIN)
         for stream in in_session:
             if stream.is_withdrawn:
                 stream.unconfirmed_checks += 1

@@ -84,6 +84,16 @@ async def test_a_server_without_sessions_has_slots_of_its_own() -> None:
     assert polls(streams) == [1, 1, 1]
 
 
+async def test_idle_polls_stay_if_many_servers_have_some(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("littlehorse.worker.settings.FAILOVER_SECONDS", 0.01)
+    of_many_slots = connect(Slots(8), 12)
+    of_one_slot = connect(Slots(1), 12)
+    async with asyncio.timeout(SECONDS):
+        while not any(stream.is_aborted for stream in of_one_slot):
+            await asyncio.sleep(0.01)
+    assert not any(stream.is_withdrawn for stream in of_many_slots)
+
+
 async def test_a_single_slot_leaves_a_frozen_server(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("littlehorse.worker.FAILOVER_SECONDS", 0.001)
     slots = Slots(1)
