@@ -2,6 +2,7 @@
 # Checks for Python 3.11 to 3.14 (with venv), Rust (rust-version in Cargo.toml) and a C compiler: all that the build needs.
 # Usage: tools/prerequisites.sh [python]   prints the path of the Python, or a list of what is missing and exits with 1.
 # Python candidates, in this order: the argument, $PYTHON, python3, python3.14 ... python3.11.
+# Unless a Python is named, an optimised build of the same minor version is preferred, wherever it is on the PATH.
 missing=""
 say() { missing="$missing
   - $1"; }
@@ -17,6 +18,19 @@ if [ -z "$python" ]; then
   say "Python 3.11 to 3.14 (found: $found). Install it, or name one: make PYTHON=/path/to/python3.11"
 elif ! "$python" -c 'import ensurepip, venv' >/dev/null 2>&1; then
   say "the venv module of $python (on Debian and Ubuntu: apt-get install python3-venv)"
+fi
+
+# pyenv compiles Python without profile-guided optimisation, so the tests take a quarter longer with it. Distributions
+# optimise theirs, although Debian's does not record that.
+optimised='import ensurepip, sys, sysconfig, venv
+sys.exit(sys.base_prefix != "/usr" and "--enable-optimizations" not in str(sysconfig.get_config_var("CONFIG_ARGS")))'
+if [ -n "$python" ] && [ -z "$1$PYTHON" ] && ! "$python" -c "$optimised" >/dev/null 2>&1; then
+  name=$("$python" -c 'import sys; print(f"python3.{sys.version_info.minor}")')
+  IFS=:
+  for folder in $PATH; do
+    if "$folder/$name" -c "$optimised" >/dev/null 2>&1; then python=$folder/$name; break; fi
+  done
+  unset IFS
 fi
 
 rust=$(awk -F '"' '/^rust-version/ { print $2 }' "$(dirname "$0")/../Cargo.toml")

@@ -61,3 +61,21 @@ def test_a_machine_that_has_everything(repository: Path, tools: Path) -> None:
     pretend(tools, "cc", "")
     done = check(repository, tools, PYTHON=sys.executable)
     assert (done.returncode, done.stdout.strip(), done.stderr) == (0, sys.executable, "")
+
+
+def test_an_optimised_python_is_preferred_unless_another_is_named(repository: Path, tools: Path) -> None:
+    """It must have the same minor version as the first Python on the PATH."""
+    pretend(tools, "rustc", "rustc 1.99.0 (17067e9ac 2027-01-01)")
+    pretend(tools, "cargo", "cargo 2.0.0 (17067e9ac 2030-05-09)")
+    pretend(tools, "cc", "")
+    pretend(tools, "python3", "python3.12")
+    with (tools / "python3").open("a") as script:
+        script.write('case "$2" in *enable-optimizations*) exit 1; esac\n')
+    later = tools / "later folder"
+    later.mkdir()
+    path = f"{tools}:{later}"
+    pretend(later, "python3.13", "")
+    assert check(repository, tools, PATH=path).stdout == "python3\n"
+    pretend(later, "python3.12", "")
+    assert check(repository, tools, PATH=path).stdout == f"{later}/python3.12\n"
+    assert check(repository, tools, PATH=path, PYTHON="python3").stdout == "python3\n"

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ast
-import importlib.util
 import json
 import re
+import shutil
+import subprocess
+import sys
 import unittest
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -81,10 +83,14 @@ class Adapted(NamedTuple):
 
 
 def folder() -> Path | None:
-    """Returns the package `test` if it has these tests."""
-    found = importlib.util.find_spec("test")
-    path = Path(found.origin).parent if found and found.origin else None
-    return path if path and (path / f"{FILES[0]}.py").exists() else None
+    """Returns the package `test` with these tests. Distributions omit them, but another build may have them."""
+    same_version = shutil.which(f"python3.{sys.version_info.minor}")
+    for python in filter(None, (sys.executable, same_version)):
+        command = [python, "-c", "import sysconfig; print(sysconfig.get_path('stdlib'))"]
+        path = Path(subprocess.run(command, capture_output=True, text=True).stdout.strip(), "test")
+        if (path / f"{FILES[0]}.py").exists():
+            return path
+    return None
 
 
 def _members(cls: ast.ClassDef, classes: dict[str, ast.ClassDef]) -> list[ast.stmt]:

@@ -44,9 +44,11 @@ def exclusion(test: Adapted) -> str | None:
 @pytest.mark.timeout(600)
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("file", cpython_tests.FILES)
-def test_the_tests_of_cpython_pass(file: str) -> None:
+def test_the_tests_of_cpython_pass(file: str, monkeypatch: pytest.MonkeyPatch) -> None:
     if (folder := cpython_tests.folder()) is None:
         pytest.skip("this Python was installed without its own tests")
+    package = pytest.importorskip("test", reason="this Python was installed without its own tests")
+    monkeypatch.setattr(package, "__path__", [*package.__path__, str(folder)])  # the files import each other
     tests = list(cpython_tests.adapted(folder / f"{file}.py"))
     applicable, failures = [each for each in tests if exclusion(each) is None], []
     for each in applicable:
