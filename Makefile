@@ -1,7 +1,7 @@
 # All tasks of this repository; `make` alone lists the main ones. Stamp files in .venv/ make repeated calls fast.
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-python-slow test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
+.PHONY: help help-all build release release-pgo wheel wheel-plain run check test test-all test-rest ready check-rust check-peers check-python downloads test-rust test-python test-wire test-durable test-sdk test-cli test-web test-server test-rust-slow test-bench advisories test-wheel test-packaging test-versions verify verify-macos image-test fix bench bench-goals bench-suites load load-web fuzz fuzz-edge sim sim-mutants control-seeds placement-seeds durable-seeds call-seeds repair-seeds edit-seeds kill-walk kill-soak limit-soak worker-soak ledger-soak cluster-soak cluster-flood growth-soak nemesis-soak backups docs pin status clean
 
 # Python stores its compiled code even if the environment disables that. Otherwise each test server compiles all of it.
 unexport PYTHONDONTWRITEBYTECODE
@@ -12,6 +12,7 @@ VENV := .venv
 WIRE := .venv-wire
 LOCUST := .venv-locust
 DOCS := $(VENV)/docs
+AUDIT := $(VENV)/audit
 STAMPS := $(VENV)/stamps
 WEB := python/littlehorse/web/dashboard/web
 PROVIDER := tests/support/openid_provider
@@ -19,7 +20,7 @@ PY := $(VENV)/bin/python
 PROTOS := $(wildcard proto/littlehorse/*.proto proto/admin/*.proto proto/internal/*.proto)
 RUST := $(shell find rust -name '*.rs' -o -name 'Cargo.toml' -o -name 'protoc.sh')
 # How the extension is built. `quick` is cargo's profile `dev`, which the Rust tests share: it compiles in minutes and keeps
-# all assertions. `release` optimises the whole program as one unit, which takes several minutes more.
+# all assertions. `release` is optimised like an installation from source, which takes several minutes more.
 EXTENSION ?= quick
 # tokio/test-util is the feature set of the Rust tests, so that tokio's dependents are compiled once. extension-module keeps
 # maturin's build of pyo3 (for Python only) apart from the other one; otherwise they would replace each other in every build.
@@ -32,7 +33,7 @@ PROFILE := $(CURDIR)/target/pgo/server.profdata
 BY_PROFILE = CARGO_TARGET_DIR="$(CURDIR)/target/pgo" CARGO_BUILD_TARGET="$$(rustc --print host-tuple)" RUSTFLAGS="-Cprofile-use=$(PROFILE)"
 WHEEL = $(PY) -m pip wheel --disable-pip-version-check --no-deps
 # maturin checks which libraries the extension needs, and tags the wheel with the oldest systems that have them.
-PORTABLE = MATURIN_PEP517_ARGS="--compatibility pypi $$MATURIN_PEP517_ARGS"
+PORTABLE = MATURIN_PEP517_ARGS="--profile wheel --compatibility pypi $$MATURIN_PEP517_ARGS"
 # The Python tests of `make check`.
 QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/durable/language \
 	tests/sdk/values tests/sdk/workflow tests/shard tests/story tests/wire/calls tests/wire/runs
@@ -47,6 +48,16 @@ PYTHON_TESTS := tests $(addprefix --ignore ,$(OTHER_TIERS))
 # Parts of the names of the Rust tests that only `make test-all` runs. Python tests have the mark `slow` instead.
 SLOW_RUST := planted_ no_seed_with_moving limits_hold_for_random changed_limits_count_random a_visible_run_stays \
 	no_seed_finds_a_violation
+# Parts of the names of the Rust tests that search through seeds. Python tests have the mark `costly` instead.
+COSTLY_RUST := no_seed_ a_missing_repair random_inputs_hold control:: properties::
+# COSTLY=1 adds the costly tests to `make test` and its parts. Continuous integration and `make test-all` set it.
+UNLESS_COSTLY = $(if $(COSTLY),, and not costly)
+SKIPPED_RUST = $(SLOW_RUST) $(if $(COSTLY),,$(COSTLY_RUST))
+# The parts of `make test-all`. It remembers each part that has passed, so none should be long.
+MAIN_PARTS := test-durable test-sdk test-cli test-web test-server test-wire
+SLOW_PARTS := $(addprefix test-slow-,durable sdk cli web server faults cluster)
+REST_PARTS := 'test-rust-slow&' $(SLOW_PARTS) check-peers docs test-packaging
+.PHONY: $(SLOW_PARTS)
 # Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
 # Duration of `make load`, and other options of its driver.
@@ -73,10 +84,10 @@ help-all: ## list all targets: also benchmarks, fault tests and fuzzing
 ##@ Build and run
 build: $(STAMPS)/$(EXTENSION) ## build everything, quickly; leaves .venv/bin/lh
 
-release: $(STAMPS)/release ## build everything fully optimised, for real loads and measurements
+release: $(STAMPS)/release ## build everything optimised, for real loads and measurements
 
-release-pgo: $(PROFILE) ## the same, optimised by a profile as well: a tenth faster, but it builds everything twice
-	@$(BY_PROFILE) $(DEVELOP) --release
+release-pgo: $(PROFILE) ## the same, optimised like `make wheel`: faster, but it builds everything twice, mostly on one core
+	@$(BY_PROFILE) $(DEVELOP) --profile wheel
 	@$(PY) -m tools.pgo $(PROFILE) python/littlehorse/_core.abi3.so
 	@touch $(STAMPS)/quick $(STAMPS)/release
 
@@ -98,13 +109,15 @@ run: build ## run the quickstart process on its own server, step by step
 check: ## lints, types and the quick tests: for every change
 	@MAKE="$(MAKE)" tools/parts.sh ready 'check-python&' verify check-rust
 
-test: ## test every part (machine, server, SDK, the published clients), and show how long each part took
+test: ## all cheap tests, and one whole journey through each feature; COSTLY=1 adds the other main cases
 	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' test-python test-wire
 
-test-all: verify test test-rest ## all checks and tests
+test-all: export COSTLY = 1
+test-all: ready ## all checks and tests; continues after a failure, and the next call resumes if the source is unchanged
+	@MAKE="$(MAKE)" tools/parts.sh --resume $(STAMPS)/passed verify 'test-rust&' $(MAIN_PARTS) $(REST_PARTS)
 
-test-rest: ## what `make test` leaves out: soaks, the kill walk, long browser tests, upgrades, packages, other versions
-	@MAKE="$(MAKE)" tools/parts.sh ready 'test-python-slow&' test-rust-slow check-peers docs test-packaging test-versions
+test-rest: ready ## the slow half of `make test-all`: soaks, the kill walk, long browser tests, upgrades and packages
+	@MAKE="$(MAKE)" tools/parts.sh --resume $(STAMPS)/passed $(REST_PARTS)
 
 verify: build ## check style, types, lints and layout; never writes
 	$(VENV)/bin/ruff check .
@@ -115,6 +128,9 @@ verify: build ## check style, types, lints and layout; never writes
 	$(if $(findstring clippy,$(RUSTC_WORKSPACE_WRAPPER)),,cargo clippy --locked --workspace --all-targets -- -D warnings)
 	$(PY) -m pytest tests/tidy -q
 	$(PY) tools/advisories.py
+
+advisories: $(AUDIT)/stamp ## compare the locked packages with published advisories; needs cargo-audit, from .ci/install
+	PATH="$(CURDIR)/$(AUDIT)/bin:$$PATH" $(PY) tools/advisories.py --strict
 
 # The two crates with C code would need a compiler for macOS. A check links nothing, so their build scripts are left out.
 verify-macos: $(STAMPS)/requirements ## type-check the Rust code for macOS; needs `rustup target add aarch64-apple-darwin`
@@ -132,28 +148,28 @@ fix: build ## format code and fix simple problems automatically
 
 ##@ Test one part of `make test`
 test-durable: ready ## Python workflows, agents and the data of earlier releases
-	$(PY) -m pytest $(DURABLE_TESTS) -m "not slow" $(TOGETHER)
+	$(PY) -m pytest $(DURABLE_TESTS) -m "not slow$(UNLESS_COSTLY)" $(TOGETHER)
 
 test-sdk: ready ## clients, workers, the workflow builder and the test fixtures
-	$(PY) -m pytest $(SDK_TESTS) -m "not slow" $(TOGETHER)
+	$(PY) -m pytest $(SDK_TESTS) -m "not slow$(UNLESS_COSTLY)" $(TOGETHER)
 
 test-cli: ready ## `lh`, the assistant tools and the commands in the manual
-	$(PY) -m pytest $(CLI_TESTS) -m "not slow" $(TOGETHER)
+	$(PY) -m pytest $(CLI_TESTS) -m "not slow$(UNLESS_COSTLY)" $(TOGETHER)
 
 test-web: ready ## the dashboard, also in Chromium, the HTTP API and logins
-	$(PY) -m pytest $(WEB_TESTS) -m "not slow" $(TOGETHER)
+	$(PY) -m pytest $(WEB_TESTS) -m "not slow$(UNLESS_COSTLY)" $(TOGETHER)
 
 test-server: ready ## the server, clusters, faults, security, and all other Python tests
-	$(PY) -m pytest $(SERVER_TESTS) -m "not slow" $(TOGETHER)
+	$(PY) -m pytest $(SERVER_TESTS) -m "not slow$(UNLESS_COSTLY)" $(TOGETHER)
 
 # lh_proto is generated and has no tests. `make test-rest` looks for tests in the documentation.
 test-rust: build ## the machine, the engine and the simulator
 	@echo "== Rust tests"
-	cargo test --locked --workspace --exclude lh_proto --quiet --tests --examples -- $(SLOW_RUST:%=--skip %)
+	cargo test --locked --workspace --exclude lh_proto --quiet --tests --examples -- $(SKIPPED_RUST:%=--skip %)
 
 test-wire: build $(WIRE)/stamp ## the published Python client against this server
 	@echo "== The published client against this server"
-	$(WIRE)/bin/python -m pytest tests/wire -m "not once" $(TOGETHER)
+	$(WIRE)/bin/python -m pytest tests/wire -m "not once$(UNLESS_COSTLY)" $(TOGETHER)
 
 ##@ Measure
 # `make build` builds another revision in a worktree of its own.
@@ -281,13 +297,21 @@ test-rust-slow: build
 
 test-python: $(STAMPS)/collected
 	@echo "== Python tests, our own SDK"
-	$(PY) -m pytest $(PYTHON_TESTS) -m "not slow" $(TOGETHER)
+	$(PY) -m pytest $(PYTHON_TESTS) -m "not slow$(UNLESS_COSTLY)" $(TOGETHER)
 
+test-slow-durable: FOLDERS = $(DURABLE_TESTS)
+test-slow-sdk: FOLDERS = $(SDK_TESTS)
+test-slow-cli: FOLDERS = $(CLI_TESTS)
+test-slow-web: FOLDERS = $(WEB_TESTS)
+test-slow-server: FOLDERS = $(SERVER_TESTS) $(addprefix --ignore tests/,faults cluster bench)
+test-slow-faults: FOLDERS = tests/faults
+test-slow-cluster: FOLDERS = tests/cluster
+test-bench: FOLDERS = tests/bench
 # Fewer at a time: unlike the others, these tests keep the processors busy.
-test-python-slow: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
-test-python-slow: ready
-	@echo "== Slow Python tests"
-	$(PY) -m pytest $(PYTHON_TESTS) -m slow $(TOGETHER)
+$(SLOW_PARTS) test-bench: TOGETHER = -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1) --dist worksteal
+$(SLOW_PARTS) test-bench: ready
+	@echo "== Slow Python tests: $@"
+	$(PY) -m pytest $(FOLDERS) -m slow $(TOGETHER)
 
 test-wheel: build
 	@echo "== The README's first commands with an installed wheel"
@@ -332,7 +356,7 @@ $(STAMPS)/quick: $(RUST) Cargo.toml Cargo.lock pyproject.toml $(STAMPS)/model
 	@touch $@
 
 $(STAMPS)/release: $(RUST) Cargo.toml Cargo.lock pyproject.toml $(STAMPS)/model
-	@echo "== [4/4] Rust extension, fully optimised: the last crate, lh_python, prints nothing for minutes"
+	@echo "== [4/4] Rust extension, optimised: the last crates print nothing for minutes"
 	@$(DEVELOP) --release
 	@touch $(STAMPS)/quick $@
 
@@ -364,7 +388,7 @@ $(WIRE)/stamp: requirements/wire.txt | $(STAMPS)/prerequisites
 
 # Runs after `build`, because both install into the same environment.
 $(STAMPS)/browser: requirements/browser.txt $(STAMPS)/requirements | $(STAMPS)/$(EXTENSION)
-	@if { command -v chromium-headless-shell || command -v chromium || command -v chromium-browser; } >/dev/null; then \
+	@if tools/chromium.sh >/dev/null; then \
 		$(PY) -m pip install --quiet --disable-pip-version-check --no-compile -r requirements/browser.txt && touch $@; fi
 
 # In a new clone, one process compiles the tests and their imports, instead of each test process at the same time.
@@ -398,6 +422,12 @@ $(LOCUST)/stamp: loadtest/requirements.txt | $(STAMPS)/prerequisites
 	@echo "== Locust, in $(LOCUST)"
 	@test -x $(LOCUST)/bin/python || $(PY) -m venv $(LOCUST)
 	@$(LOCUST)/bin/python -m pip install --quiet --disable-pip-version-check -r loadtest/requirements.txt
+	@touch $@
+
+$(AUDIT)/stamp: | $(STAMPS)/prerequisites
+	@echo "== pip-audit, in $(AUDIT)"
+	@test -x $(AUDIT)/bin/python || $(PY) -m venv $(AUDIT)
+	@$(AUDIT)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile 'pip-audit>=2.10,<3'
 	@touch $@
 
 $(DOCS)/stamp: requirements/docs.txt | $(STAMPS)/prerequisites

@@ -1,8 +1,8 @@
 """PEP 517 backend: builds the package without the server, a wheel for every system that needs no compiler.
 
-The wheel has the name of the whole package, and its version with the label `+sdk`. So an installer replaces one by the
-other, and two packages never share the folder `littlehorse`. The build runs on Windows too, and leaves the checkout
-unchanged.
+The wheel has the name of the whole package, and its version with the label `+sdk` instead of `+server`. So an
+installer replaces one by the other, and two packages never share the folder `littlehorse`. The build runs on Windows
+too, and leaves the checkout unchanged.
 """
 
 import base64
@@ -45,7 +45,7 @@ def build_sdist(sdist_directory: str, config_settings: Settings = None) -> str:
 def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
     """Builds the wheel; returns its file name."""
     project, sdk = _read(ROOT)["project"], _read(HERE)["tool"]["sdk"]
-    version = f"{project['version']}+sdk"
+    version = f"{project['version'].removesuffix('+server')}+sdk"
     stem = f"{project['name'].replace('-', '_')}-{version}"
     files = _modules(sdk["omitted-folders"])
     # Installers cache a wheel for all Pythons that its tag allows, but older ones may have older runtimes.

@@ -1,7 +1,7 @@
 """Searches for published advisories about the packages in the lock files, for `make verify`.
 
 Fails for each finding without a reason in advisories.toml. If a tool or the network is missing, it prints one line and
-does not fail.
+does not fail, except with `--strict`, as in `make advisories`.
 """
 
 import json
@@ -67,8 +67,8 @@ def run_tool(command: list[str]) -> Report:
     return report
 
 
-def main() -> int:
-    """Prints findings and failed queries. Returns 1 if a finding has no reason."""
+def main(is_strict: bool) -> int:
+    """Prints findings and failed queries. Returns 1 if a finding has no reason, or a strict query fails."""
     reasons = tomllib.loads(REASONS.read_text())
     python = sorted([*ROOT.glob("requirements/*.txt"), ROOT / "loadtest" / "requirements.txt"])
     flags = ["--format", "json", "--desc", "off", "--progress-spinner", "off", "--no-deps", "--disable-pip"]
@@ -83,6 +83,7 @@ def main() -> int:
             findings = dict.fromkeys(read([run_tool(command) for command in commands]))
         except QueryFailed as reason:
             print(f"{name}: not compared with published advisories by `{tool}`: {reason}")
+            failed |= is_strict
             continue
         for finding in findings:
             if not any(reasons.get(id, {}).get("reason", "").strip() for id in finding.ids):
@@ -93,4 +94,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(is_strict="--strict" in sys.argv))

@@ -94,11 +94,11 @@ def _build(counters: Path, host: str, target: Path) -> Path:
     flags = [f"-Cprofile-generate={counters}", "-Cllvm-args=-enable-name-compression=false"]
     environment = os.environ | {"CARGO_TARGET_DIR": str(target), "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(flags)}
     # With --target, the flags do not apply to build scripts and macros.
-    command = ["cargo", "build", "--locked", "--release", "--target", host]
+    command = ["cargo", "build", "--locked", "--profile", "wheel", "--target", host]
     command += ["--package", "lh_python", "--features", "extension-module"]
     if subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode:
         raise PgoError("the extension with counters was not built")
-    return target / host / "release" / ("lib_core.dylib" if sys.platform == "darwin" else "lib_core.so")
+    return target / host / "wheel" / ("lib_core.dylib" if sys.platform == "darwin" else "lib_core.so")
 
 
 def _install(library: Path, site: Path) -> Path:

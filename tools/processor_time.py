@@ -18,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 from collections import defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 
 RECORDS_VARIABLE = "LH_TEST_TIMES"
@@ -80,21 +81,27 @@ def _run_rust_test(command: list[str]) -> int:
     return code
 
 
+def read_records(folder: Path) -> Iterator[tuple[float, float, str]]:
+    """Yields the seconds of a test's process, the seconds of its children, and its name."""
+    for records in folder.iterdir():
+        for line in records.read_text("utf-8").splitlines():
+            own, children, test = line.split("\t")
+            yield float(own), float(children), test
+
+
 def _report(folder: Path, *, by_test: bool, rows: int) -> None:
     """Prints the most expensive files and folders, and the total."""
     by_name: defaultdict[str, float] = defaultdict(float)
     by_folder: defaultdict[str, float] = defaultdict(float)
     in_children: defaultdict[str, float] = defaultdict(float)
-    for records in folder.iterdir():
-        for line in records.read_text("utf-8").splitlines():
-            own, children, test = line.split("\t")
-            file = test.partition("::")[0]
-            name = test if by_test else file
-            top_folder = "/".join(file.split("/")[:2])
-            by_name[name] += float(own) + float(children)
-            by_folder[top_folder] += float(own) + float(children)
-            for key in {name, top_folder}:
-                in_children[key] += float(children)
+    for own, children, test in read_records(folder):
+        file = test.partition("::")[0]
+        name = test if by_test else file
+        top_folder = "/".join(file.split("/")[:2])
+        by_name[name] += own + children
+        by_folder[top_folder] += own + children
+        for key in {name, top_folder}:
+            in_children[key] += children
     for seconds_by_name in (by_name, by_folder):
         print("\n seconds  in child processes")
         for name, seconds in sorted(seconds_by_name.items(), key=lambda row: -row[1])[:rows]:

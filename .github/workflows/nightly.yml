@@ -1,10 +1,13 @@
-# Runs the tests that are too long for each change: soaks, upgrades, packages and other versions of Python.
+# Runs the tests that are too long for each change: soaks, upgrades, packages, benchmarks and other versions of Python.
+# Also looks for new advisories about the locked packages.
 name: Nightly
 
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  # A release waits for these jobs too.
+  workflow_call:
 
 permissions:
   contents: read
@@ -14,7 +17,11 @@ env:
   RUSTUP_TOOLCHAIN: "1.95"
 
 jobs:
-  rest:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [rest, test-bench, test-versions, advisories]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -23,4 +30,4 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: .ci/run rest
+      - run: .ci/run ${{ matrix.part }}

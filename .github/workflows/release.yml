@@ -15,6 +15,9 @@ env:
   RUSTUP_TOOLCHAIN: "1.95"
 
 jobs:
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   source:
     name: sdist and SDK
     runs-on: ubuntu-24.04
@@ -31,7 +34,7 @@ jobs:
       - run: python -m pip wheel --no-deps --wheel-dir dist ./sdk
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
-        run: test -f "dist/littlehorse_engine-${GITHUB_REF_NAME#v}.tar.gz"
+        run: test -f "dist/littlehorse_engine-${GITHUB_REF_NAME#v}+server.tar.gz"
       - name: Check that `make pin` has recorded this version
         if: github.ref_type == 'tag'
         run: |
@@ -106,7 +109,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [source, wheel, image]
+    needs: [nightly, source, wheel, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

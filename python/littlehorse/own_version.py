@@ -20,7 +20,7 @@ def own_version() -> str:
     from importlib.metadata import PackageNotFoundError, version  # slow to import
 
     try:
-        return version(DISTRIBUTION)
+        return version(DISTRIBUTION).removesuffix("+server")  # only installers need this label
     except PackageNotFoundError:
         return "not installed"
 

@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
-import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
 import pytest
 
-# The headless shell is the same engine without the browser's own window, and needs a third of the processor time.
-PATH = next(filter(None, map(shutil.which, ("chromium-headless-shell", "chromium", "chromium-browser"))), "")
+from tests.support.driver import ROOT
+
+PATH = subprocess.run([ROOT / "tools/chromium.sh"], stdout=subprocess.PIPE, text=True).stdout.strip()
 # No host name is resolved, so that only the server under test is reachable.
 _RESOLVER_RULES = "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 

@@ -28,12 +28,12 @@ def test_the_commands_for_a_clone(repository: Path, tmp_path: Path) -> None:
     assert targets == ["run", "test", "docs"]
     makefile = (repository / "Makefile").read_text()
     assert re.search(r"^run: .*\n\t@\$\(PY\) examples/quickstart/run.py\n\n", makefile, re.MULTILINE)
-    assert re.search(r"^test-rest: .*\n\t.* docs\b", makefile, re.MULTILINE)
+    assert re.search(r"^REST_PARTS := .* docs\b", makefile, re.MULTILINE)
     assert re.findall(r"parts=\(.*\b(test|test-rest)[ )]", (repository / ".ci/run").read_text()) == [
         "test",
         "test-rest",
     ]
-    assert "run: .ci/run rest" in (repository / ".github/workflows/nightly.yml").read_text()
+    assert "part: [rest, " in (repository / ".github/workflows/nightly.yml").read_text()
 
     folder = tmp_path / "examples/quickstart"
     shutil.copytree(repository / "examples/quickstart", folder, ignore=shutil.ignore_patterns("data"))

@@ -14,7 +14,7 @@ from zipfile import ZipFile
 import pytest
 
 from tests.docs.readme import following_readme
-from tests.packaging.environment import Environment, read_line
+from tests.packaging.environment import Environment, checked, read_line
 
 # Installs all dependencies, and compiles what differs from the last `make build`.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -101,6 +101,14 @@ def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path)
     assert set(ours) == set(theirs)
     own = {"Classifier", "Provides-Extra", "Requires-Dist", "Requires-Python", "Summary", "Version"}
     assert {name for name in ours if ours.get_all(name) != theirs.get_all(name)} - {"Description-Content-Type"} == own
+
+
+def test_pip_prefers_the_whole_package(wheel: Path, sdk_wheel: Path, outside: dict[str, str], tmp_path: Path) -> None:
+    """It finds both wheels, as in a folder with the files of a release."""
+    links = [f"--find-links={file.parent}" for file in (wheel, sdk_wheel)]
+    command = [sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", *links, "littlehorse-engine==0.2.0"]
+    checked(command, tmp_path, outside)
+    assert [file.name for file in tmp_path.iterdir()] == [wheel.name]
 
 
 def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path, commit: str) -> None:

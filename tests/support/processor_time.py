@@ -1,7 +1,8 @@
 """Records the processor time of each test for `tools/processor_time.py`, which switches this plugin on.
 
-A test is charged with all that its process and that process's descendants use while it runs. That includes the start
-of a shared server for the first test that needs it. The plugin imports only pytest and the standard library.
+A test is charged with all that its process and that process's descendants use while it runs. The setup of a shared
+fixture has a record of its own, because leaving out the first test that needs it would save nothing. The plugin imports
+only pytest and the standard library.
 """
 
 import os
@@ -11,6 +12,8 @@ from pathlib import Path
 import pytest
 
 RECORDS_VARIABLE = "LH_TEST_TIMES"
+# Takes the place of a test's name.
+SHARED_FIXTURES = "shared fixtures"
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -29,6 +32,7 @@ class _Recorder:
 
     def __init__(self, file: Path) -> None:
         self._file = file
+        self._test = ""
         self._own_seconds = 0.0
         self._children_seconds = 0.0
 
@@ -37,10 +41,21 @@ class _Recorder:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
+        self._test = item.nodeid
         try:
             return (yield)
         finally:
-            self._record(item.nodeid)
+            self._record(self._test)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> Generator[None, object, object]:
+        if fixturedef.scope == "function":
+            return (yield)
+        self._record(self._test)
+        try:
+            return (yield)
+        finally:
+            self._record(f"{self._test.partition('::')[0]}::{SHARED_FIXTURES}")
 
     def _record(self, name: str) -> None:
         times = os.times()

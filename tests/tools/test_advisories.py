@@ -51,3 +51,9 @@ def test_only_findings_without_a_reason_fail(
     lines = done.stdout.splitlines()
     assert (done.returncode, len(lines), done.stderr) == (code, len(expected), "")
     assert all(text in line for text, line in zip(expected, lines, strict=True)), lines
+
+
+def test_the_nightly_check_fails_without_its_tools(repository: Path, tmp_path: Path) -> None:
+    command = [sys.executable, str(repository / "tools" / "advisories.py"), "--strict"]
+    done = subprocess.run(command, env=os.environ | {"PATH": str(tmp_path)}, capture_output=True, text=True)
+    assert (done.returncode, done.stdout.count("it is not installed")) == (1, 2)

@@ -7,6 +7,7 @@ import subprocess
 from collections import Counter
 from pathlib import Path
 
+import pytest
 import yaml
 
 TARGETS = {
@@ -70,7 +71,7 @@ def test_an_optimised_build_is_not_replaced_by_a_slower_one(repository: Path, tm
 
 def commands_of_tests(repository: Path, *targets: str) -> list[list[str]]:
     """Returns the words of the commands with which targets run tests."""
-    command = ["make", "--dry-run", "--old-file=ready", "--old-file=build", *targets]
+    command = ["make", "--dry-run", "--no-builtin-rules", "--old-file=ready", "--old-file=build", *targets]
     lines = subprocess.run(command, cwd=repository, capture_output=True, text=True, check=True).stdout.splitlines()
     return [shlex.split(line) for line in lines if re.search(r"-m pytest .*-m |^cargo test", line)]
 
@@ -101,3 +102,23 @@ def test_the_jobs_on_github_run_each_test_once(repository: Path) -> None:
     in_make_test = selected_tests(repository, commands_of_tests(repository, "test-rust", "test-python", "test-wire"))
     assert len(in_make_test) > 300
     assert in_jobs == in_make_test
+
+
+def test_continuous_integration_also_runs_the_costly_tests(repository: Path) -> None:
+    """`make test` alone leaves them out."""
+    assert "\nexport COSTLY=1\n" in (repository / ".ci/run").read_text()
+    parts = ("test-rust", "test-python", "test-wire")
+    complete = {word for words in commands_of_tests(repository, *parts, "COSTLY=1") for word in words}
+    cheap = {word for words in commands_of_tests(repository, *parts, "COSTLY=") for word in words}
+    assert complete - cheap == {"not slow", "not once"}
+    assert cheap - complete > {"not slow and not costly", "not once and not costly"}
+
+
+def test_the_long_tiers_run_each_test_once(repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`make test-all` and `make test-bench` share all files between their parts, and select the costly tests too."""
+    for name in ("COSTLY", "MAKEFLAGS"):
+        monkeypatch.delenv(name, raising=False)
+    commands = commands_of_tests(repository, "test-all", "test-bench", f"STAMPS={tmp_path}")
+    selected = selected_tests(repository, [words for words in commands if words[0] == ".venv/bin/python"])
+    files = [file for file in repository.glob("tests/**/test_*.py") if file.parent.name not in ("packaging", "tidy")]
+    assert selected == {(".venv/bin/python", marks, str(file)): 1 for file in files for marks in ("slow", "not slow")}

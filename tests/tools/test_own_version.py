@@ -23,7 +23,7 @@ def test_lh_and_the_server_name_the_commit(
     commit = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=repository, text=True)[:8]
     for command in (["version"], ["cluster", "status"]):
         assert main(command) == 0
-        assert f"{version('littlehorse-engine')} (commit {commit})" in capsys.readouterr().out
+        assert f"{version('littlehorse-engine').removesuffix('+server')} (commit {commit})" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("built_from", ["", "1a2b3c4d"])

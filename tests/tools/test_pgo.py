@@ -7,7 +7,6 @@ from zipfile import ZipFile
 
 import pytest
 
-from tools.backend import engine_backend
 from tools.pgo import PgoError, llvm_version, read_extension, require_same_llvm, require_same_symbols
 
 RUSTC = "rustc 1.95.0 (59807616e 2026-04-14)\nhost: x86_64-unknown-linux-gnu\nLLVM version: 22.1.2\n"
@@ -16,9 +15,6 @@ MANIFEST = """
 [package]
 name = "lh_core"
 edition = "2024"
-
-[profile.release]
-debug = "line-tables-only"
 """
 
 
@@ -48,26 +44,27 @@ def test_a_profile_with_other_symbols_is_refused() -> None:
 
 
 def test_a_wheel_has_the_symbols_of_its_profile_and_no_line_numbers(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Cargo builds a small program twice: with the manifest's settings, as for profiling, and with the backend's."""
-    (tmp_path / "Cargo.toml").write_text(MANIFEST)
+    """Cargo builds a small program twice with our settings: without a profile, and with a profile."""
+    ours = (repository / "Cargo.toml").read_text()
+    (tmp_path / "Cargo.toml").write_text(MANIFEST + ours[ours.index("[profile.release]") : ours.index("[profile.dev]")])
     (tmp_path / "src").mkdir()
     (tmp_path / "src" / "main.rs").write_text("fn main() { println!(); }")
     profile = tmp_path / "empty.profdata"
     profile.touch()
+    monkeypatch.setenv("CARGO_PROFILE_WHEEL_LTO", "off")  # it would compile the standard library again
 
     def build() -> bytes:
-        command = ["cargo", "build", "--release", "--target-dir", "target"]
+        command = ["cargo", "build", "--profile", "wheel", "--target-dir", "target"]
         subprocess.run(command, cwd=tmp_path, env=os.environ, check=True)
-        return (tmp_path / "target" / "release" / "lh_core").read_bytes()
+        return (tmp_path / "target" / "wheel" / "lh_core").read_bytes()
 
     profiled = build()
     monkeypatch.setattr(os, "environ", os.environ | {"RUSTFLAGS": f"-Cprofile-use={profile}"})
-    engine_backend._omit_line_numbers()
     with ZipFile(tmp_path / "engine.whl", "w") as wheel:
         wheel.writestr("littlehorse/_core.abi3.so", build())
     packaged = read_extension(tmp_path / "engine.whl")
 
     require_same_symbols(profiled, packaged)
-    assert len(packaged) < len(profiled) / 2
+    assert len(packaged) < 1 << 20, "the line numbers of the standard library alone are larger"

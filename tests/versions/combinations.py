@@ -149,5 +149,6 @@ def lowest(line: str) -> str:
     requirement = Requirement(line)
     for bound in requirement.specifier:
         if bound.operator in (">=", "=="):
-            return f"{requirement.name}=={bound.version}"
+            pin = f"{requirement.name}=={bound.version}"
+            return f"{pin}; {requirement.marker}" if requirement.marker else pin
     raise ValueError(f"{line} has no lower bound, so its lowest version cannot be tested")

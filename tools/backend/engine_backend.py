@@ -69,15 +69,6 @@ def _with_commit_file() -> Iterator[None]:
             file.unlink()
 
 
-def _omit_line_numbers() -> None:
-    """Leaves out the line numbers, which would make the wheel five times as large. Function names stay."""
-    if "-Cprofile-use" in os.environ.get("RUSTFLAGS", ""):
-        # Cargo hashes its own settings into all symbols. If a setting changed, the profile would match no function.
-        os.environ["RUSTFLAGS"] += " -Cstrip=debuginfo"
-    else:
-        os.environ["CARGO_PROFILE_RELEASE_DEBUG"] = "none"
-
-
 def build_sdist(sdist_directory: str, config_settings: Settings = None) -> str:
     """Builds the source distribution; returns its file name."""
     with _with_commit_file():
@@ -95,7 +86,6 @@ prepare_metadata_for_build_editable = prepare_metadata_for_build_wheel
 
 def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None) -> str:
     """Builds the wheel; returns its file name."""
-    _omit_line_numbers()
     with _with_commit_file():
         return _build(maturin.build_wheel, wheel_directory, config_settings, metadata_directory)
 
