@@ -45,6 +45,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("AwaitWfRun", "ListFailedHandlers", "ListKeyWaiters"), ("ACL_WORKFLOW", "READ")),
     "CompleteTaskInputs": ("ACL_TASK", "RUN"),
     **dict.fromkeys(("PauseTask", "ResumeTask"), ("ACL_TASK", "WRITE_METADATA")),
+    **dict.fromkeys(("ClaimDefinitions", "TransferDefinition"), ("ACL_TASK", "WRITE_METADATA")),
+    **dict.fromkeys(("ListOwners", "ListWorkflowCalls"), ("ACL_WORKFLOW", "READ")),
     "PurgeTask": ("ACL_WORKFLOW", "RUN"),
     "GetSchedule": ("ACL_WORKFLOW", "READ"),
     "ChangeSchedule": ("ACL_WORKFLOW", "RUN"),

@@ -1,6 +1,7 @@
 """Reads and writes the numbers of a stored limit. `littlehorse.durable.Limit` is the class that programs use."""
 
 import re
+from collections.abc import Iterable
 from typing import Literal, get_args
 
 from littlehorse.connection.admin import admin_pb2 as admin
@@ -10,6 +11,7 @@ WhenFull = Literal["wait", "refuse", "replace"]
 
 _PAUSE_PREFIX = "paused:"
 """No limit of a user can have a colon in its name."""
+_RULES = ("by", "running", "starts", "period_ms", "when_full", "priority", "priority_by", "fair_by")
 _UNITS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _STARTS = re.compile(r"(\d{1,9})/(\d{0,9})(ms|s|m|h|d)")
 
@@ -36,6 +38,24 @@ def starts_text(message: admin.Limit) -> str:
 def has_numbers(message: admin.Limit) -> bool:
     """Returns whether a limit says how many tasks or runs there may be."""
     return message.HasField("running") or message.starts > 0
+
+
+def subjects_of(message: admin.Limit) -> list[tuple[str, str]]:
+    """Returns the tasks or the workflows that a limit applies to, each as its kind and its name."""
+    kind = "workflow" if message.workflow else "task"
+    return [(kind, name) for name in (message.workflow or message.task, *message.shared_with)]
+
+
+def set_subjects(message: admin.Limit, subjects: Iterable[tuple[str, str]]) -> None:
+    """Replaces them by at least one other subject of the same kind."""
+    (kind, first), *others = sorted(set(subjects))
+    setattr(message, kind, first)
+    message.shared_with[:] = [name for _, name in others]
+
+
+def have_same_rules(first: admin.Limit, second: admin.Limit) -> bool:
+    """Returns whether two limits differ only in the names of their tasks, or in those of their workflows."""
+    return bool(first.task) == bool(second.task) and all(getattr(first, it) == getattr(second, it) for it in _RULES)
 
 
 def when_full(message: admin.Limit) -> WhenFull:

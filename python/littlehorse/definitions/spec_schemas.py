@@ -5,7 +5,10 @@
 | `inputs`, `result` | an object with the parameters, and the result |
 | `attributes` | for the Structs in the containers of the result: their attributes, by StructDef and field |
 | `variables` | the annotated locals, by name |
-| `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; tasks may be `external` |
+| `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; both may be `external` |
+| `application` | the application whose release number the version has |
+| `owner_options` in a task | the options that the version leaves to the application that owns the task |
+| `caught` in a task | the exception classes of that application which the version names |
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |
 | `masked_fields`, also in a task | the paths that clients must not see, by input, `return` and `event NAME` |
 | `events` | the contents of the events that it receives, by name |
@@ -54,6 +57,11 @@ def schemas_of(spec: WfSpec | PutWfSpecRequest) -> dict[str, Any]:
     for named in _definitions_in(schemas):
         named |= {name: definitions[index] for name, index in named.items()}
     return schemas
+
+
+def external_children(spec: WfSpec) -> set[str]:
+    """Returns the children of a version that other programs deploy and serve."""
+    return {name for name, expected in schemas_of(spec).get("children", {}).items() if "external" in expected}
 
 
 def _definitions_in(schemas: dict[str, Any]) -> Iterator[dict[str, Any]]:

@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import MutableMapping
 
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import Node, WfSpec
 
@@ -30,6 +31,11 @@ def is_outdated(release: int | None, stored: WfSpec) -> bool:
     """Returns whether the server has kept this version of a newer release, instead of the one that was registered."""
     in_force = release_of(stored)
     return release is not None and in_force is not None and in_force > release
+
+
+def is_transferred(stored: WfSpec, application: str) -> bool:
+    """Returns whether another application has deployed a version, so that its release does not count (02/E-4202)."""
+    return str(schemas_of(stored).get("application", application)) != application
 
 
 def set_release(spec: WfSpec | PutWfSpecRequest, release: int | None) -> None:

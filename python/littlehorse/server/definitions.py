@@ -62,6 +62,7 @@ class Kind(IntEnum):
     WF_SPEC_SOURCE = 23
     WF_SPEC_CODE = 24
     TASK_DEF_SCHEMA = 25
+    OWNERSHIP = 26
 
     @property
     def version_numbers(self) -> int:

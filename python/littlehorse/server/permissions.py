@@ -4,8 +4,17 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.definitions.spec_extensions import CODE_RIGHT
-from littlehorse.model import ACL_ALL_RESOURCES, ACL_WORKFLOW, ALL_ACTIONS, WRITE_METADATA, Principal, ServerACL
+from littlehorse.model import (
+    ACL_ALL_RESOURCES,
+    ACL_TASK,
+    ACL_WORKFLOW,
+    ALL_ACTIONS,
+    WRITE_METADATA,
+    Principal,
+    ServerACL,
+)
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Kind, StoredDefinition
 from littlehorse.server.errors import Code, RpcError
@@ -39,6 +48,24 @@ def may_deploy_code(services: DataServices, call: Call, workflow: str) -> bool:
         if has_right and ANONYMOUS not in (stored.name, call.principal):
             return True
     return False
+
+
+def may_deploy_application(services: DataServices, call: Call, application: str) -> bool:
+    """Returns whether an ACL of the caller names an application, and lets it define tasks and workflows (E-4220)."""
+
+    def grants(acl: ServerACL) -> bool:
+        has_resources = ACL_ALL_RESOURCES in acl.resources or {ACL_TASK, ACL_WORKFLOW} <= set(acl.resources)
+        may_write = not {WRITE_METADATA, ALL_ACTIONS}.isdisjoint(acl.allowed_actions)
+        return acl.name == APPLICATION_PREFIX + application and has_resources and may_write
+
+    principals = (Principal.FromString(stored.value) for stored in principals_of(services, call))
+    lists = (principal.per_tenant_acls.get(call.tenant, principal.global_acls) for principal in principals)
+    return any(grants(acl) for listed in lists for acl in listed.acls)
+
+
+def sees_only_interfaces(call: Call) -> bool:
+    """Returns whether a caller reads about all workflows only as the deployer of some application (E-4221)."""
+    return bool(call.profile.principals) and not call.profile.may_read_runs
 
 
 def principals_of(services: DataServices, call: Call) -> list[StoredDefinition]:

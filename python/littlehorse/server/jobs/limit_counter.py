@@ -12,7 +12,7 @@ from enum import Enum, auto
 from functools import partial
 
 from littlehorse.connection.admin.admin_pb2 import Limit
-from littlehorse.definitions.limit_numbers import has_numbers
+from littlehorse.definitions.limit_numbers import has_numbers, subjects_of
 from littlehorse.model import HALTED, RUNNING, STARTING, TASK_RUNNING, TaskRunId, WfRunId
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.command_pb2 import Command, CountWork
@@ -82,10 +82,9 @@ class LimitCount:
         Positions depend on neither status nor shard, so no run is missed that changes them between two steps.
         """
         limit = self._limit
+        kind, statuses = (Index.TASK_RUN, [TASK_RUNNING]) if limit.task else (Index.WF_RUN, [STARTING, RUNNING, HALTED])
         with open_index(self._services, self._tenant) as index:
-            prefixes = [index.prefix(Index.WF_RUN, limit.workflow, str(it)) for it in (STARTING, RUNNING, HALTED)]
-            if limit.task:
-                prefixes = [index.prefix(Index.TASK_RUN, limit.task, str(TASK_RUNNING))]
+            prefixes = [index.prefix(kind, name, str(status)) for _, name in subjects_of(limit) for status in statuses]
             found = list(itertools.islice(index.entries(prefixes, TimeRange(), self._position), RUNS_PER_STEP + 1))
         by_shard: dict[int, dict[bytes, WfRunId | None]] = defaultdict(dict)
         for entry in found[:RUNS_PER_STEP]:

@@ -14,7 +14,7 @@ from littlehorse.connection.admin.cluster_advice import advice, summary
 from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import OUTCOMES, is_problem
-from littlehorse.definitions.limit_numbers import is_pause
+from littlehorse.definitions.limit_numbers import is_pause, subjects_of
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -170,7 +170,7 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
         if name in paused:
             continue
         # A limit of starts lets tasks wait for a whole period, although workers are idle.
-        period_ms = max((limit.period_ms for limit in limits if limit.task == name), default=0)
+        period_ms = max((limit.period_ms for limit in limits if ("task", name) in subjects_of(limit)), default=0)
         sums = task_sums(services, tenant, [name], now - UNSERVED_MS - period_ms, now)
         has_started = sums[name].task.taskattempt_scheduled_to_running.count > 0
         misfit, title = _misfit(services, tenant, name), queue_title(name)

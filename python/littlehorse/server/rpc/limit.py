@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Iterable
+from copy import copy
 from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
@@ -19,8 +20,9 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitsRequest,
     ListLimitsResponse,
 )
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
 from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, ResumeTaskRequest
-from littlehorse.definitions.limit_numbers import has_numbers, pause_of
+from littlehorse.definitions.limit_numbers import has_numbers, pause_of, subjects_of
 from littlehorse.model import (
     BOOL,
     DOUBLE,
@@ -35,9 +37,12 @@ from littlehorse.model import (
 )
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, check_name, required
-from littlehorse.server.errors import RpcError, invalid, not_found
+from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.jobs.limit_counter import CountState, LimitCount
+from littlehorse.server.permissions import may_deploy_application
 from littlehorse.server.rpc.definitions.deployment import deploy
+from littlehorse.server.rpc.definitions.ownership import APPLICATIONS_SINCE, owner_of, require_owner
+from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.rpc.principal import expect_grant
 from littlehorse.server.services import Services
 
@@ -47,6 +52,8 @@ COUNT_SECONDS = 2.0
 """How long PutLimit counts earlier work before it leaves the rest to the job."""
 STARTS_MAX = 100_000
 """Most starts in a period. The server remembers each of them until its period is over."""
+SUBJECTS_MAX = 1_000
+"""Most tasks or workflows that share a limit. A count reads the indexes of all of them together."""
 PERIOD_MS_MAX = 366 * 24 * 3_600_000
 
 
@@ -62,15 +69,25 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         change = MetadataChange(limit)
         _expect_right(services, call, request, change)
         check_name(request.name, "limit")
-        _check(request, _subject(services, call, request))
+        for single in _per_subject(services, request):
+            _check(single, _subject(services, call, single))
         before = services.definitions.get(Kind.LIMIT, call.tenant, request.name)
         former = Limit() if before is None else Limit.FromString(before.value)
         if before is not None:
             _expect_right(services, call, former, change)
         _expect_single(services, call, request, change)
         limit.CopyFrom(request)
+        limit.ClearField("application")
+        has_same_subjects = set(subjects_of(former)) == set(subjects_of(request))
+        if request.declared_by:
+            _require_owner(services, call, request, change)
+        elif not has_same_subjects:
+            _require_unowned(services, call, request.name, change)
+        elif former.declared_by:  # an operator changes its numbers, until the next deployment
+            limit.declared_by = former.declared_by
+            limit.is_variable = former.is_variable
         limit.has_hashed_keys, limit.is_counting = True, _needs_count(former, request)
-        if before is not None and (former.task, former.workflow) != (limit.task, limit.workflow):
+        if before is not None and not set(subjects_of(former)) <= set(subjects_of(limit)):
             # The permits of the former subject no longer count.
             change.delete(before)
         if limit != former:
@@ -83,11 +100,37 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
     return _public(limit)
 
 
+def _per_subject(services: Services, limit: Limit) -> list[Limit]:
+    """Returns a copy of a limit for each of its tasks or workflows (04/E-4211). Raises RpcError."""
+    subjects = subjects_of(limit)
+    if limit.shared_with:
+        require_upgraded_members(services, APPLICATIONS_SINCE, f"The limit {limit.name} cannot be shared")
+    if len(set(subjects)) < len(subjects) or len(subjects) > SUBJECTS_MAX:
+        raise invalid(f"A limit can apply to {SUBJECTS_MAX:,} tasks or workflows, and names each of them once.")
+    copies = [copy(limit) for _ in subjects]
+    for single, (kind, name) in zip(copies, subjects, strict=True):
+        setattr(single, kind, name)
+    return copies
+
+
+def _require_owner(services: Services, call: Call, limit: Limit, change: MetadataChange[Limit]) -> None:
+    """Raises FAILED_PRECONDITION if another application owns the limit, or a function on which it is declared."""
+    for kind, name in [("limit", limit.name), *subjects_of(limit)]:
+        require_owner(services, call, Ownership(kind=kind, name=name, application=limit.application), change)
+
+
+def _require_unowned(services: Services, call: Call, name: str, change: MetadataChange[Limit]) -> None:
+    """Raises FAILED_PRECONDITION if only the code of an application says which functions have a limit."""
+    if owner := owner_of(services, call, "limit", name, change):
+        advice = f"To change its numbers, name all the functions that `lh limits get {name}` shows"
+        raise RpcError(Code.FAILED_PRECONDITION, f"The limit {name} belongs to the application {owner}. {advice}.")
+
+
 def _needs_count(former: Limit, limit: Limit) -> bool:
     """Returns whether work may lack a permit of the changed limit, or request its permits in another order now."""
 
     def scope(limit: Limit) -> tuple[object, ...]:
-        return limit.task, limit.workflow, limit.by, limit.when_full == Limit.REFUSE, has_numbers(limit)
+        return set(subjects_of(limit)), limit.by, limit.when_full == Limit.REFUSE, has_numbers(limit)
 
     return has_numbers(limit) and (former.is_counting or not former.has_hashed_keys or scope(former) != scope(limit))
 
@@ -189,10 +232,14 @@ def _stored(services: Services, call: Call, name: str) -> StoredDefinition:
 
 def _expect_right(services: Services, call: Call, limit: Limit, change: MetadataChange[Any]) -> None:
     """Requires the right to change what the limit concerns. Raises PERMISSION_DENIED."""
-    if limit.workflow:
-        expect_grant(services, call, "PutWfSpec", PutWfSpecRequest(name=limit.workflow), change)
-    else:
-        expect_grant(services, call, "PutTaskDef", PutTaskDefRequest(name=limit.task), change)
+    for kind, name in subjects_of(limit)[:SUBJECTS_MAX]:
+        owner = owner_of(services, call, kind, name, change)
+        if owner and may_deploy_application(services, call, owner):
+            continue
+        if kind == "workflow":
+            expect_grant(services, call, "PutWfSpec", PutWfSpecRequest(name=name), change)
+        else:
+            expect_grant(services, call, "PutTaskDef", PutTaskDefRequest(name=name), change)
 
 
 def _subject(services: Services, call: Call, limit: Limit) -> dict[str, VariableDef]:
@@ -270,9 +317,10 @@ def _expect_single(services: Services, call: Call, request: Limit, change: Metad
     """Raises INVALID_ARGUMENT if another limit already orders the same tasks."""
     for stored in services.definitions.all(Kind.LIMIT, call.tenant):
         other = Limit.FromString(stored.value)
-        if other.name == request.name or (other.task, other.workflow) != (request.task, request.workflow):
+        common = set(subjects_of(other)) & set(subjects_of(request))
+        if other.name == request.name or not common:
             continue
-        subject = request.task or request.workflow
+        _, subject = min(common)
         if _has_priority(other) and _has_priority(request):
             raise invalid(f"The limit {other.name} already sets the priority of {subject}.")
         if other.fair_by and request.fair_by:

@@ -17,6 +17,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse import model
 from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin import definition_owners_pb2 as owners
 from littlehorse.connection.admin import task_queue_pb2 as task_queue
 from littlehorse.connection.admin import workflow_code_pb2 as code
 from littlehorse.connection.admin.struct_form import InvalidStruct, from_struct, has_struct_form, to_struct
@@ -42,6 +43,7 @@ from littlehorse.server.rpc import (
 from littlehorse.server.rpc.definitions import (
     external_event_def,
     migration_plan,
+    ownership,
     struct_def,
     task_def,
     task_def_schema,
@@ -151,6 +153,7 @@ ADMIN_TABLE = {
     "AcknowledgeCause": RpcEntry(admin.AcknowledgeCauseRequest, acknowledgement.acknowledge),
     "Backup": RpcEntry(admin.BackupRequest, backup.take),
     "ChangeRepair": RpcEntry(admin.ChangeRepairRequest, repair.change, is_strict=True),
+    "ClaimDefinitions": RpcEntry(owners.ClaimDefinitionsRequest, ownership.claim, is_strict=True),
     "ClusterStatus": RpcEntry(admin.ClusterStatusRequest, cluster.status),
     "CopyForMember": RpcEntry(admin.CopyForMemberRequest, cluster.copy_for_member),
     "CountWfRuns": RpcEntry(admin.CountWfRunsRequest, wf_run.count),
@@ -177,12 +180,14 @@ ADMIN_TABLE = {
     "ListNotificationChannels": RpcEntry(admin.ListNotificationChannelsRequest, notification_channel.list_all),
     "ListOldestTasks": RpcEntry(model.SearchTaskRunRequest, search_task_run.rows),
     "ListOldestWfRuns": RpcEntry(model.SearchWfRunRequest, wf_run.oldest_rows),
+    "ListOwners": RpcEntry(owners.ListOwnersRequest, ownership.list_all),
     "ListRepairs": RpcEntry(admin.ListRepairsRequest, repair.list_all),
     "ListSavedViews": RpcEntry(admin.ListSavedViewsRequest, saved_view.list_all),
     "ListSchedules": RpcEntry(admin.ListSchedulesRequest, scheduled_wf_run.rows, is_strict=True),
     "ListWebhooks": RpcEntry(admin.ListWebhooksRequest, changes.list_webhooks),
     "ListWfRuns": RpcEntry(model.SearchWfRunRequest, wf_run.rows),
     "ListWfSpecCode": RpcEntry(code.ListWfSpecCodeRequest, wf_spec_code.list_all),
+    "ListWorkflowCalls": RpcEntry(owners.ListWorkflowCallsRequest, wf_spec.list_calls),
     "PieceOfCopy": RpcEntry(admin.PieceOfCopyRequest, cluster.piece_of_copy),
     "PauseTask": RpcEntry(task_queue.PauseTaskRequest, limit.pause_task),
     "PurgeTask": RpcEntry(task_queue.PurgeTaskRequest, purge.purge_task, is_strict=True),
@@ -204,6 +209,7 @@ ADMIN_TABLE = {
     "SplitShard": RpcEntry(admin.SplitShardRequest, cluster.split_shard),
     "SumTaskMetrics": RpcEntry(model.ListTaskMetricsRequest, metrics.sum_tasks),
     "TestNotificationChannel": RpcEntry(admin.TestNotificationChannelRequest, notification_channel.send_trial),
+    "TransferDefinition": RpcEntry(owners.Ownership, ownership.transfer, is_strict=True),
     "TransferShard": RpcEntry(admin.TransferShardRequest, cluster.transfer_shard),
 }
 

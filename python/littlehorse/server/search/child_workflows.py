@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
+from littlehorse.definitions.spec_schemas import external_children
 from littlehorse.model import WfSpec
 from littlehorse.server.definitions import Definitions, Kind
 
@@ -48,6 +49,7 @@ class ChildWorkflows:
 
 
 def _started_by(serialized: bytes) -> frozenset[str]:
-    threads = WfSpec.FromString(serialized).thread_specs.values()
-    starts = (node.run_child_wf for thread in threads for node in thread.nodes.values())
-    return frozenset(start.wf_spec_name or start.wf_spec_var.literal_value.str for start in starts) - {""}
+    spec = WfSpec.FromString(serialized)
+    starts = (node.run_child_wf for thread in spec.thread_specs.values() for node in thread.nodes.values())
+    names = frozenset(start.wf_spec_name or start.wf_spec_var.literal_value.str for start in starts) - {""}
+    return names and names - external_children(spec)

@@ -33,7 +33,15 @@ class _Candidate(NamedTuple):
 class TitleSearch:
     """One page of the runs whose titles have all values of a text."""
 
-    def __init__(self, services: DataServices, index: RunIndex, request: SearchWfRunRequest, title: str) -> None:
+    def __init__(
+        self,
+        services: DataServices,
+        index: RunIndex,
+        request: SearchWfRunRequest,
+        title: str,
+        workflows: set[str] | None,
+    ) -> None:
+        self._workflows = workflows
         if request.variable_filters or request.HasField("parent_wf_run_id"):
             raise invalid("A search by title cannot also filter by variables or by parent.")
         self._services = services
@@ -98,6 +106,7 @@ class TitleSearch:
             ("wf_spec_revision", run.wf_spec_id.revision),
         )
         has_name = request.wf_spec_name in ("", run.wf_spec_id.name)
+        has_name &= self._workflows is None or run.wf_spec_id.name in self._workflows
         return has_name and all(getattr(request, name) == value for name, value in wanted if request.HasField(name))
 
     def _wf_spec(self, serialized_id: bytes) -> WfSpec:

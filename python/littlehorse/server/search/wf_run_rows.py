@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX, companions
 from littlehorse.model import SearchWfRunRequest, WfRunId
 from littlehorse.runs.titles import title_in
 from littlehorse.server.data_services import Call, DataServices
+from littlehorse.server.definitions import Kind
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import open_index, page_of
@@ -28,16 +31,20 @@ def list_runs(
     It is as of about a second ago, so that open pages cause no work for the shards. If no index covers the filters, a
     page ends after SCANNED_MAX runs, however few match, so that its cost does not depend on the number of runs.
     """
+    workflows = None
+    if request.wf_spec_name.startswith(APPLICATION_PREFIX):
+        workflows = _workflows_of(services, call, request.wf_spec_name.removeprefix(APPLICATION_PREFIX))
+        request.wf_spec_name = ""
     wf_spec = require_legal(services, call, request)
     if title := title_in(request):
         with open_index(services, call.tenant, is_exact=False) as index:
-            return TitleSearch(services, index, request, title).page(SCANNED_MAX)
+            return TitleSearch(services, index, request, title, workflows).page(SCANNED_MAX)
     limit, start = limit_of(request), start_of(request)
     response = ListWfRunsResponse()
     with open_index(services, call.tenant, is_exact=False) as index:
         compared = compared_variables(request)
         hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True)
+        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True, workflows=workflows)
 
         def candidates() -> Iterator[FoundEntry]:
             for candidate in search.candidates(start, newest_first=newest_first):
@@ -56,3 +63,11 @@ def list_runs(
     if (next_position := decode_position(response.bookmark)) is not None:
         response.until_ms = next_position.time_ms
     return response
+
+
+def _workflows_of(services: DataServices, call: Call, application: str) -> set[str]:
+    """Returns the workflows of an application, including those of its jobs (07/E-4240)."""
+    stored = (Ownership.FromString(entry.value) for entry in services.definitions.all(Kind.OWNERSHIP, call.tenant))
+    owned = [(definition.kind, definition.name) for definition in stored if definition.application == application]
+    generated = [companion for definition in owned for companion in companions(*definition)]
+    return {name for kind, name in owned + generated if kind == "workflow"}

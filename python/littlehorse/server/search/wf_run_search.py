@@ -37,8 +37,13 @@ class WfRunSearch:
         hidden: Collection[str] = (),
         *,
         with_names: bool = False,
+        workflows: Collection[str] | None = None,
     ) -> None:
-        """`hidden` variables do not match in runs in which they are masked. See `Spellings` for `with_names`."""
+        """`hidden` variables do not match in runs in which they are masked. See `Spellings` for `with_names`.
+
+        A request without a name searches only the `workflows`, if they are given.
+        """
+        self._workflows = workflows
         self._hidden = hidden
         self._services = services
         self._call = call
@@ -116,7 +121,7 @@ class WfRunSearch:
         """
         if not self._request.HasField("parent_wf_run_id"):
             return entry
-        if not self._request.wf_spec_name and not self._request.HasField("status"):
+        if not self._request.wf_spec_name and not self._request.HasField("status") and self._workflows is None:
             return entry
         for prefix in self._prefixes:
             attributes = self._index.value_at(found.shard, prefix, found.position)
@@ -135,6 +140,8 @@ class WfRunSearch:
         """Returns the names of the WfSpecs to search: the requested one, or all that exist (07/W-3)."""
         if self._request.wf_spec_name:
             return [self._request.wf_spec_name]
+        if self._workflows is not None:
+            return sorted(self._workflows)
         return sorted({stored.name for stored in self._services.definitions.all(Kind.WF_SPEC, self._call.tenant)})
 
     def _statuses(self) -> list[int]:

@@ -320,7 +320,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 80] = [
+pub const ADMIN_ROUTES: [Route; 84] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -328,6 +328,8 @@ pub const ADMIN_ROUTES: [Route; 80] = [
     row("ChangeInboxTask", ADMIN_WRITE, Hot(ChangeInboxTask), grant(AclUserTask, Run)),
     row("ChangeRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("ChangeSchedule", ADMIN_WRITE, Hot(ChangeSchedule), grant(AclWorkflow, Run)),
+    // The handler requires the right to deploy the application, or to change each definition.
+    row("ClaimDefinitions", ADMIN_WRITE, Cold, NO_GRANT),
     row("ClusterStatus", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CompleteTaskInputs", DATA_WRITE, Hot(CompleteTaskInputs), grant(AclTask, Run)),
     row("CopyForMember", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -364,12 +366,14 @@ pub const ADMIN_ROUTES: [Route; 80] = [
     row("ListNotificationChannels", READ, Cold, grant(AclAllResources, Read)),
     row("ListOldestTasks", READ, Cold, grant(AclTask, Read)),
     row("ListOldestWfRuns", READ, Cold, grant(AclWorkflow, Read)),
+    row("ListOwners", READ, Cold, grant(AclWorkflow, Read)),
     row("ListRepairs", READ, Cold, grant(AclWorkflow, Read)),
     row("ListSavedViews", READ, Cold, grant(AclWorkflow, Read)),
     row("ListSchedules", READ, Cold, grant(AclWorkflow, Read)),
     row("ListWebhooks", READ, Cold, grant(AclAllResources, Read)),
     row("ListWfRuns", READ, Cold, grant(AclWorkflow, Read)),
     row("ListWfSpecCode", READ, Cold, grant(AclWorkflow, WriteMetadata)),
+    row("ListWorkflowCalls", READ, Cold, grant(AclWorkflow, Read)),
     row("PauseTask", ADMIN_WRITE, Cold, NO_GRANT),
     row("PieceOfCopy", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("PurgeTask", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
@@ -400,6 +404,7 @@ pub const ADMIN_ROUTES: [Route; 80] = [
     row("StartWfRun", DATA_WRITE, Hot(StartWfRun), grant(AclWorkflow, Run)),
     row("SumTaskMetrics", READ, Cold, grant(AclWorkflow, Read)),
     row("TestNotificationChannel", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
+    row("TransferDefinition", ADMIN_WRITE, Cold, NO_GRANT),
     row("TransferShard", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("WatchTaskAttempt", READ, Hot(WatchTaskAttempt), grant(AclTask, Run)),
     // Quotas count the reports in it.
@@ -408,13 +413,16 @@ pub const ADMIN_ROUTES: [Route; 80] = [
 
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
 const TYPED_ONLY: &[&str] = &[
+    "ClaimDefinitions",
     "GetInboxTask",
     "GetTaskDefSchema",
     "GetWfSpecCode",
     "GetWfSpecSource",
     "ListChildWorkflows",
     "ListFailedHandlers",
+    "ListOwners",
     "ListWfSpecCode",
+    "ListWorkflowCalls",
     "PauseTask",
     "PurgeTask",
     "PutTaskDefWithSchema",
@@ -426,6 +434,7 @@ const TYPED_ONLY: &[&str] = &[
     "SetCopies",
     "SignWfSpecCode",
     "TestNotificationChannel",
+    "TransferDefinition",
 ];
 
 /// The RPCs at [`STRUCT_ADMIN_PATH`], except that those in Rust and in [`TYPED_ONLY`] are not available there.

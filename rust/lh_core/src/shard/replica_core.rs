@@ -357,7 +357,14 @@ impl<C: Consensus> ReplicaCore<C> {
 
 /// Returns whether a command writes metadata that every server caches.
 fn affects_all_servers(command: &Command) -> bool {
-    let cached = [MetaKind::Tenant, MetaKind::Principal, MetaKind::Quota, MetaKind::Server, MetaKind::SlotTable];
+    let cached = [
+        MetaKind::Tenant,
+        MetaKind::Principal,
+        MetaKind::Ownership,
+        MetaKind::Quota,
+        MetaKind::Server,
+        MetaKind::SlotTable,
+    ];
     let Some(Kind::MetaWrite(write)) = &command.kind else { return false };
     write.writes.iter().any(|write| write.key.first().is_some_and(|kind| cached.iter().any(|it| *it as u8 == *kind)))
 }

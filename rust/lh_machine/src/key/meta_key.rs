@@ -56,6 +56,8 @@ pub enum MetaKind {
     WfSpecCode = 24,
     /// The schemas of a TaskDef, with the same key.
     TaskDefSchema = 25,
+    /// The application that owns a definition: tenant, `KIND/NAME`.
+    Ownership = 26,
 }
 
 impl MetaKind {
@@ -66,7 +68,7 @@ impl MetaKind {
         let kinds = [
             TaskDef, WfSpec, StructDef, ExternalEventDef, WorkflowEventDef, UserTaskDef, Tenant, Principal, Quota, Server,
             BulkJob, MigrationPlan, Repair, Webhook, Acknowledgement, RepairResults, Placement, Limit,
-            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode, TaskDefSchema,
+            NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode, TaskDefSchema, Ownership,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -152,11 +152,14 @@ impl LimitIndex {
         let mut found = TenantLimits::default();
         let of_tenant = self.limits.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
         for (_, limit) in of_tenant {
-            let limits = match limit.task.is_empty() {
-                false => found.by_task_def.entry(limit.task.clone()),
-                true => found.by_wf_spec.entry(limit.workflow.clone()),
+            let (by_name, first) = match limit.task.is_empty() {
+                false => (&mut found.by_task_def, &limit.task),
+                true => (&mut found.by_wf_spec, &limit.workflow),
             };
-            add(limits, limit);
+            // Pools are named after the limit, so all its subjects share them.
+            for subject in std::iter::once(first).chain(&limit.shared_with) {
+                add(by_name.entry(subject.clone()), limit);
+            }
         }
         if found.by_task_def.is_empty() && found.by_wf_spec.is_empty() {
             self.by_tenant.remove(&tenant);

@@ -37,7 +37,8 @@ pub(super) fn arrive(
     let task_def = task_def(run, node_ref, node, context)?;
     let source = TaskRunSource::TaskNode(pb::TaskNodeReference { node_run_id: Some(run.node_run_id(node_ref)) });
     let at = TaskRunRef::node(node_ref);
-    let (task_run, task_state) = new_task_run(run, at, node, &task_def, source, context).map_err(value_failure)?;
+    let (mut task_run, task_state) = new_task_run(run, at, node, &task_def, source, context).map_err(value_failure)?;
+    crate::schema::owner_options::apply(&mut task_run, run, node_ref, context);
     let Some(record) = run.nodes.get_mut(&node_ref) else { return Ok(()) };
     if let Some(NodeType::Task(task)) = record.node_run.as_mut().and_then(|node_run| node_run.node_type.as_mut()) {
         task.task_run_id.clone_from(&task_run.id);

@@ -13,6 +13,7 @@ mod decimal;
 pub mod entrances;
 mod formats;
 pub mod masked_fields;
+pub(crate) mod owner_options;
 mod reader;
 mod rule;
 mod wire;
@@ -21,7 +22,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use self::{masked_fields::MaskedFields, rule::Schema};
+use self::{
+    masked_fields::MaskedFields,
+    owner_options::{DelegatedOptions, OwnerOptions},
+    rule::Schema,
+};
 use crate::{extensions, pb};
 
 /// The schemas of a version of a workflow, or of a TaskDef. Python's `definitions/spec_schemas.py` describes their text.
@@ -37,6 +42,9 @@ pub struct Schemas {
     attributes: Json,
     masked_fields: MaskedFields,
     masked_task_fields: BTreeMap<String, MaskedFields>,
+    owner_options: Option<OwnerOptions>,
+    /// By the names of the tasks of other applications.
+    delegated_options: BTreeMap<String, DelegatedOptions>,
 }
 
 #[derive(Debug)]
@@ -74,6 +82,10 @@ impl Schemas {
             forms: named("forms")?,
             attributes: json["attributes"].clone(),
             masked_fields: MaskedFields::parse(&json),
+            owner_options: OwnerOptions::parse(&json),
+            delegated_options: members("tasks")
+                .filter_map(|(name, task)| Some((name.clone(), DelegatedOptions::parse(task)?)))
+                .collect(),
             masked_task_fields: members("tasks")
                 .map(|(name, task)| (name.clone(), MaskedFields::parse(task)))
                 .collect(),

@@ -4,6 +4,7 @@
 //! Each batch is stamped with the machine version of the server that wrote it. Each method here selects between two
 //! behaviours. A method, and the older behaviour, can be removed once no log is old enough to need it.
 
+mod applications;
 mod calls;
 mod history;
 mod housekeeping;

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
 from littlehorse.definitions.numbers import innermost, take_numbers
 from littlehorse.model import (
     DeleteTaskDefRequest,
@@ -20,6 +21,7 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, required
 from littlehorse.server.errors import missing
 from littlehorse.server.rpc.definitions.deployment import deploy
+from littlehorse.server.rpc.definitions.ownership import require_owner
 from littlehorse.server.rpc.definitions.store_definition import (
     check,
     delete_definition,
@@ -41,10 +43,11 @@ def put(
     extend: Callable[[MetadataChange[TaskDef]], None] = lambda _: None,
     widens: bool = False,
     replaces: bool = False,
+    application: str = "",
 ) -> TaskDef:
     """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5).
 
-    If it `replaces` the stored one, anything may differ (02/E-2440).
+    If it `replaces` the stored one, anything may differ (02/E-2440). Only its owner changes it (02/E-4201).
     """
     key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
 
@@ -68,6 +71,10 @@ def put(
 
     def extended() -> MetadataChange[TaskDef]:
         extend(change := evaluate())
+        # The contract's RPC creates the tasks of agents and of the builder, after their application has claimed them.
+        only_creates = len(change.writes) == 1 and change.expects.get(key) == 0
+        if change.writes and not only_creates:
+            require_owner(services, call, Ownership(kind="task", name=request.name, application=application), change)
         return change
 
     return deploy(services, extended)

@@ -34,7 +34,15 @@ def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) ->
             change.is_stale |= owner is None and key not in change.expects
             change.expects.setdefault(key, owner.version if owner else 0)
 
-    return task_def.put(services, call, request.task_def, add_schema, widens=True, replaces=request.replaces)
+    return task_def.put(
+        services,
+        call,
+        request.task_def,
+        add_schema,
+        widens=True,
+        replaces=request.replaces,
+        application=request.application,
+    )
 
 
 def get(services: Services, call: Call, request: TaskDefId) -> TaskDefSchema:

@@ -1,17 +1,23 @@
-"""PutWfSpec, GetWfSpec, GetLatestWfSpec, SearchWfSpec, DeleteWfSpec (02 sections 9 to 11, 15), ListChildWorkflows."""
+"""The RPCs that store, read and delete WfSpecs (02 sections 9 to 11, 15), and those that list what they call."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import groupby
 
 from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.admin_pb2 import ListChildWorkflowsRequest, ListChildWorkflowsResponse
+from littlehorse.connection.admin.definition_owners_pb2 import (
+    ListWorkflowCallsRequest,
+    ListWorkflowCallsResponse,
+    Ownership,
+)
 from littlehorse.definitions.calls import needs_call_rules
 from littlehorse.definitions.retry_policy import has_expiry, has_extended_policy
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.definitions.workflow_release import release_of, set_release
+from littlehorse.definitions.workflow_release import is_transferred, release_of, set_release
 from littlehorse.model import (
     DeleteWfSpecRequest,
     GetLatestWfSpecRequest,
@@ -26,6 +32,7 @@ from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinitio
 from littlehorse.server.errors import missing, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
 from littlehorse.server.rpc.definitions.deployment import deploy
+from littlehorse.server.rpc.definitions.ownership import owner_of, require_owner
 from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, require_upgraded_members
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.paging import by_name, limit_of, start_of
@@ -50,6 +57,7 @@ def put(
     call: Call,
     request: PutWfSpecRequest,
     extend: Callable[[MetadataChange[WfSpec]], None] = lambda _: None,
+    application: str = "",
 ) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
     (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change."""
@@ -71,7 +79,12 @@ def put(
         latest = resolve(services, call, request.name, None, None)
         in_force = None if latest is None else release_of(latest)
         if latest is not None and in_force != release:
-            if in_force is not None and release is not None and in_force > release:
+            if (
+                in_force is not None
+                and release is not None
+                and in_force > release
+                and not is_transferred(latest, application)
+            ):
                 return MetadataChange(latest)
             if (checked := check_as(in_force)).unchanged:  # a new release without changes gets no new version
                 return MetadataChange(checked.wf_spec)
@@ -91,6 +104,9 @@ def put(
 
     def extended() -> MetadataChange[WfSpec]:
         extend(change := evaluate())
+        if change.writes:
+            deployed = Ownership(kind="workflow", name=request.name, application=application)
+            require_owner(services, call, deployed, change)
         return change
 
     stored = deploy(services, extended)
@@ -148,7 +164,7 @@ def list_children(services: Services, call: Call, request: ListChildWorkflowsReq
     pending = list(seen)
     while pending:
         workflow = pending.pop()
-        if children := services.child_workflows.of(services.definitions, call.tenant, workflow):
+        if children := _own_children(services, call, workflow):
             response.children[workflow].names.extend(sorted(children))
             pending += children - seen
             seen |= children
@@ -159,6 +175,33 @@ def list_children(services: Services, call: Call, request: ListChildWorkflowsReq
         with_steps = [it for it in versions if f"{child}-{COMPUTING_TASK}" in _static_task_defs(it)]
         if with_steps and all(map(is_resumable, with_steps)):
             response.resumable.append(child)
+    return response
+
+
+def _own_children(services: Services, call: Call, workflow: str) -> set[str]:
+    """Returns the children of a workflow, without those that the workers of another application serve."""
+    children = services.child_workflows.of(services.definitions, call.tenant, workflow)
+    own = ("", owner_of(services, call, "workflow", workflow)) if children else ()
+    return {child for child in children if owner_of(services, call, "workflow", child) in own}
+
+
+def list_calls(services: Services, call: Call, _request: ListWorkflowCallsRequest) -> ListWorkflowCallsResponse:
+    """Returns what the latest version of each workflow calls (02/E-4203)."""
+    response = ListWorkflowCallsResponse()
+    for _, versions in groupby(services.definitions.all(Kind.WF_SPEC, call.tenant), lambda stored: stored.name):
+        spec = WfSpec.FromString(max(versions, key=lambda stored: stored.numbers).value)
+        nodes = [node for thread in spec.thread_specs.values() for node in thread.nodes.values()]
+        starts = (node.run_child_wf for node in nodes)
+        children = {start.wf_spec_name or start.wf_spec_var.literal_value.str for start in starts}
+        events = {
+            node.throw_event.event_def_id.name or node.external_event.external_event_def_id.name for node in nodes
+        }
+        response.workflows.add(
+            id=spec.id,
+            tasks=sorted(set(_static_task_defs(spec))),
+            children=sorted(children - {""}),
+            events=sorted(events - {""}),
+        )
     return response
 
 

@@ -24,8 +24,9 @@ from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
-from littlehorse.server.permissions import may_deploy_code
+from littlehorse.server.permissions import ANONYMOUS, may_deploy_application, may_deploy_code
 from littlehorse.server.rpc.definitions import wf_spec
+from littlehorse.server.rpc.definitions.ownership import owner_of
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.services import Services
 
@@ -43,6 +44,9 @@ DIFFERENCE_CHARACTERS_MAX = 1_000
 
 def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> WfSpec:
     """Stores a version like PutWfSpec, and its code in the same write."""
+    has_no_code = not request.HasField("code") and not is_resumable(request.wf_spec)
+    if request.application and has_no_code and request.name == request.wf_spec.name:
+        return wf_spec.put(services, call, request.wf_spec, application=request.application)
     _check(request)
     # Clients get the same status as from a server of an earlier release.
     refusal = f"WfSpec '{request.name}' cannot run"
@@ -61,12 +65,20 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
                 return
             change.expects[version.key] = version.version
         code = WfSpecCode.FromString(stored.value if stored and not is_new else b"")
-        _merge(code, request.code, call.principal if may_deploy_code(services, call, id.name) else "", is_new)
+        _merge(code, request.code, call.principal if _is_trusted(services, call, id.name) else "", is_new)
         if (value := code.SerializeToString(deterministic=True)) != (stored and stored.value):
             key = services.definitions.key(Kind.WF_SPEC_CODE, call.tenant, id.name, id.major_version, id.revision)
             change.put(key, value, stored)
 
-    return wf_spec.put(services, call, request.wf_spec, add_code)
+    return wf_spec.put(services, call, request.wf_spec, add_code, request.application)
+
+
+def _is_trusted(services: Services, call: Call, workflow: str) -> bool:
+    """Returns whether the caller has the right `code`, which the right to deploy the owner of a workflow includes."""
+    if may_deploy_code(services, call, workflow):
+        return True
+    owner = "" if call.principal == ANONYMOUS else owner_of(services, call, "workflow", workflow)
+    return bool(owner) and may_deploy_application(services, call, owner)
 
 
 def _check(request: PutWfSpecWithCodeRequest) -> None:

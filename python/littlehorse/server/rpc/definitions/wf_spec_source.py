@@ -23,10 +23,10 @@ SOURCE_BYTES_MAX = 1024 * 1024
 
 def put(services: Services, call: Call, request: PutWfSpecSourceRequest) -> Empty:
     """Stores or replaces the source of an existing version."""
-    id, source = request.wf_spec_id, request.source.SerializeToString(deterministic=True)
-    if len(source) > SOURCE_BYTES_MAX:
+    id = request.wf_spec_id
+    if (size := request.source.ByteSize()) > SOURCE_BYTES_MAX:
         raise invalid(
-            f"The source of WfSpec {_name(id)} has {len(source):,} bytes; it can have {SOURCE_BYTES_MAX:,}. Move a "
+            f"The source of WfSpec {_name(id)} has {size:,} bytes; it can have {SOURCE_BYTES_MAX:,}. Move a "
             "part to a child workflow."
         )
     place = (call.tenant, id.name, id.major_version, id.revision)
@@ -37,6 +37,10 @@ def put(services: Services, call: Call, request: PutWfSpecSourceRequest) -> Empt
         _check(request.source, WfSpec.FromString(wf_spec.value))
         stored = services.definitions.get(Kind.WF_SPEC_SOURCE, *place)
         change = MetadataChange(Empty(), expects={wf_spec.key: wf_spec.version})
+        request.source.deployed_by = (
+            WfSpecSource.FromString(stored.value).deployed_by if stored else call.profile.user_id
+        )
+        source = request.source.SerializeToString(deterministic=True)
         if stored is None or stored.value != source:
             require_upgraded_members(services, EXTENSIONS_SINCE, f"WfSpec {_name(id)} cannot have a source")
             change.put(services.definitions.key(Kind.WF_SPEC_SOURCE, *place), source, stored)

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import math
 
-from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse
+from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
 from littlehorse.model import ScheduledWfRunId, ScheduledWfRunIdList, SearchScheduledWfRunRequest
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
+from littlehorse.server.permissions import sees_only_interfaces
 from littlehorse.server.search.run_index import Index, decode, open_index, time_range
 from littlehorse.server.search.schedules import stored_schedules
 from littlehorse.server.services import Services
@@ -43,4 +44,16 @@ def rows(services: Services, call: Call, request: ListSchedulesRequest) -> ListS
     """
     found = list(stored_schedules(services, call.tenant, request.wf_spec, is_exact=request.exact))
     found.sort(key=lambda row: (row.next_ms or math.inf, row.schedule.id.id))
+    if sees_only_interfaces(call):
+        for row in found:
+            _remove_values(row)
     return ListSchedulesResponse(schedules=found[: request.limit or None])
+
+
+def _remove_values(row: Schedule) -> None:
+    """Leaves only the names of its inputs, and nothing about its runs."""
+    for value in row.schedule.variables.values():
+        value.Clear()
+    row.schedule.ClearField("parent_wf_run_id")
+    row.ClearField("starts")
+    row.ClearField("reason")

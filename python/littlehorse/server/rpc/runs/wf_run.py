@@ -21,6 +21,8 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.model import LHStatus, SearchWfRunRequest
 from littlehorse.server.data_services import Call
+from littlehorse.server.errors import missing_permission
+from littlehorse.server.permissions import sees_only_interfaces
 from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
 from littlehorse.server.search.failed_handlers import find_failed_handlers
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
@@ -47,6 +49,9 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
     these days are also counted by step and cause, and an exception that was raised again stands at the step that it
     came from.
     """
+    if request.by_cause and sees_only_interfaces(call):
+        text = "Missing permissions: READ over ACL_WORKFLOW is needed for the causes of failures"
+        raise missing_permission(text, "ACL_WORKFLOW", "READ")
     first_day = request.earliest_ms // DAY_MS
     sums: dict[tuple[str, int, int, int], _RunTotal] = {}
     for found in counts_of(services, call.tenant, request.wf_spec or None):

@@ -11,7 +11,10 @@ use lh_machine::{extensions::COMPUTING_TASK, step_queues};
 use tonic::Status;
 
 use crate::frontend::{
-    caller::request_names::{self, RequestedName},
+    caller::{
+        applications,
+        request_names::{self, RequestedName},
+    },
     routes::{Handler, HotRpc, Route},
     status,
 };
@@ -78,6 +81,9 @@ pub fn authorize(route: &Route, principal: &Principal, tenant: &str) -> Result<O
             has_grant_for_all_names(principal, tenant, grant) || inbox_grants(principal, tenant).next().is_some();
         return if is_allowed { Ok(None) } else { Err(status::no_inbox(grant, tenant)) };
     }
+    if applications::is_needed_by_application(route.name, principal, tenant) {
+        return Ok(None);
+    }
     let mut needed = grant;
     let mut names = allowed_names(principal, tenant, needed);
     if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) && !matches!(names, Ok(AllowedNames::All)) {
@@ -138,12 +144,12 @@ pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator
 }
 
 /// Returns the ACLs that apply in a tenant (08/A-1).
-fn acls_in<'a>(principal: &'a Principal, tenant: &str) -> &'a [ServerAcl] {
+pub(super) fn acls_in<'a>(principal: &'a Principal, tenant: &str) -> &'a [ServerAcl] {
     principal.per_tenant_acls.get(tenant).or(principal.global_acls.as_ref()).map_or(&[], |acls| &acls.acls)
 }
 
 /// Returns whether an ACL has both the resource and the action (08/A-2).
-fn grants(acl: &ServerAcl, (resource, action): (AclResource, AclAction)) -> bool {
+pub(super) fn grants(acl: &ServerAcl, (resource, action): (AclResource, AclAction)) -> bool {
     acl.resources.iter().any(|one| *one == resource as i32 || *one == AclAllResources as i32)
         && acl.allowed_actions.iter().any(|one| *one == action as i32 || *one == AllActions as i32)
 }

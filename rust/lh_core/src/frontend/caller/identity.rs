@@ -18,6 +18,7 @@ use crate::{
     frontend::{
         caller::{
             acting_user::AuthenticatedUser,
+            applications::DefinitionOwners,
             audit::{AuditCaller, CallAudit},
             authorization::{self, NameFilter},
             groups::{self, GROUP_PREFIX},
@@ -224,6 +225,8 @@ pub struct IdentitySnapshot {
     pub principals: OrdMap<String, Arc<pb::Principal>>,
     /// Quotas of tenants and principals.
     pub quotas: Quotas,
+    /// The definitions of applications, which ACLs may refer to.
+    pub owners: DefinitionOwners,
 }
 
 impl IdentitySnapshot {
@@ -270,6 +273,7 @@ impl Identities {
             return Err(status::tenant_not_allowed());
         }
         let (principal, group_principals) = snapshot.principal(identity.as_ref())?;
+        let principal = snapshot.owners.resolve(principal, tenant);
         let (identity, claims) = identity.map_or((None, None), |identity| (Some(identity.name), identity.claims));
         Ok(Caller {
             tenant: tenant.to_owned(),
@@ -349,6 +353,7 @@ impl Identities {
     pub fn recheck_permission(&self, caller: &Caller, route: &Route) -> Result<(), Status> {
         let snapshot = self.snapshot();
         let (principal, _) = snapshot.principal(caller.authenticated_identity().as_ref())?;
+        let principal = snapshot.owners.resolve(principal, &caller.tenant);
         if *principal == *caller.principal {
             return Ok(());
         }

@@ -1,10 +1,11 @@
-//! Updates tenants, principals and quotas from metadata. Only changed entries are decoded, because a cluster can have
-//! thousands of principals, and each write of metadata publishes a new snapshot.
+//! Updates tenants, principals, quotas and owners from metadata. Only changed entries are decoded, because a cluster
+//! can have thousands of principals, and each write of metadata publishes a new snapshot.
 
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 use lh_machine::{
+    admin::Ownership,
     key::{self, MetaKind},
     pb,
 };
@@ -24,9 +25,17 @@ impl IdentitySnapshot {
     pub fn updated(&self, metadata: &MetaSnapshot) -> Self {
         let mut updated = Self { metadata: metadata.clone(), ..self.clone() };
         for change in self.metadata.diff(metadata) {
+            if let DiffItem::Remove(key, old) | DiffItem::Update { old: (key, old), .. } = &change
+                && let Some((tenant, owned)) = ownership_in(key, &old.value)
+            {
+                updated.owners.remove(tenant, owned);
+            }
             match change {
                 DiffItem::Add(key, entry) | DiffItem::Update { new: (key, entry), .. } => {
                     updated.put(key, Some(&entry.value));
+                    if let Some((tenant, owned)) = ownership_in(key, &entry.value) {
+                        updated.owners.insert(tenant, owned);
+                    }
                 }
                 DiffItem::Remove(key, _) => updated.put(key, None),
             }
@@ -52,6 +61,12 @@ impl IdentitySnapshot {
             _ => {}
         }
     }
+}
+
+/// Returns the tenant and the content of an entry, if it names the owner of a definition.
+fn ownership_in(key: &[u8], value: &[u8]) -> Option<(String, Ownership)> {
+    let (tenant, _) = key::take_text(key.strip_prefix(&[MetaKind::Ownership as u8])?)?;
+    Some((tenant, decode(value)))
 }
 
 /// Parses the name of a quota: the tenant, or tenant and principal.

@@ -1,6 +1,7 @@
 //! Identifies callers, checks their rights and quotas, and records administrative calls.
 
 pub mod acting_user;
+pub mod applications;
 pub mod audit;
 pub mod authorization;
 pub mod groups;

@@ -8,7 +8,7 @@ use lh_machine::pb::{
 };
 use prost::DecodeError;
 
-use crate::frontend::nesting;
+use crate::frontend::{caller::applications::schedule_name, nesting};
 
 /// Names that a request refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub type NameExtractor = fn(Bytes) -> Result<RequestedName, DecodeError>;
 /// section 4), but a run, for example. Then ACLs for certain names do not allow the RPC.
 pub fn name_extractor(rpc: &str) -> Option<NameExtractor> {
     let extractor = EXACT_NAME_RPCS.iter().find(|(name, ..)| *name == rpc).map(|(.., extractor)| *extractor);
-    extractor.or_else(|| search_extractor(rpc))
+    extractor.or_else(|| search_extractor(rpc)).or_else(|| schedule_extractor(rpc))
 }
 
 /// The name inside optional messages. If one is absent, the name is empty, which the handler refuses.
@@ -166,6 +166,21 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
                 Some(WfSpecCriteria::Prefix(prefix)) => RequestedName::Prefix(prefix),
                 Some(WfSpecCriteria::TaskDefName(_)) | None => RequestedName::Prefix(String::new()),
             })
+        },
+        _ => return None,
+    })
+}
+
+/// Returns the extractor for requests about one schedule, which the rights for its application cover (08/E-4220).
+fn schedule_extractor(rpc: &str) -> Option<NameExtractor> {
+    Some(match rpc {
+        "ChangeSchedule" | "GetSchedule" | "GetScheduledWfRun" => |request| {
+            // These requests begin with the id.
+            Ok(RequestedName::Exact(schedule_name(&nesting::decode::<pb::ScheduledWfRunId>(request)?.id)))
+        },
+        "DeleteScheduledWfRun" => |request| {
+            let request: pb::DeleteScheduledWfRunRequest = nesting::decode(request)?;
+            Ok(RequestedName::Exact(schedule_name(&request.id.unwrap_or_default().id)))
         },
         _ => return None,
     })

@@ -20,10 +20,11 @@ use tonic::{
 
 use crate::frontend::{
     Caller, Frontend,
+    caller::authorization,
     connection::frames::EncodedFrames,
     hot::decode,
     ids::{generate_wf_run_id, require_id_length},
-    status,
+    routes, status,
 };
 
 /// Stores a schedule and returns it. Errors: `INVALID_ARGUMENT` (07/SC-2, SC-3), `ALREADY_EXISTS` (07/SC-10).
@@ -47,6 +48,7 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     require_id_length(&request.id, "id")?;
     require_id_length(request.run_id(), "run_id")?;
     require_id_length(request.declared_by(), "declared_by")?;
+    require_owner(frontend, caller, &request)?;
     if request.first_date() != 0 || request.last_date() != 0 {
         // A replica of an earlier release would execute the command without the dates.
         require_dates(frontend.parts.machine_version.get()).map_err(|rejection| status::from_rejection(&rejection))?;
@@ -78,6 +80,22 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let shard = frontend.shard_of_schedule(&caller.tenant, &request.id).clone();
     frontend.propose(&shard, caller, command::Kind::ChangeSchedule(Box::new(command))).await?;
     read_details(frontend, caller, pb::ScheduledWfRunId { id: request.id }).await
+}
+
+/// Refuses the deployment of a schedule that another application owns (02/E-4201), and a target that the caller may not
+/// start: its rights may cover only the schedules of one application.
+fn require_owner(frontend: &Frontend, caller: &Caller, request: &ChangeScheduleRequest) -> Result<(), Status> {
+    let snapshot = frontend.parts.identities.snapshot();
+    if let Some(owner) = snapshot.owners.of_schedule(&caller.tenant, &request.id)
+        && request.declared_by.is_some()
+        && owner != request.application
+    {
+        let text = format!("The schedule {} belongs to the application {owner}.", request.id);
+        return Err(Status::failed_precondition(text));
+    }
+    let Some((target, route)) = request.target.as_ref().zip(routes::find("ScheduleWf")) else { return Ok(()) };
+    let filter = authorization::authorize(route, &caller.principal, &caller.tenant)?;
+    filter.map_or(Ok(()), |filter| filter.check(&target.encode_to_vec().into()))
 }
 
 /// Returns the time zone with this name; that of the server if it is empty.

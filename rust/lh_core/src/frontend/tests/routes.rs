@@ -77,6 +77,7 @@ fn quotas_count_commands() {
         "ChangeInboxTask",
         "ChangeRepair",
         "ChangeSchedule",
+        "ClaimDefinitions",
         "CompleteTaskInputs",
         "CreateRepair",
         "DeleteLimit",
@@ -102,6 +103,7 @@ fn quotas_count_commands() {
         "SignWfSpecCode",
         "StageRows",
         "StartWfRun",
+        "TransferDefinition",
     ];
     assert!(ADMIN_ROUTES.iter().all(|route| route.is_quota_limited() == of_tenants.contains(&route.name)));
 }

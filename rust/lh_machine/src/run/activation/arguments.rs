@@ -48,6 +48,12 @@ pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpe
     let Ok(pb::Node { node: Some(Node::Task(mut task)), .. }) = pb::Node::decode(retry.arguments.as_slice()) else {
         return;
     };
+    unset_declared_options(&mut task, declared);
+    retry.arguments = encode(Node::Task(task));
+}
+
+/// Unsets the options of a task that are those of its node in the WfSpec.
+pub(crate) fn unset_declared_options(task: &mut pb::TaskNode, declared: &pb::TaskNode) {
     if task.timeout_seconds == declared.timeout_seconds {
         task.timeout_seconds = 0;
     }
@@ -55,7 +61,6 @@ pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpe
         task.retries = -1;
     }
     task.exponential_backoff.take_if(|policy| Some(*policy) == declared.exponential_backoff);
-    retry.arguments = encode(Node::Task(task));
 }
 
 /// Returns `None` unless the arguments are a node of the same kind. A task keeps the options that they lack; for

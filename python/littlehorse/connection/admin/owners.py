@@ -1,0 +1,89 @@
+"""Reads which application owns each definition (02/E-4200)."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import grpc
+
+from littlehorse.connection.admin.definition_owners_pb2 import (
+    ListOwnersRequest,
+    ListWorkflowCallsRequest,
+    WorkflowCalls,
+)
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
+
+OwnedKind = Literal["task", "workflow", "limit", "schedule"]
+
+APPLICATION_PREFIX = "application/"
+"""Beginning of the name in an ACL that stands for all definitions of an application (08/E-4220).
+
+ListWfRuns accepts such a name in place of a workflow.
+"""
+
+_JOBS_PREFIX = "task-"
+_CODE_SUFFIX = "-python-step"
+
+
+def companions(kind: str, name: str) -> list[tuple[OwnedKind, str]]:
+    """Returns the definition that is generated for a task or a workflow, and the one for which it may be generated."""
+    generated: dict[str, tuple[OwnedKind, str]] = {
+        "task": ("workflow", _JOBS_PREFIX + name),
+        "workflow": ("task", name + _CODE_SUFFIX),
+    }
+    return [found for found in (generated.get(kind), origin_of(kind, name)) if found is not None]
+
+
+def origin_of(kind: str, name: str) -> tuple[OwnedKind, str] | None:
+    """Returns the task of a workflow for jobs, and the workflow of a task that executes its code."""
+    if kind == "workflow" and name.startswith(_JOBS_PREFIX):
+        return "task", name.removeprefix(_JOBS_PREFIX)
+    if kind == "task" and name.endswith(_CODE_SUFFIX):
+        return "workflow", name.removesuffix(_CODE_SUFFIX)
+    return None
+
+
+def taken_text(kind: str, name: str, owner: str) -> str:
+    """Explains why a program cannot deploy a definition of an application."""
+    return (
+        f"The {kind} {name} belongs to the application {owner}. Give yours another name, or move it with "
+        f"`lh applications transfer {kind} {name}`."
+    )
+
+
+class Owners:
+    """The owners in a tenant. Unless it `is_required`, it may be withheld, and then empty. Raises grpc.RpcError."""
+
+    def __init__(self, call: Call, is_required: bool = False) -> None:
+        self.are_supported = True
+        """Whether all servers know applications."""
+        self.by_definition: dict[tuple[str, str], str] = {}
+        try:
+            listed = call("ListOwners", ListOwnersRequest()).definitions
+            self.by_definition = {(owned.kind, owned.name): owned.application for owned in listed}
+        except grpc.RpcError as error:
+            if is_required or error.code() not in (PERMISSION_DENIED, UNIMPLEMENTED):
+                raise
+            self.are_supported = error.code() is PERMISSION_DENIED
+
+    @property
+    def applications(self) -> list[str]:
+        """The names of all applications."""
+        return sorted(set(self.by_definition.values()))
+
+    def of(self, kind: str, name: str) -> str:
+        """Returns the application of a definition, or of the one for which it is generated; empty if it has none."""
+        origin = origin_of(kind, name) or (kind, name)
+        return self.by_definition.get((kind, name)) or self.by_definition.get(origin, "")
+
+    def names(self, kind: str, application: str) -> list[str]:
+        """Returns the definitions of one kind that an application owns."""
+        owned = (definition for definition, owner in self.by_definition.items() if owner == application)
+        return [name for own_kind, name in owned if own_kind == kind]
+
+
+def latest_calls(call: Call) -> list[WorkflowCalls]:
+    """Returns what the latest version of each workflow calls; nothing if the server does not tell this caller."""
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+        return list(call("ListWorkflowCalls", ListWorkflowCallsRequest()).workflows)
+    return []
