@@ -81,7 +81,7 @@ def test_an_older_release_does_not_change_a_schedule(client: Client, monkeypatch
 
 
 def test_lh_reports_the_schedules_that_are_no_longer_declared(client: Client, tmp_path: Path) -> None:
-    """07/E-3211: also if the function or its module is gone, but not those of clients and other programs."""
+    """07/E-3211: if the function or its module is gone, but not those of clients and other programs."""
 
     def deployed(module: str, **functions: str) -> str:
         lines = ["from littlehorse.durable import Schedule, workflow"]
@@ -106,9 +106,10 @@ def test_lh_reports_the_schedules_that_are_no_longer_declared(client: Client, tm
     (tmp_path / "shop" / "deleted.py").unlink()
     second = deployed("reports", daily="kept", weekly="")
     reported = {line.split()[-1] for line in second.splitlines() if "no longer declared" in line}
-    assert reported == {"undeclared", "of-deleted-function", "of-deleted-module"}
+    assert reported == {"of-deleted-function", "of-deleted-module"}
     assert "0.1" not in second, "a schedule is no part of a version"
-    assert client.get_schedule("undeclared").workflow == "weekly"
+    assert "The schedule undeclared has ended" in second
+    assert client.get_schedule("of-deleted-function").workflow == "yearly"
 
 
 @pytest.mark.parametrize("decorator", [task, workflow])

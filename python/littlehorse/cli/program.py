@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import secrets
+import socket
 import sys
 import sysconfig
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -12,9 +14,13 @@ from weakref import WeakKeyDictionary
 
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.user_code import import_source
+from littlehorse.config import TASK_WORKER_ID, LHConfig
+from littlehorse.definitions.workflow_release import release_of_environment
 from littlehorse.durable import discovery
+from littlehorse.durable.applications import application_of
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import Definition
+from littlehorse.worker.task_definition import task_methods
 
 if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment
@@ -31,11 +37,42 @@ def import_program(source: str) -> ModuleType:
     return module
 
 
+def applications_of(module: ModuleType, values: Iterable[object], has_builder: bool) -> set[str]:
+    """Returns the applications that a source stands for (09/E-4231). Raises CliError if that is unclear."""
+    if "_installed_applications" in vars(module):  # a Django project
+        return set(module._installed_applications)
+    if own := application_of(module.__name__):
+        return {own}
+    found = [found for value in values for found in task_methods(value) or [discovery.task_below(value) or value]]
+    imported = {it.application for it in found if isinstance(it, TaskDefinition | WorkflowDefinition)}
+    if "" in imported or has_builder:  # a program without a name, which only calls the others
+        return set()
+    if len(imported) > 1:
+        names = " and ".join(sorted(imported))
+        raise CliError(
+            f'{module.__name__} imports {names}. Say which it stands for, as in application("{min(imported)}").'
+        )
+    return imported
+
+
+def with_worker_id(config: LHConfig, module: ModuleType, functions: Iterable[object]) -> LHConfig:
+    """Names the workers of an application after it, its release and their host, unless they have an id (09/E-4234)."""
+    tasks = (getattr(function, "definition", None) for function in functions)
+    served = {application_of(module.__name__), *(task.application for task in tasks if task)} - {""}
+    if served:
+        release = release_of_environment()
+        program = "+".join(sorted(served)) + ("" if release is None else f":{release}")
+        config.get_or_set_default(TASK_WORKER_ID, f"{program}@{socket.gethostname()}-{secrets.token_hex(6)}")
+    return config
+
+
 def add_decorated_tasks(deployment: Deployment, values: Iterable[object], listed: Mapping[str, Any]) -> None:
     """Adds the values that are tasks below other decorators. One in `TASKS` remains a plain function (09/E-1887)."""
     for value in values:
         task = discovery.task_below(value)
         if task is None or task.name in listed or any(value is function for function in listed.values()):
+            continue
+        if not deployment.includes(task):
             continue
         known = deployment.tasks.setdefault(task.name, discovery.with_decorators(value))
         if not _is_same(known, task):
@@ -49,7 +86,7 @@ def require_no_namesakes(module: ModuleType, deployment: Deployment, listed: Col
         if served is None or _is_same(served, other):
             continue
         is_chosen = served.__module__ == module.__name__ or served.name in listed
-        is_declaration = any(getattr(definition, "is_external", False) for definition in (served, other))
+        is_declaration = any(definition.is_external for definition in (served, other))
         if not is_chosen and not is_declaration:
             raise CliError(_both_named(served, other))
 
@@ -58,9 +95,9 @@ def omissions(module: ModuleType, deployment: Deployment, listed: Mapping[str, A
     """Describes the tasks and workflows of the program that its workers do not execute as they are written."""
     listed_functions = {id(function) for function in listed.values()}
     left_out = []
-    for definition in _definitions_of_import.get(module, ()):
+    for definition in filter(deployment.includes, _definitions_of_import.get(module, ())):
         value = discovery.value_of_name(definition)
-        if getattr(definition, "is_external", False) or id(value) in listed_functions or definition.name in listed:
+        if definition.is_external or id(value) in listed_functions or definition.name in listed:
             continue
         served = _served_under_name(deployment, definition)
         if served is None:

@@ -16,7 +16,7 @@ from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, USUAL_SPELLING,
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.discovery import is_mock, task_below
-from littlehorse.durable.options import TaskOptions, whole_seconds
+from littlehorse.durable.options import whole_seconds
 from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
@@ -63,6 +63,9 @@ NOT_GIVEN: Any = _NotGiven()
 """Default of an option of `run_task`. Any value, even None, may have been meant for a parameter of the task."""
 
 
+_OPTIONS_BY_FIELD = {"retries": "retries", "timeout_seconds": "timeout", "exponential_backoff": "backoff"}
+"""The options of `with_options`, by the fields of a TASK node that they set."""
+
 _signatures: dict[str, tuple[Callable[..., Any], list[Parameter]]] = {}
 """The function that was last used for each TaskDef, with its parameters."""
 
@@ -99,6 +102,8 @@ class JobCall:
     """Name of the TaskDef."""
     rules_by_name: CallRules = PLAIN_CALLS
     """Those of the task's workflow. They apply unless this program has the decorated function."""
+    is_deployed: bool = False
+    """Whether a deployment has stored the options of the task. Those in this program may then be outdated."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
@@ -147,8 +152,25 @@ class JobCall:
         rules = self.call_rules
         inputs, options = self._spelled_inputs(task_def, rules) if rules.is_spelled else self._inputs(task_def, rules)
         options.pop("key", None)  # it determines the id of the run only
-        job = _job(inputs, self.task.options if isinstance(self.task, TaskDefinition) else None, **options)
+        job = _job(inputs, self._own_options(), **options)
         return replace(job, masks_spelling=True) if rules.is_masked else job
+
+    def _own_options(self) -> Job:
+        """Returns the options that the task object sets, instead of leaving them to the server (09/E-4233)."""
+        task = self.task
+        if not isinstance(task, TaskDefinition):
+            return Job({})
+        given = {"retries", "timeout", "backoff"}
+        if self.is_deployed and not task.is_external:
+            given = {option for field, option in _OPTIONS_BY_FIELD.items() if field in task.overrides}
+        elif self.is_deployed and task.application:
+            given &= task.given_options
+        return Job(
+            {},
+            retries=task.options.retries if "retries" in given else None,
+            timeout_seconds=task.options.timeout_seconds or TIMEOUT_SECONDS_DEFAULT if "timeout" in given else None,
+            backoff=task.options.backoff if "backoff" in given else None,
+        )
 
     def _spelled_inputs(self, task_def: TaskDef, rules: CallRules) -> tuple[dict[str, VariableValue], dict[str, Any]]:
         """Returns the inputs with the spelling, and the options."""
@@ -266,20 +288,19 @@ def _parameter_for(variable: VariableDef) -> Parameter:
 
 def _job(
     inputs: dict[str, VariableValue],
-    own: TaskOptions | None,
+    own: Job,
     retries: int | None = None,
     timeout: float | timedelta | None = None,
     delay: float | timedelta = 0,
     expires: float | timedelta | None = None,
 ) -> Job:
-    """Returns the job. The options of the call take precedence over those of the task's decorator, if it is known."""
-    timeout_seconds = None if own is None else own.timeout_seconds or TIMEOUT_SECONDS_DEFAULT
+    """Returns the job. The options of the call take precedence over the task's `own`."""
     return Job(
         inputs,
-        own.retries if own and retries is None else retries,
-        timeout_seconds if timeout is None else whole_seconds(timeout, "timeout"),
+        own.retries if retries is None else retries,
+        own.timeout_seconds if timeout is None else whole_seconds(timeout, "timeout"),
         whole_seconds(delay, "delay"),
-        None if own is None else own.backoff,
+        own.backoff,
         None if expires is None else whole_seconds(expires, "expiry"),
     )
 

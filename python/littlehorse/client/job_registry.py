@@ -3,23 +3,35 @@
 from __future__ import annotations
 
 import threading
+import time
+from typing import NamedTuple
 
 import grpc
 
 from littlehorse.client.job_call import JobCall
 from littlehorse.connection import redirection
+from littlehorse.connection.reads import ABSENT_CODES, find
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.deploying.job_workflow import JobWorkflow, job_call_rules, register_job_workflow
+from littlehorse.durable.deploying.job_workflow import OPTIONS, Job, JobWorkflow, job_call_rules, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.runs.story.run_data import Call
 from littlehorse.worker.task_registration import put_task_def
+
+PINNED_SECONDS = 5
+"""How long a job with options of its own may take the others from the version that the client has last read."""
+
+
+class _Cached(NamedTuple):
+    workflow: JobWorkflow
+    is_deployed: bool
+    read_at: float
 
 
 class JobRegistry:
     """The workflows that a client has used for jobs, by the names of their tasks. It is thread-safe."""
 
     def __init__(self) -> None:
-        self._workflows: dict[str, JobWorkflow] = {}
+        self._workflows: dict[str, _Cached] = {}
         # Otherwise each of several concurrent calls would store a version without the options of the others.
         self._registration = threading.Lock()
         self._test = redirection.current
@@ -29,15 +41,20 @@ class JobRegistry:
         if self._test is not redirection.current:  # each test has an empty server, whose versions begin at 0.0 again
             self._workflows = {}
             self._test = redirection.current
-        workflow = self._workflows.get(job_call.name)
-        if workflow is None:
+        cached = self._workflows.get(job_call.name)
+        if cached is None:
             return None
+        workflow = cached.workflow
+        job_call.is_deployed = cached.is_deployed
         job_call.rules_by_name = workflow.call_rules
         try:
             job = job_call.to_job(workflow.task_def)
         except TypeError:  # `prepare` raises it again, unless the TaskDef has changed
             return None
-        return workflow.request(job)
+        request = workflow.request(job)
+        if request is None or _follow_latest(request, job):
+            return request
+        return request if time.monotonic() - cached.read_at < PINNED_SECONDS else None
 
     def prepare(self, job_call: JobCall, call: Call) -> RunWfRequest:
         """Returns the request, after registering what it needs. Raises grpc.RpcError, and as `JobCall.to_job`."""
@@ -47,13 +64,26 @@ class JobRegistry:
             task_def = _task_def(job_call, call)
             if job_call.needs_stored_rules:
                 job_call.rules_by_name = job_call_rules(call, task_def)
+            schemas = find(call, "GetTaskDefSchema", task_def.id, *ABSENT_CODES)
+            job_call.is_deployed = bool(schemas and schemas.json)
             job = job_call.to_job(task_def)
-            self._workflows[job_call.name], request = register_job_workflow(call, task_def, job)
+            workflow, request = register_job_workflow(call, task_def, job)
+            self._workflows[job_call.name] = _Cached(workflow, job_call.is_deployed, time.monotonic())
             return request
 
     def forget(self, task: str) -> None:
         """Removes the definitions of a task from the cache."""
         self._workflows.pop(task, None)
+
+
+def _follow_latest(request: RunWfRequest, job: Job) -> bool:
+    """Lets a job without options start the latest version, which has the deployed ones. Returns whether it does."""
+    own = job.retries, job.timeout_seconds, job.backoff, job.expiry_seconds
+    if OPTIONS in request.variables or any(option is not None for option in own):
+        return False
+    request.ClearField("major_version")
+    request.ClearField("revision")
+    return True
 
 
 def _task_def(job_call: JobCall, call: Call) -> TaskDef:

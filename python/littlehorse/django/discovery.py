@@ -19,6 +19,7 @@ from django.utils.module_loading import module_has_submodule
 from littlehorse.cli.commands.deploy import listed_tasks
 from littlehorse.django.conf import project_settings
 from littlehorse.durable import Limit, TaskDefinition, WorkflowDefinition, discovery
+from littlehorse.durable.applications import application_of
 from littlehorse.logs import Log
 from littlehorse.worker.task_definition import task_methods
 from littlehorse.workflow import Workflow
@@ -60,6 +61,12 @@ def discover() -> Program:
 
         program.values |= {f"django.tasks.{task.name}": task for task in queue_tasks()}
     return program
+
+
+def installed_applications() -> set[str]:
+    """Returns the applications that the project deploys and serves, as opposed to those that it only imports."""
+    modules = [*(app.name for app in apps.get_app_configs()), *(module.__name__ for module in _import_modules())]
+    return set(map(application_of, modules)) - {""}
 
 
 def _import_modules() -> Iterator[ModuleType]:

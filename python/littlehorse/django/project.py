@@ -13,6 +13,7 @@ processes.set_up_django_before_tasks()
 _program = discovery.discover()
 globals().update(_program.values)
 
+_installed_applications = discovery.installed_applications()
 TASKS = _program.listed
 TASK_HOOKS = workers.hooks()
 TASK_LIFESPAN = workers.lifespan

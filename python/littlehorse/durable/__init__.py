@@ -10,7 +10,8 @@
 
 | File | Contents |
 |---|---|
-| `definitions.py`, `decorated.py` | the decorators, and the objects that they return |
+| `definitions.py`, `external_workflows.py`, `decorated.py` | the decorators, and the objects that they return |
+| `applications.py` | names the application that owns them |
 | `decorator_arguments.py`, `options.py`, `task_defaults.py` | their options |
 | `limit.py`, `schedule.py` | the limits and schedules that decorators declare |
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
@@ -35,6 +36,7 @@
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from littlehorse.durable.applications import application
 from littlehorse.durable.definitions import (
     TaskDefinition,
     TaskMethod,
@@ -44,6 +46,7 @@ from littlehorse.durable.definitions import (
     workflow,
 )
 from littlehorse.durable.direct import CONTEXT, DirectRun, RunIdentity
+from littlehorse.durable.external_workflows import external_workflow
 from littlehorse.durable.limit import Limit
 from littlehorse.durable.options import Backoff
 from littlehorse.durable.primitives import (
@@ -83,12 +86,14 @@ __all__ = [
     "TaskMethod",
     "UserTaskCancelled",
     "WorkflowDefinition",
+    "application",
     "ask",
     "current_run",
     "deploy",
     "each",
     "emit",
     "external_task",
+    "external_workflow",
     "finish_handlers",
     "on",
     "on_request",

@@ -64,7 +64,7 @@ def _celery_method(method: str) -> cached_property[NoReturn]:
 
     def refuse(definition: object) -> NoReturn:
         name = getattr(definition, "__name__", "function")
-        is_task = hasattr(definition, "is_external")
+        is_task = hasattr(definition, "declared_options")
         plain, with_options = ("run_task", "task") if is_task else ("start", "workflow")
         raise AttributeError(
             f"{name} has no method {method}. Write client.{plain}({name}, ...), or with options "

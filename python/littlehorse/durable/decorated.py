@@ -16,6 +16,7 @@ from typing import (
 )
 
 from littlehorse.definitions.calls import CallRules
+from littlehorse.durable.applications import application_of
 from littlehorse.durable.declarations import InstanceSignature, NeedsCall, declare, running_module
 from littlehorse.durable.options import (
     RESULT,
@@ -53,6 +54,8 @@ class _Definition(NeedsCall):
 
     __name__: str
     __qualname__: str
+    is_external = False
+    """Whether the function only describes a task or a workflow of another program."""
     _searchable: frozenset[str] = frozenset()
     if TYPE_CHECKING:
         # Distinguishes definitions from plain functions for type checkers: see `client.job_call.PlainFunction`.
@@ -74,6 +77,11 @@ class _Definition(NeedsCall):
         """What `with_options` has set."""
         if not isinstance(function, MethodType):
             declare(self)
+
+    @property
+    def application(self) -> str:
+        """The application whose code has defined or declared it; empty if that has no name."""
+        return application_of(str(self.__module__)) or application_of(self._declaring_module)
 
     def _with(self, overrides: dict[str, Any]) -> Self:
         variant = object.__new__(type(self))
@@ -111,7 +119,7 @@ class _Definition(NeedsCall):
         ]
         result = signature.return_annotation
         # The secrets of an external task are in its JSON.
-        is_in_json = getattr(self, "is_external", False) or any(name.startswith(f"{RESULT}.") for name in self._masked)
+        is_in_json = self.is_external or any(name.startswith(f"{RESULT}.") for name in self._masked)
         is_secret = is_in_json and [] in masked_paths(result, RESULT, self._masked)
         return signature.replace(
             parameters=parameters, return_annotation=with_mask(result, RESULT) if is_secret else result

@@ -145,7 +145,6 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             None if heartbeat is None else checked_heartbeat_timeout(seconds_of(heartbeat, "heartbeat timeout"))
         )
         self.is_external = is_external
-        """Whether the function only describes a task that another program executes."""
 
     @cached_property
     def _inputs(self) -> Inputs:
@@ -292,7 +291,9 @@ class TaskMethod(TaskDefinition[P, R]):
     def __get__(self, instance: object, owner: type | None = None) -> TaskDefinition[P, R]:
         if instance is None:
             return self
-        return _BoundTask(MethodType(self.method, instance), self._arguments, self.is_external)
+        bound: TaskDefinition[P, R] = _BoundTask(MethodType(self.method, instance), self._arguments, self.is_external)
+        bound._declaring_module = self._declaring_module
+        return bound
 
     async def _call(self, call: partial[Any]) -> R:
         for each in mailbox.objects if (mailbox := current_mailbox.get()) else ():
@@ -314,7 +315,7 @@ def _define_task(function: Any, options: TaskArguments, is_external: bool) -> Ta
     owner = function.__qualname__.rpartition(".")[0] if inspect.isfunction(function) else ""
     is_method = owner and not owner.endswith("<locals>") and parameter_names(function)[:1] == ["self"]
     if not is_external:
-        options = {**defaults_for(function_name(function)), **options}
+        options = {**defaults_for(function), **options}
     return (TaskMethod if is_method else TaskDefinition)(function, options, is_external)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, Protocol, get_args
 
@@ -30,11 +30,12 @@ class Limit:
         Limit("urgency", task=render, priority="urgency", fair_by="customer")
         Limit("one-report", workflow=report, by="department", running=1, when_full="replace")
 
-    `lh deploy` stores the limits that are variables of the deployed file, and `client.put_limit` stores one.
+    `lh deploy` stores the limits that are variables of the deployed file, and `client.put_limit` stores one. Functions
+    with the same limit in their option `limits` share it.
 
     Args:
         name: Lower-case letters, digits and hyphens.
-        task: The function of the task, or the name of its TaskDef.
+        task: The function of the task, or the name of its TaskDef. The tasks in a list share the limit.
         workflow: A workflow or its name, in place of `task`. The names below are then variables of the workflow.
         by: Name of an input, such as the customer. `running` and `starts` then apply to each of its values separately.
         running: How many tasks, or runs of the workflow, may be active at a time across the cluster.
@@ -51,8 +52,8 @@ class Limit:
 
     name: str
     _: KW_ONLY
-    task: str | Callable[..., Any] | None = None
-    workflow: str | NamedWorkflow | None = None
+    task: str | Callable[..., Any] | Sequence[str | Callable[..., Any]] | None = None
+    workflow: str | NamedWorkflow | Sequence[str | NamedWorkflow] | None = None
     by: str | None = None
     running: int | None = None
     starts: str | None = None
@@ -68,10 +69,13 @@ class Limit:
             raise ValueError(f"when_full is {self.when_full!r}: it must be one of {', '.join(get_args(WhenFull))}")
         if isinstance(self.priority, float):
             raise ValueError(f"priority is {self.priority!r}: it must be a whole number, or the name of an input")
+        tasks = [task_def_name(task) if callable(task) else task or "" for task in _as_list(self.task)]
+        workflows = [flow if isinstance(flow, str) else getattr(flow, "name", "") for flow in _as_list(self.workflow)]
         message = admin.Limit(
             name=self.name,
-            task=task_def_name(self.task) if callable(self.task) else self.task or "",
-            workflow=self.workflow if isinstance(self.workflow, str) else getattr(self.workflow, "name", ""),
+            task=tasks[0],
+            workflow=workflows[0],
+            shared_with=tasks[1:] + workflows[1:],
             by=self.by or "",
             running=self.running,
             fair_by=self.fair_by or "",
@@ -90,8 +94,8 @@ class Limit:
         """Returns the limit that the server has stored."""
         return cls(
             message.name,
-            task=message.task or None,
-            workflow=message.workflow or None,
+            task=_names(message.task, message.shared_with),
+            workflow=_names(message.workflow, message.shared_with),
             by=message.by or None,
             running=message.running if message.HasField("running") else None,
             starts=starts_text(message) or None,
@@ -99,3 +103,11 @@ class Limit:
             priority=message.priority if message.HasField("priority") else message.priority_by or None,
             fair_by=message.fair_by or None,
         )
+
+
+def _as_list(subjects: object) -> list[Any]:
+    return (list(subjects) or [None]) if isinstance(subjects, list | tuple) else [subjects]
+
+
+def _names(first: str, others: Sequence[str]) -> str | tuple[str, ...] | None:
+    return (first, *others) if first and others else first or None

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import sys
 import warnings
+from collections.abc import Callable
 from typing import TypedDict, Unpack
 
+from littlehorse.durable.applications import application_of
+from littlehorse.durable.declarations import running_module
 from littlehorse.durable.options import Backoff, Duration, NoRetry, final_error_test, optional_seconds, task_overrides
+from littlehorse.worker.task_definition import function_name
 
 
 class TaskDefaults(TypedDict, total=False):
@@ -21,9 +26,10 @@ class TaskDefaults(TypedDict, total=False):
 _NAMES_MAX = 5
 """Number of the tasks that a warning names."""
 
-_defaults = TaskDefaults()
-_defined_tasks: dict[str, None] = {}
-"""The names of the first tasks that were defined, and of one more if there are further ones."""
+_defaults: dict[str, TaskDefaults] = {}
+"""By the modules that have set them, the latest last."""
+_defined_tasks: dict[str, str] = {}
+"""The modules of the tasks that were defined, by the names of their functions."""
 
 
 def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
@@ -33,6 +39,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
 
     Call it once, before any task is defined, in a module that workers, deployments and clients all import, such as the
     `__init__.py` of your package. Give a task that must never run twice `retries=0`. External tasks are not affected.
+    In a module of an application, it affects only the tasks of that application.
     Raises TypeError or ValueError for an invalid option, and warns if tasks exist that do not get the options.
 
     Args:
@@ -42,23 +49,33 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
         timeout: Maximum time for each attempt, in seconds or as a timedelta.
         retention: How long a job is kept after it ends.
     """
-    global _defaults
     if unknown := sorted(options.keys() - TaskDefaults.__annotations__.keys()):
         known = ", ".join(TaskDefaults.__annotations__)
         raise TypeError(f"set_task_defaults has no option {', '.join(unknown)}: it has {known}")
     task_overrides(retries=options.get("retries"), backoff=options.get("backoff"), timeout=options.get("timeout"))
     final_error_test(options.get("no_retry", ()))
     optional_seconds(options.get("retention"), "retention")
-    if _defined_tasks and options != _defaults:
-        names = ", ".join(list(_defined_tasks)[:_NAMES_MAX])
-        if len(_defined_tasks) > _NAMES_MAX:
+    module = sys._getframe(1).f_globals.get("__name__", "")
+    application = application_of(module)
+    missed = [name for name, defining in _defined_tasks.items() if application in ("", application_of(defining))]
+    if missed and options != _defaults_in(application):
+        names = ", ".join(missed[:_NAMES_MAX])
+        if len(missed) > _NAMES_MAX:
             names += " and others"
         warnings.warn(f"set_task_defaults does not affect {names}: call it before tasks are defined", stacklevel=2)
-    _defaults = options
+    _defaults.pop(module, None)
+    _defaults[module] = options
 
 
-def defaults_for(function_name: str) -> TaskDefaults:
+def _defaults_in(application: str) -> TaskDefaults:
+    by_application = {application_of(module): options for module, options in _defaults.items()}
+    return by_application.get(application, by_application.get("", TaskDefaults()))
+
+
+def defaults_for(function: Callable[..., object]) -> TaskDefaults:
     """Returns the default options for a task that is being defined."""
-    if len(_defined_tasks) <= _NAMES_MAX:
-        _defined_tasks[function_name] = None
-    return _defaults
+    module = str(getattr(function, "__module__", ""))
+    if not application_of(module):
+        module = running_module()
+    _defined_tasks[function_name(function)] = module
+    return _defaults_in(application_of(module))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
@@ -37,6 +37,8 @@ class Version:
     parents: list[Version] = field(default_factory=list)
     threads: Counter[str] = field(default_factory=Counter)
     """Numbers of the open threads, by the names of their nodes."""
+    gets_new_runs: bool = False
+    """Whether it is the latest version of another program's workflow, which may start at any time."""
 
     @property
     def workflow(self) -> str:
@@ -72,7 +74,10 @@ class Version:
         parts = [counted(self.open_runs, "open run")] if self.open_runs else []
         parts += [f"{counted(self.failed_runs, 'failed run')} that can be rescued"] if self.failed_runs else []
         parts += [f"the schedule {each}" for each in self.schedules]
-        parts += [f"the open runs or schedules of {each.workflow} {each.number}" for each in self.parents[:1]]
+        parts += ["its future runs"] if self.gets_new_runs else []
+        for parent in self.parents[:1]:
+            users = "runs" if parent.gets_new_runs else "open runs or schedules"
+            parts.append(f"the {users} of {parent.workflow} {parent.number}")
         return " and ".join(parts)
 
     def children(self) -> Iterator[GetLatestWfSpecRequest]:
@@ -97,7 +102,8 @@ class VersionsInUse:
 
     `workflows` limits the runs and schedules that count; an empty name stands for all. `is_replaced` returns whether a
     deployment gives a request for the latest version another one, so that its present answer is not needed any more.
-    `replaced_schedules` has the ids of the schedules that the deployment stores again, which do not count.
+    `replaced_schedules` has the ids of the schedules that the deployment stores again, which do not count. `callers`
+    are further versions that count.
     """
 
     def __init__(
@@ -107,6 +113,7 @@ class VersionsInUse:
         is_replaced: Callable[[GetLatestWfSpecRequest], bool] = lambda _: False,
         is_exact: bool = True,
         replaced_schedules: Container[str] = (),
+        callers: Iterable[WfSpec] = (),
     ) -> None:
         self._call, self._is_replaced = call, is_replaced
         self._found: dict[tuple[str, int, int], Version] = {}
@@ -127,6 +134,8 @@ class VersionsInUse:
                     for position in count.standing:
                         if LHStatus.Name(position.status) in _OPEN:
                             version.threads[position.node] += position.threads
+        for caller in filter(None, map(self._add, callers)):
+            caller.gets_new_runs = True
         pending = list(self._found.values())
         for parent in pending:
             for child in filter(None, map(self._latest_version, parent.children())):

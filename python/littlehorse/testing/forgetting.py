@@ -8,7 +8,9 @@ import grpc
 
 from littlehorse import model
 from littlehorse.connection.admin.admin_pb2 import DeleteLimitRequest, ListLimitsRequest, ListSchedulesRequest
-from littlehorse.connection.admin.client import AdminClient, request_class, rpc_on
+from littlehorse.connection.admin.client import AdminClient, calls_on, request_class, rpc_on
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
+from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.proxies import channel_options
 from littlehorse.connection.reads import all_results
 from littlehorse.connection.real_time import protect_deadlines
@@ -39,6 +41,8 @@ def forget_everything(address: str) -> None:
             _delete(channel, "CorrelatedEvent", _search(channel, "CorrelatedEvent", external_event_def_id=event))
         for kind in _DEFINITIONS:
             _delete(channel, kind, _search(channel, kind))
+        for kind, name in Owners(calls_on(channel, _CALL_SECONDS)).by_definition:
+            admin.call("TransferDefinition", Ownership(kind=kind, name=name), _CALL_SECONDS)
 
 
 def _delete_early_events(channel: grpc.Channel, runs: set[str]) -> None:

@@ -186,7 +186,7 @@ class Server:
             task_behind(value) or with_decorators(value) for value in definitions if not isinstance(value, Mapping)
         ]
         with without_shortcuts_if(is_debugged() or is_measured()):
-            deployment = Deployment(listed)
+            deployment = Deployment(listed, is_local=True)
         with LHConfig() as config:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")

@@ -10,6 +10,7 @@ import argparse
 import inspect
 import logging
 import os
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
 # Usual names of a function that creates a workflow.
 WORKFLOW_FUNCTIONS = ("get_workflow", "workflow")
 _HEADINGS = ("KIND", "NAME", "VERSION")
+_PRUNE_NEEDS_APPLICATION = '--prune needs a whole Python source that has a name, as in application("shop").'
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -52,8 +54,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="FILE.py|MODULE[:NAME]",
         help="a file or module with workflows, or the name of one workflow in it; or FILE.json or - with a WfSpec",
     )
-    parser.add_argument("--check", action="store_true", help="change nothing; exit with 1 if open runs would be harmed")
+    parser.add_argument(
+        "--check", action="store_true", help="change nothing; exit with 1 if runs or callers would be harmed"
+    )
     parser.add_argument("--force", action="store_true", help="deploy even if that harms open runs")
+    parser.add_argument("--prune", action="store_true", help="delete what the application owns beyond this source")
     parser.add_argument(
         "--migrate", action="store_true", help="then move open runs to the new versions, where possible"
     )
@@ -67,41 +72,52 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if source == json_file.STANDARD_INPUT or source.lower().endswith(".json"):
         if arguments.check or arguments.migrate:
             raise CliError("--check and --migrate need a Python file or module.", 2)
+        if arguments.prune:
+            raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
         return _deploy_json(connection, source)
     from littlehorse.cli.program import import_program
 
     drive, rest = os.path.splitdrive(source)  # a path on Windows may begin with `C:`
     location, _, name = rest.partition(":")
+    if arguments.prune and name:
+        raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
     with output_to_stderr() if arguments.output == "json" else nullcontext():
         module = import_program(drive + location)
         if arguments.check:
-            return _check(connection, source, module, name)
-        result = deploy_module(connection, source, module, name, is_forced=arguments.force)
+            return _check(connection, source, module, name, arguments.prune)
+        result = deploy_module(connection, source, module, name, is_forced=arguments.force, prunes=arguments.prune)
     return _with_migrations(connection, result) if arguments.migrate else result
 
 
-def _findings(connection: Connection, decorated: Deployment, module: ModuleType, is_required: bool) -> Findings:
+def _findings(
+    connection: Connection, decorated: Deployment, module: ModuleType, is_required: bool, prunes: bool
+) -> Findings:
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.durable import TaskDefinition
     from littlehorse.durable.deploying.check.findings import Findings
 
-    if not (decorated.tasks or decorated.workflows):
+    if prunes and not decorated.applications:
+        raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
+    if not (decorated.tasks or decorated.workflows or decorated.applications or decorated.source.limits):
         return Findings()
     served = [each.name for each in vars(module).values() if isinstance(each, TaskDefinition)]
     served += listed_tasks(module)
-    return decorated.check(CommandConfig(connection.settings), served, is_required=is_required)
+    return decorated.check(CommandConfig(connection.settings), served, is_required=is_required, prunes=prunes)
 
 
-def _check(connection: Connection, source: str, module: ModuleType, only: str) -> CommandResult:
+def _check(connection: Connection, source: str, module: ModuleType, only: str, prunes: bool) -> CommandResult:
     """Reports what a deployment would do to open runs."""
     built, decorated = _definitions(source, module, only)
-    findings = _findings(connection, decorated, module, True)
+    _compile_builder(source, module, built, decorated)
+    findings = _findings(connection, decorated, module, True, prunes)
     findings.notes += (f"Workflow {each.name} was not checked, because the builder stores no schemas" for each in built)
     harms: list[Any] = [
         {"workflow": it.workflow, "version": it.version, "openRuns": it.open_runs, "usedBy": it.use}
+        | ({"application": it.application} if it.application else {})
         | it.problem._asdict()
         for it in findings.harms
     ]
+    findings.notes += findings.changes
     content = struct_of({"harms": harms, "conflicts": findings.conflicts, "notes": findings.notes})
     lines = [*map(str, findings.harms), *findings.conflicts] or ["No open run or schedule would be harmed."]
     return CommandResult(
@@ -156,6 +172,7 @@ def deploy_module(
     has_workers: bool = False,
     is_forced: bool = True,
     is_dev: bool = False,
+    prunes: bool = False,
 ) -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
 
@@ -164,10 +181,10 @@ def deploy_module(
     any definition.
     """
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # some mistakes are only warnings
-    workflows, decorated = _definitions(source, module, only)
+    workflows, decorated = _definitions(source, module, only, is_dev)
     # Scripts may parse the contract's words for the workflows of the builder.
     with spelled(is_current=is_current() or not workflows):
-        result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, is_dev=is_dev)
+        result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, prunes=prunes)
     next_step = "Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}"
     return replace(result, note=result.note or next_step)
 
@@ -180,24 +197,21 @@ def _register(
     decorated: Deployment,
     *,
     is_forced: bool,
-    is_dev: bool,
+    prunes: bool,
 ) -> CommandResult:
     """Registers the definitions. The note of the result has the command that starts a workflow, if there is one."""
-    from littlehorse import create_task_def, create_workflow_spec
+    from littlehorse import create_task_def
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.cli.commands.tasks.redefinition import Redefinition
-    from littlehorse.durable.limit import Limit
-    from littlehorse.worker.task_definition import put_task_def_request
+    from littlehorse.durable.deploying.stored_code import put_without_code
+    from littlehorse.workflow.registration import register_workflow
 
-    functions = {name: it for task in decorated.tasks.values() for name, it in task.task_functions().items()}
-    for name, function in {**functions, **listed_tasks(module)}.items():
-        with with_user_location(f"The function of task {name}", module.__file__):
-            put_task_def_request(function, name)  # records it for `thread.execute`
+    is_dev = decorated.is_local
     config = CommandConfig(connection.settings)
     registered = WfSpecIdList()
     table = Table(_HEADINGS)
     # All workflows are compiled before the first is registered: if one raises, nothing has been registered.
-    requests = [(workflow, compile_workflow(workflow, module)) for workflow in workflows]
+    requests = _compile_builder(source, module, workflows, decorated)
     next_steps: list[str] = []
 
     def report(name: str) -> str:
@@ -207,17 +221,18 @@ def _register(
         table.rows.append(_row(spec))
         return _next_step(connection, spec)
 
-    findings = _findings(connection, decorated, module, False)
+    findings = _findings(connection, decorated, module, False, prunes)
     _refuse_or_warn(findings, is_forced, is_dev)
     redefinition = Redefinition(connection, is_dev)
     redefinition.drop_retyped_events([*decorated.emitted_events, *_emitted_events(workflows)])
     with _refusals(source, module):
-        decorated.register(config, decorated.tasks if is_dev else findings.replaced_tasks)
+        plan = decorated.register(config, decorated.tasks if is_dev else findings.replaced_tasks)
     table.rows += [
         [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
     ]
+    limits = decorated.limits.by_name.items()
     next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
-    table.rows += [["limit", limit.name, ""] for limit in decorated.limits]
+    table.rows += [["limit", name, ""] for name, limit in limits if not limit.is_variable]
     table.rows += [["schedule", key, ""] for key in decorated.schedules.keys]
     for workflow, request in requests:
         for name in sorted(static_task_defs(request)):
@@ -231,14 +246,40 @@ def _register(
                     f"Workflow {request.name} uses task {name!r}, which is neither registered nor defined in "
                     f"{source}: add a function {name.replace('-', '_')}."
                 )
-        redefinition.register_workflow(request.name, partial(create_workflow_spec, workflow, config))
+        put = partial(put_without_code, config=config, timeout=None, application=decorated.source.application)
+        redefinition.register_workflow(request.name, partial(register_workflow, workflow, config, None, put))
         next_steps.append(report(request.name))
-    for limit in [value for value in vars(module).values() if isinstance(value, Limit)]:
-        if limit.task is None and limit.workflow is None and limit.name in {own.name for own in decorated.limits}:
-            continue  # a decorator has completed it
-        connection.call_admin("PutLimit", limit.to_message())
-        table.rows.append(["limit", limit.name, ""])
+    plan.store_limit_variables()
+    table.rows += [["limit", name, ""] for name, limit in limits if limit.is_variable]
+    if prunes:
+        plan.prune()
+    for change in plan.changes:
+        print(change, file=sys.stderr)
     return CommandResult(registered, [table], next_steps[0] if next_steps else "")
+
+
+def _compile_builder(
+    source: str, module: ModuleType, workflows: list[Any], decorated: Deployment
+) -> list[tuple[Any, PutWfSpecRequest]]:
+    """Compiles the workflows of the builder, and tells the deployment what the module has besides decorators."""
+    from littlehorse.durable.applications import application_of
+    from littlehorse.durable.deploying.limits import SourceModule
+    from littlehorse.durable.limit import Limit
+    from littlehorse.worker.task_definition import put_task_def_request
+
+    functions = {name: it for task in decorated.tasks.values() for name, it in task.task_functions().items()}
+    for name, function in {**functions, **listed_tasks(module)}.items():
+        with with_user_location(f"The function of task {name}", module.__file__):
+            put_task_def_request(function, name)  # records it for `thread.execute`
+    requests = [(workflow, compile_workflow(workflow, module)) for workflow in workflows]
+    tasks = {name for _, request in requests for name in static_task_defs(request) if task_function(module, name)}
+    built = [("workflow", request.name) for _, request in requests] + [("task", name) for name in sorted(tasks)]
+    limits = [value for value in vars(module).values() if isinstance(value, Limit)]
+    application = application_of(module.__name__) or min(decorated.applications, default="")
+    decorated.source = SourceModule(module.__name__, application, limits, built)
+    with _refusals(source, module):
+        _ = decorated.limits  # checks them
+    return requests
 
 
 def _refuse_or_warn(findings: Findings, is_forced: bool, is_dev: bool) -> None:
@@ -288,13 +329,13 @@ def _module_values(module: ModuleType) -> list[Any]:
         return others + [task.listed_as(name) for name, task in listed.items()]
 
 
-def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any], Deployment]:
+def _definitions(source: str, module: ModuleType, name: str, is_dev: bool = False) -> tuple[list[Any], Deployment]:
     """Returns a module's workflows of the builder and its decorated functions, or the one with this name.
 
     Raises CliError if there are neither.
     """
     values = [getattr(module, name, None)] if name else _module_values(module)
-    decorated = decorated_among(values, module, source)
+    decorated = decorated_among(values, module, source, is_dev)
     is_empty = not decorated.tasks and not decorated.workflows
     if name:
         return [_as_workflow(values[0], source, module)] if is_empty else [], decorated
@@ -306,19 +347,20 @@ def _definitions(source: str, module: ModuleType, name: str) -> tuple[list[Any],
     return found, decorated
 
 
-def decorated_among(values: Iterable[Any], module: ModuleType, source: str) -> Deployment:
+def decorated_among(values: Iterable[Any], module: ModuleType, source: str, is_dev: bool = False) -> Deployment:
     """Compiles the values of a module that are decorated functions. Raises CliError."""
-    from littlehorse.cli.program import add_decorated_tasks, require_no_namesakes
+    from littlehorse.cli.program import add_decorated_tasks, applications_of, require_no_namesakes
     from littlehorse.durable import TaskDefinition, WorkflowDefinition
     from littlehorse.durable.deploying.deployment import Deployment
     from littlehorse.worker.task_definition import task_methods
 
     values = list(values)
-    with _refusals(source, module):
-        deployment = Deployment(
-            it for it in values if isinstance(it, TaskDefinition | WorkflowDefinition) or task_methods(it)
-        )
     listed = listed_tasks(module)
+    everything = [*vars(module).values(), *listed.values()]
+    applications = None if is_dev else applications_of(module, everything, bool(_builder_values(module)))
+    definitions = [it for it in values if isinstance(it, TaskDefinition | WorkflowDefinition) or task_methods(it)]
+    with _refusals(source, module):
+        deployment = Deployment(definitions, applications, is_local=is_dev)
     add_decorated_tasks(deployment, values, listed)
     require_no_namesakes(module, deployment, listed)
     with _refusals(source, module):
@@ -341,15 +383,18 @@ def _refusals(source: str, module: ModuleType) -> Iterator[None]:
 
 def workflows_in(module: ModuleType, source: str) -> list[Any]:
     """Returns the workflows of a module: its variables, or else the results of its usual functions."""
+    return [_as_workflow(value, source, module) for value in _builder_values(module)]
+
+
+def _builder_values(module: ModuleType) -> list[object]:
     from littlehorse import durable
     from littlehorse.workflow import Workflow
 
-    found = [value for value in vars(module).values() if isinstance(value, Workflow)]
+    found: list[object] = [value for value in vars(module).values() if isinstance(value, Workflow)]
     if found:
         return found
     functions = [function for name in WORKFLOW_FUNCTIONS if callable(function := getattr(module, name, None))]
-    own = [it for it in functions if it is not durable.workflow and not isinstance(it, durable.WorkflowDefinition)]
-    return [_as_workflow(function, source, module) for function in own]
+    return [it for it in functions if it is not durable.workflow and not isinstance(it, durable.WorkflowDefinition)]
 
 
 def _as_workflow(value: Any, source: str, module: ModuleType) -> Any:

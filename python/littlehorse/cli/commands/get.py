@@ -17,6 +17,7 @@ from littlehorse.cli.display.source_listing import whole_source
 from littlehorse.cli.display.wait_reasons import current_reasons
 from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
+from littlehorse.cli.owners import ownership_blocks
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.reads import ABSENT_CODES, find
 from littlehorse.model import COMPLETED, NodeRunId, TaskDefId, TaskRunId, VariableId
@@ -106,7 +107,11 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     (name,) = id_parts(arguments.id, "NAME")
     reply = get_wf_spec(connection, name, arguments.major, arguments.revision)
     program = fetch_program(connection.call, reply.id) if is_python(reply) else None
-    return CommandResult(reply, [*show.wf_spec(reply, program), *(whole_source(program) if program else [])])
+    is_for_people = is_current() and arguments.output != "json"
+    owner = (
+        ownership_blocks(connection, "workflow", name, program.deployed_by if program else "") if is_for_people else []
+    )
+    return CommandResult(reply, [*show.wf_spec(reply, program), *owner, *(whole_source(program) if program else [])])
 
 
 def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -115,4 +120,6 @@ def task_def(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     reply = connection.call("GetTaskDef", TaskDefId(name=name))
     is_for_people = is_current() and arguments.output != "json"
     stored = find(connection.call, "GetTaskDefSchema", reply.id, *ABSENT_CODES) if is_for_people else None
-    return CommandResult(reply, show.task_def(reply, json.loads(stored.json) if stored and stored.json else None))
+    blocks = show.task_def(reply, json.loads(stored.json) if stored and stored.json else None)
+    owner = ownership_blocks(connection, "task", name) if is_for_people else []
+    return CommandResult(reply, [*blocks, *owner])

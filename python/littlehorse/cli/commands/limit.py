@@ -22,9 +22,10 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
-from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, starts_text, when_full
+from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, starts_text, subjects_of, when_full
 from littlehorse.durable.limit import Limit as LimitDefinition
 from littlehorse.runs.display.spelling import is_current
+from littlehorse.text.definition_names import definition_name
 
 
 def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
@@ -36,6 +37,13 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     subject = limit.add_mutually_exclusive_group(required=True)
     subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this task")
     subject.add_argument("--workflow", default="", metavar="WORKFLOW", help="limit the runs of this workflow")
+    limit.add_argument(
+        "--shared-with",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="another task or workflow that counts towards the same numbers; repeatable",
+    )
     limit.add_argument(
         "--by", metavar="INPUT", help="apply the numbers separately to each value of this input or variable"
     )
@@ -112,6 +120,7 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         limit = definition.to_message()
     except ValueError as error:
         raise CliError(f"{error}.", exit_code=2) from error
+    limit.shared_with.extend(map(definition_name, arguments.shared_with))
     reply: Limit = connection.call_admin("PutLimit", limit)
     return CommandResult(
         reply,
@@ -166,7 +175,7 @@ def _table(limits: Iterable[Limit]) -> Table:
     rows = [
         [
             limit.name,
-            f"task {limit.task}" if limit.task else f"workflow {limit.workflow}",
+            ", ".join(f"{kind} {name}" for kind, name in subjects_of(limit)),
             limit.by,
             str(limit.running) if limit.HasField("running") else "",
             starts_text(limit),

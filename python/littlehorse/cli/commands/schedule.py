@@ -17,6 +17,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.cron import EXAMPLE, read_cron
 from littlehorse.cli.input.required import raise_if_inputs_are_missing
 from littlehorse.cli.input.values import parse_wf_run_id
+from littlehorse.cli.owners import add_application_filter, keep_owned
 from littlehorse.cli.parser import Assignments
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest, ListSchedulesRequest, Schedule
 from littlehorse.connection.admin.schedule_options_pb2 import ScheduleStart
@@ -113,6 +114,7 @@ def add_search_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "wf_spec", nargs="?", default="", metavar="WORKFLOW", help="name of the workflow (default: all)"
     )
+    add_application_filter(parser)
     parser.add_argument("--major", type=int, help="major version of the workflow when the schedule was created")
     parser.add_argument("--revision", type=int, help="revision of the workflow, with --major")
 
@@ -285,7 +287,12 @@ def search(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         if arguments.major is not None or arguments.revision is not None:
             raise CliError("--major and --revision need a WORKFLOW.", exit_code=2)
         listed = connection.call_admin("ListSchedules", ListSchedulesRequest(exact=True))
+        keep_owned(
+            connection, arguments.application, listed.schedules, lambda row: ("workflow", row.schedule.wf_spec_id.name)
+        )
         return CommandResult(listed, [_table(listed.schedules)])
+    if arguments.application:
+        raise CliError("Give either a WORKFLOW or --application.", exit_code=2)
     request = SearchScheduledWfRunRequest(
         wf_spec_name=arguments.wf_spec, major_version=arguments.major, revision=arguments.revision
     )

@@ -23,6 +23,7 @@ from littlehorse.cli.display.show import error_text, result_text, wf_spec_id
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.input.values import parse_value
 from littlehorse.cli.lookup import find
+from littlehorse.cli.owners import add_application_filter, owners_with
 from littlehorse.cli.parser import Parser, add_command, whole_number
 from littlehorse.model import (
     LHStatus,
@@ -94,6 +95,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     variables.add_argument("--revision", type=whole_number, help="revision of the workflow")
 
     specs = add_command(kinds, "wf-spec", wf_spec, "workflows", output, page)
+    add_application_filter(specs)
     criterion = specs.add_mutually_exclusive_group()
     criterion.add_argument("--name", help="all versions of this name")
     criterion.add_argument("--prefix", help="only names that begin with this text")
@@ -107,6 +109,8 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         )
         for found in kind.filters:
             found.declare(parser_of_kind)
+        if name == "task-def":
+            add_application_filter(parser_of_kind)
         parser_of_kind.set_defaults(carry_out=_simple, kind=kind)
 
     schedules = add_command(kinds, "schedule", schedule.search, "schedules, and when each starts a run next", output)
@@ -117,7 +121,10 @@ def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     """Calls a search RPC whose filters are fields of the request."""
     kind: search_kinds.Kind = arguments.kind
     request = kind.request_of(arguments, **_page(arguments))
-    reply = _by_time(connection, kind.rpc, request) if kind.is_reversible else connection.call(kind.rpc, request)
+    if kind.rpc == "SearchTaskDef":
+        reply = _owned_page(connection, kind.rpc, request, "task", arguments.application)
+    else:
+        reply = _by_time(connection, kind.rpc, request) if kind.is_reversible else connection.call(kind.rpc, request)
     if kind.details is None or not is_current():
         # The queue of a workflow's own code is no task that people have written.
         has_queues = kind.rpc == "SearchTaskDef" and is_current()
@@ -125,6 +132,26 @@ def _simple(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         return _result(reply, Table(kind.columns, [kind.row(found) for found in shown]))
     get, headings, cells_of = kind.details
     return _with_objects(connection, arguments, reply, [*kind.columns, *headings], kind.row, get, cells_of)
+
+
+def _owned_page(connection: Connection, rpc: str, request: Any, kind: str, application: str) -> Any:
+    """Returns a page of definitions. For an application, it reads on until the page is full."""
+    reply = connection.call(rpc, request)
+    if not application:
+        return reply
+    owners = owners_with(connection, application)
+    page = type(reply)()
+    limit = request.limit
+    while True:
+        page.results.extend(id for id in reply.results if owners.of(kind, id.name) == application)
+        if not reply.HasField("bookmark"):
+            return page
+        if len(page.results) >= limit:
+            page.bookmark = reply.bookmark
+            return page
+        request.bookmark = reply.bookmark
+        request.limit = limit - len(page.results)
+        reply = connection.call(rpc, request)
 
 
 def _by_time(connection: Connection, rpc: str, request: Any) -> Any:
@@ -244,7 +271,7 @@ def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     request = SearchWfSpecRequest(
         name=arguments.name, prefix=arguments.prefix, task_def_name=arguments.task_def, **_page(arguments)
     )
-    reply = connection.call("SearchWfSpec", request)
+    reply = _owned_page(connection, "SearchWfSpec", request, "workflow", arguments.application)
     rows = [[found.name, f"{found.major_version}.{found.revision}"] for found in reply.results]
     return _result(reply, Table(["WF SPEC", "VERSION"], rows))
 

@@ -19,6 +19,14 @@ def _definitions(noun: str, kind: str, thing: str, summary: str, name: str, vers
 
 # fmt: off
 _DEFINITIONS = (
+    Noun("applications", "which team's code owns each definition", (
+        Verb("list", "applications list", "list the applications"),
+        Verb("get", "applications get", "show what an application owns, and which workflows call it", "payments"),
+        Verb("grant", "applications grant", "give principals the rights to deploy or serve an application",
+             "payments --deployer payments-ci --worker payments-worker"),
+        Verb("transfer", "applications transfer", "give a definition to another application",
+             "task refund --to support"),
+    )),
     _definitions("workflows", "wf-spec", "workflow", "the versions of workflows", "order", "/0.1",
                  Verb("versions", "versions", "show the open runs of versions, and the tasks that they need", "order"),
                  Verb("sign", "sign", "review the stored code of versions, and let workers execute it", "order")),

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.definitions.spec_extensions import CODE_RIGHT
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
+    ACL_TASK,
+    ACL_TASK_WORKER_GROUP,
     ACL_USER_TASK,
     ACL_WORKFLOW,
     ALL_ACTIONS,
@@ -57,6 +60,17 @@ def code_acl(workflows: str) -> ServerACL:
     return acl
 
 
+def deployer_acl(application: str) -> ServerACL:
+    """Returns the right to check and deploy an application."""
+    resources = [ACL_WORKFLOW, ACL_TASK, ACL_TASK_WORKER_GROUP]
+    return ServerACL(resources=resources, allowed_actions=[ALL_ACTIONS], name=APPLICATION_PREFIX + application)
+
+
+def worker_acl(application: str) -> ServerACL:
+    """Returns the right to execute the tasks and workflows of an application."""
+    return ServerACL(resources=[ACL_TASK], allowed_actions=[READ, RUN], name=APPLICATION_PREFIX + application)
+
+
 def right_name(resource: str, action: str) -> str:
     """Returns a right, e.g. `workflow:run`, for the names that its resource and its action have in the contract."""
     actions = {number: name for name, number in ACTIONS.items()}
@@ -67,6 +81,9 @@ def right_name(resource: str, action: str) -> str:
 def _in_words(acl: ServerACL) -> str:
     if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
         return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
+    application = acl.name.removeprefix(APPLICATION_PREFIX)
+    if acl in (deployer_acl(application), worker_acl(application)):
+        return f"{'serve' if acl == worker_acl(application) else 'deploy'} the application {application}"
     filter = acl.WhichOneof("resource_filter")
     text = getattr(acl, filter) if filter else ""
     if acl == code_acl(workflows := text.removeprefix(CODE_RIGHT) + "*" * (filter == "prefix")):

@@ -9,9 +9,8 @@ import grpc
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import find
 from littlehorse.connection.trouble import is_connection_failure
-from littlehorse.definitions.spec_extensions import PYTHON_RULES
+from littlehorse.definitions.spec_extensions import PYTHON_RULES, class_name
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.definitions.workflow_release import release_of_environment
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
@@ -24,31 +23,28 @@ from littlehorse.durable.definitions import (
     WorkflowDefinition,
 )
 from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.callees import is_foreign
 from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.check.names import needed_of_task, record_live, record_raised
+from littlehorse.durable.deploying.check.names import needed_of_task, reached_classes, record_live, record_raised
 from littlehorse.durable.deploying.events import register_event_or_form
 from littlehorse.durable.deploying.job_options import update_jobs
+from littlehorse.durable.deploying.limits import DeclaredLimits, SourceModule
+from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.registration import DeploymentError, Registration
 from littlehorse.durable.deploying.schedules import DeclaredSchedules
 from littlehorse.durable.deploying.stored_code import is_far_from_workers
 from littlehorse.durable.deploying.task_schemas import put_with_schemas
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
-from littlehorse.durable.limit import Limit
-from littlehorse.durable.options import RESULT
 from littlehorse.durable.replacements import as_mocked
 from littlehorse.durable.serving.trust import Trust
-from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import (
     PutWfSpecRequest,
     PutWorkflowEventDefRequest,
-    TaskDefId,
     VariableValue,
 )
-from littlehorse.runs.story.run_data import Call
 from littlehorse.text.definition_names import event_name
 from littlehorse.worker.step_workers import TaskFunctions
-from littlehorse.worker.task import check_declaration
 from littlehorse.worker.task_definition import task_methods
 
 __all__ = ["Deployment", "DeploymentError", "deploy"]
@@ -59,26 +55,46 @@ _log = logging.getLogger("littlehorse.workflow")
 class Deployment:
     """Compiled workflows with everything they use. A listed task replaces one with the same name that they use.
 
+    Of the definitions that have an application, it deploys and serves only those of `applications`, which by default
+    are those of the listed definitions (09/E-4231). One that `is_local`, for `lh dev` or a test, has all of them.
+
     Raises CompileError for a function that cannot be deployed, and DeploymentError if two have the same name.
     """
 
-    def __init__(self, definitions: Iterable[AnyDefinition | object]) -> None:
-        listed = [definition for given in definitions for definition in task_methods(given) or [given]]
+    def __init__(
+        self,
+        definitions: Iterable[AnyDefinition | object],
+        applications: Collection[str] | None = None,
+        *,
+        is_local: bool = False,
+    ) -> None:
+        listed = [_require_definition(found) for given in definitions for found in task_methods(given) or [given]]
+        self.is_local = is_local
+        self._chosen = {definition.application for definition in listed} if applications is None else applications
         self.tasks: dict[str, AnyTask] = {}
-        """The user's tasks by name."""
+        """The user's tasks by name, with its declarations of external tasks."""
+        self.source = SourceModule()
         self._steps: dict[str, Callable[..., object]] = {}
         self._workflows: dict[str, Registration] = {}  # children before their parents
+        listed = list(filter(self.includes, listed))
+        self._listed_workflows = {it.name: it for it in listed if isinstance(it, WorkflowDefinition)}
         for definition in listed:
             if isinstance(definition, WorkflowDefinition):
                 self._add_workflow(definition, {})
-            elif not isinstance(definition, TaskDefinition):
-                raise TypeError(f"{definition!r} has neither @task nor @workflow")
         listed_tasks: dict[str, AnyTask] = {}
         for definition in listed:
             if isinstance(definition, TaskDefinition):
-                _require_same(listed_tasks.setdefault(definition.name, definition), definition)
-        self.tasks |= listed_tasks
+                _add_task(listed_tasks, definition)
+        for name, task in listed_tasks.items():
+            if not (task.is_external and task.application and name in self.tasks):
+                self.tasks[name] = task
         _require_distinct({name for workflow in self._workflows.values() for name in workflow.compiled.written_events})
+
+    def includes(self, definition: AnyDefinition) -> bool:
+        """Returns False for an external workflow, and for what the program has imported from another application."""
+        if isinstance(definition, WorkflowDefinition) and definition.is_external:
+            return False
+        return self.is_local or not definition.application or definition.application in self._chosen
 
     def _add_workflow(self, definition: AnyWorkflow, ancestors: dict[str, AnyWorkflow]) -> None:
         if definition.name in self._workflows:
@@ -86,18 +102,18 @@ class Deployment:
             return
         compiled = definition.compile()
         ancestors = ancestors | {definition.name: definition}
-        for child in compiled.children:
+        for called in compiled.children:
+            child = self._listed_workflows.get(called.name, called) if called.is_external else called
+            if not self.includes(child):
+                continue
             if child.name in ancestors:
                 _require_same(ancestors[child.name], child)
                 _find_child_at_run_time(compiled.request, child.name)
             else:
                 self._add_workflow(child, ancestors)
-        for task in compiled.tasks:
+        for task in filter(self.includes, compiled.tasks):
             task.is_used_by_workflow = True
-            known = self.tasks.setdefault(task.name, task)
-            _require_same(known, task)
-            if isinstance(known, TaskMethod):  # this use may have its object
-                self.tasks[task.name] = task
+            _add_task(self.tasks, task)
         self._steps |= compiled.steps
         self._workflows[definition.name] = Registration(definition, compiled)
 
@@ -107,10 +123,32 @@ class Deployment:
         return [workflow.definition for workflow in self._workflows.values()]
 
     @property
-    def limits(self) -> list[Limit]:
-        """The limits in the options of all tasks and workflows."""
-        definitions: list[AnyDefinition] = [*self.tasks.values(), *self.workflows]
-        return [limit for definition in definitions for limit in definition.options.limits]
+    def registrations(self) -> list[Registration]:
+        """The same with their compiled forms."""
+        return list(self._workflows.values())
+
+    @property
+    def definitions(self) -> list[AnyDefinition]:
+        """The tasks and workflows that it registers."""
+        return [*(task for task in self.tasks.values() if not task.is_external), *self.workflows]
+
+    @property
+    def callees(self) -> list[AnyDefinition]:
+        """The tasks and workflows that its workflows call, including those of other programs."""
+        found: list[AnyDefinition] = []
+        for workflow in self._workflows.values():
+            found += [*workflow.compiled.tasks, *workflow.compiled.children]
+        return found
+
+    @property
+    def applications(self) -> set[str]:
+        """The applications whose definitions it registers."""
+        return {self.source.application, *(definition.application for definition in self.definitions)} - {""}
+
+    @property
+    def limits(self) -> DeclaredLimits:
+        """The limits in the options of all tasks and workflows, and in the variables. Raises DeploymentError."""
+        return DeclaredLimits([*self.tasks.values(), *self.workflows], self.source)
 
     @property
     def schedules(self) -> DeclaredSchedules:
@@ -151,25 +189,34 @@ class Deployment:
         releases = [workflow.release for workflow in self._workflows.values()] or [release_of_environment()]
         return max((release for release in releases if release is not None), default=None)
 
-    def check(self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False) -> Findings:
-        """Returns what registering would do to open runs. `served` names further tasks of the program.
+    def check(
+        self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False, prunes: bool = False
+    ) -> Findings:
+        """Returns what registering would do to runs and to other programs. `served` names further tasks of the program.
 
-        Raises grpc.RpcError if the runs cannot be counted and the check `is_required`.
+        Raises grpc.RpcError without the rights for an application, or if the runs cannot be counted and the check
+        `is_required`.
         """
         from littlehorse.durable.deploying.check.comparison import DeploymentCheck  # workers do not need it
 
+        findings = Findings()
         try:
-            return DeploymentCheck(self, config, served).findings()
+            plan = Plan(self, config, prunes)
+            plan.check(findings)
+            if self.is_local or not findings.conflicts:
+                DeploymentCheck(self, config, plan, findings, served).run()
         except grpc.RpcError as error:  # counting needs rights of its own, and all shards
-            if is_required or is_connection_failure(error.details() or ""):
+            is_refused = bool(self.applications) and error.code() is not grpc.StatusCode.UNAVAILABLE
+            if is_required or prunes or is_refused or is_connection_failure(error.details() or ""):
                 raise
-            return Findings(notes=[f"The open runs were not checked: {error.details()}"])
+            findings.notes.append(f"The open runs were not checked: {error.details()}")
+        return findings
 
     def _descendants(self, workflow: Registration) -> list[Registration]:
         family = [workflow]
         for member in family:
             for child in member.compiled.children:
-                if self._workflows[child.name] not in family:
+                if child.name in self._workflows and self._workflows[child.name] not in family:
                     family.append(self._workflows[child.name])
         return family[1:]
 
@@ -179,7 +226,7 @@ class Deployment:
             return
         descendants = self._descendants(workflow)
         tasks = [task for member in (workflow, *descendants) for task in member.compiled.tasks]
-        called: list[object] = [self.tasks[task.name].function for task in tasks]
+        called: list[object] = [self.tasks.get(task.name, task).function for task in tasks]
         called += [descendant.definition.function for descendant in descendants]
         for form in workflow.compiled.code.forms:
             record_raised(form.bundle, workflow.compiled.exceptions, called, self.package)
@@ -189,9 +236,14 @@ class Deployment:
         code = workflow.compiled.code
         if code is None:
             return
-        for name in [task.name for task in workflow.compiled.tasks if not task.is_external]:
-            if needed := needed_of_task(code.bundle, self.tasks[name].function, self.package):
-                workflow.raised[name] = needed
+        for task in (task for task in workflow.compiled.tasks if not task.is_external):
+            function = self.tasks.get(task.name, task).function
+            if needed := needed_of_task(code.bundle, function, self.package):
+                workflow.raised[task.name] = needed
+            if workflow.compiled.exceptions and is_foreign(task, workflow.definition):
+                reached = reached_classes([function], self.package)
+                if caught := sorted(class_name(cls) for cls in workflow.compiled.exceptions if id(cls) in reached):
+                    workflow.caught[task.name] = caught
 
     def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
@@ -205,39 +257,38 @@ class Deployment:
         built_in = BUILT_IN_STEPS if served else {}  # for the open runs of earlier releases
         return TaskFunctions(built_in | self._steps | tasks, dict.fromkeys(served, BUILT_IN_STEPS[BUILT_IN_TASK]))
 
-    def register(self, config: LHConfig, replaced: Collection[str] = (), *, stores_schedules: bool = True) -> None:
+    def register(self, config: LHConfig, replaced: Collection[str] = (), *, stores_schedules: bool = True) -> Plan:
         """Registers everything. Unchanged definitions get no new version.
 
         The tasks in `replaced` may get another signature. Raises CompileError, DeploymentError and grpc.RpcError.
         """
-        schedules = self.schedules
+        plan = Plan(self, config)
         for workflow in self._workflows.values():
             workflow.check(config)
             self._record_raised(workflow)
             self._record_needed(workflow)
-        is_current = not any(workflow.is_outdated(config) for workflow in self._workflows.values())
+        plan.is_current = not any(workflow.is_outdated(config) for workflow in self._workflows.values())
         had_key = bool(Trust.of(config, "").report().key_ids) if self._workflows else True
         call = calls_on(config.channel(), CALL_SECONDS)
-        for task in sorted(self.tasks.values(), key=lambda task: not task.is_external):
-            if task.is_external:
-                _check_external(call, task)
-            elif put_with_schemas(task, config, CALL_SECONDS, self.release, task.name in replaced):
+        plan.claim()
+        for task in (task for task in self.tasks.values() if not task.is_external):
+            if put_with_schemas(task, config, CALL_SECONDS, self.release, task.name in replaced):
                 update_jobs(task, config)
             else:
-                is_current = False
+                plan.is_current = False
         for workflow in self._workflows.values():
             events = schemas_of(workflow.compiled.request).get("events", {})
             for request in workflow.compiled.definitions:
                 register_event_or_form(call, request, request.name in events)
+            plan.bind(workflow)
             workflow.register(config)
         for workflow in reversed(self._workflows.values()):
             if workflow.warn_if_untrusted(config, not had_key and is_far_from_workers(config)):
                 break
-        if is_current:
-            for limit in self.limits:
-                call("PutLimit", limit.to_message())
-        if is_current and stores_schedules:
-            schedules.store(call)
+        plan.store_limits()
+        if stores_schedules:
+            plan.store_schedules()
+        return plan
 
 
 def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: bool = False) -> None:
@@ -260,10 +311,27 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
             raise DeploymentError(findings.refusal("deploy without `check=True`"))
         for warning in findings.warnings:
             _log.warning("%s", warning)
-        deployment.register(effective, findings.replaced_tasks)
+        for change in deployment.register(effective, findings.replaced_tasks).changes:
+            _log.warning("%s", change)
     finally:
         if config is None:
             effective.close()
+
+
+def _require_definition(value: object) -> AnyDefinition:
+    if not isinstance(value, TaskDefinition | WorkflowDefinition):
+        raise TypeError(f"{value!r} has neither @task nor @workflow")
+    return value
+
+
+def _add_task(tasks: dict[str, AnyTask], task: AnyTask) -> None:
+    """Adds a task. In a deployment of several applications, it takes the place of their declarations of it."""
+    known = tasks.setdefault(task.name, task)
+    if known.application == task.application or not (known.is_external or task.is_external):
+        _require_same(known, task)
+    may_have_object = isinstance(known, TaskMethod)
+    if (known.is_external or may_have_object) and not task.is_external:
+        tasks[task.name] = task
 
 
 def _require_distinct(events: set[str]) -> None:
@@ -293,27 +361,3 @@ def _find_child_at_run_time(request: PutWfSpecRequest, child: str) -> None:
         for node in thread.nodes.values():
             if node.run_child_wf.wf_spec_name == child:
                 node.run_child_wf.wf_spec_var.literal_value.CopyFrom(VariableValue(str=child))
-
-
-def _check_external(call: Call, task: AnyTask) -> None:
-    """Raises DeploymentError unless the server has a TaskDef that matches the declaration."""
-    task_def = find(call, "GetTaskDef", TaskDefId(name=task.name))
-    if task_def is None:
-        raise DeploymentError(
-            f"The external task {task.name} has no TaskDef: let the program that executes it register one first"
-        )
-    try:
-        check_declaration(task.implementation, task_def)
-    except TaskSchemaMismatchException as error:
-        raise DeploymentError(f"The external task {task.name} differs from its TaskDef. {error}") from error
-    types = dict(zip(task.signature.parameters, (input.type_def for input in task_def.input_vars), strict=False))
-    types[RESULT] = task_def.return_type.return_type
-    readable = sorted(name for name in task.options.masked & types.keys() if not types[name].masked)
-    problem = (
-        f"The external task {task.name} cannot mask {', '.join(readable)}, because its TaskDef does not: "
-        "add the mask in the program that executes it"
-    )
-    if RESULT in readable:
-        raise DeploymentError(problem)
-    if readable:
-        _log.warning("%s. Until then, an argument is only hidden if the workflow masks it", problem)

@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import logging
+import threading
 
 import grpc
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
 from littlehorse.connection.admin.client import calls_on
+from littlehorse.connection.admin.owners import taken_text
+from littlehorse.definitions.limit_numbers import have_same_rules, set_subjects, subjects_of
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.job_workflow import register_if_missing, set_task_options
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.durable.limit import Limit
+from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.runs.story.run_data import Call
 
 _log = logging.getLogger("littlehorse.workflow")
+_limits_lock = threading.Lock()
+"""The workers of a process start together, and each adds its task to a shared limit."""
 
 
 def update_jobs(task: AnyTask, config: LHConfig, *, creates: bool = False) -> None:
@@ -31,9 +37,13 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
     """Stores the options and the missing limits of a task whose worker starts. Logs a warning if that fails.
 
     Once a task is deployed, only deployments change them, so that the worker of an old release cannot.
+    Raises TaskSchemaMismatchException if another application has deployed it (09/E-4231).
     """
     try:
-        if stored_schemas(task.name, config, CALL_SECONDS):
+        if stored := stored_schemas(task.name, config, CALL_SECONDS):
+            owner = stored.get("application", task.application)
+            if task.application not in ("", owner):  # a worker without a name may be an earlier release of the owner
+                raise TaskSchemaMismatchException(taken_text("task", task.name, owner).removesuffix("."))
             call = calls_on(config.channel(), CALL_SECONDS)
             register_if_missing(call, f"task-{task.name}", creates=False)  # the TaskDef may have changed
             return
@@ -46,13 +56,17 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
 
 
 def _add_limits(call: Call, limits: tuple[Limit, ...]) -> None:
-    messages = call("ListLimits", ListLimitsRequest()).limits
-    stored = {message.name: Limit.from_message(message) for message in messages}
-    for limit in limits:
-        if limit.name not in stored:
-            call("PutLimit", limit.to_message())
-        elif stored[limit.name] != Limit.from_message(limit.to_message()):
-            _log.warning("The limit %s differs on the server, and stays so until it is deployed", limit.name)
+    with _limits_lock:
+        stored = {message.name: message for message in call("ListLimits", ListLimitsRequest()).limits}
+        for limit in map(Limit.to_message, limits):
+            known = stored.get(limit.name)
+            if known is None:
+                call("PutLimit", limit)
+            elif not have_same_rules(known, limit):
+                _log.warning("The limit %s differs on the server, and stays so until it is deployed", limit.name)
+            elif subjects_of(limit)[0] not in subjects_of(known):
+                set_subjects(known, subjects_of(known) + subjects_of(limit))
+                call("PutLimit", known)
 
 
 def _reason(error: Exception) -> str:

@@ -135,11 +135,14 @@ def _branch_for(
     return replace(branch, timeout_seconds=power_of_two)
 
 
-def stored_options(options: TaskOptions) -> dict[str, object]:
-    """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later."""
+def stored_options(options: TaskOptions, with_defaults: bool) -> dict[str, object]:
+    """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later.
+
+    The server gives these options to the calls of other applications, so their tasks store them `with_defaults`.
+    """
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     backoff = Backoff.from_message(options.backoff.to_message())  # a job may add retries
-    if not _shapes_jobs(options) and backoff == DEFAULT_BACKOFF:
+    if not with_defaults and not _shapes_jobs(options) and backoff == DEFAULT_BACKOFF:
         return {}
     stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}
     if options.retention_seconds is not None:

@@ -12,7 +12,7 @@ from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
-from littlehorse.definitions.workflow_release import is_outdated, set_release
+from littlehorse.definitions.workflow_release import is_outdated, is_transferred, set_release
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
@@ -21,14 +21,15 @@ from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.stored_code import ExpectedWorkers, put_with_code
+from littlehorse.durable.deploying.callees import Binding
+from littlehorse.durable.deploying.stored_code import ExpectedWorkers, put_with_code, put_without_code
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
-from littlehorse.workflow import Workflow, create_task_def, create_workflow_spec
+from littlehorse.workflow import Workflow, create_task_def
 from littlehorse.workflow.registration import register_workflow
 
 
@@ -46,6 +47,9 @@ class Registration(Workflow):
         self.source = compiled.source
         self.raised: dict[str, object] = {}
         """What it needs of the exceptions of its tasks, by the names of these (04/E-1547)."""
+        self.caught: dict[str, list[str]] = {}
+        """The exception classes that it names, by the tasks of other applications that may raise them."""
+        self.binding = Binding()
 
     def compile(self) -> PutWfSpecRequest:
         """Returns the request with what only a deployment knows."""
@@ -58,12 +62,27 @@ class Registration(Workflow):
             request.retention_policy.SetInParent()  # a policy without a period (03/E-3221)
         if self.release is not None:
             set_release(request, self.release)
-        if self.raised:
-            schemas = schemas_of(request)
-            for name, needed in self.raised.items():
-                schemas["tasks"][name] |= {"raised": needed, "id": schemas["tasks"][name]["id"] + FOR_ALL_WORKERS}
-            set_schemas(request, schemas)
+        for thread in request.thread_specs.values():
+            for start in (node.run_child_wf for node in thread.nodes.values()):
+                if start.wf_spec_name in self.binding.major_versions:
+                    start.major_version = self.binding.major_versions[start.wf_spec_name]
+        if self.compiled.code is not None:
+            self._complete_schemas(request)
         return request
+
+    def _complete_schemas(self, request: PutWfSpecRequest) -> None:
+        schemas = schemas_of(request)
+        tasks = schemas["tasks"]
+        tasks |= {name: dict(expected) for name, expected in self.binding.tasks.items()}
+        for name, needed in self.raised.items():
+            tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
+        for name, classes in self.caught.items():
+            tasks[name]["caught"] = classes
+        for name in self.binding.major_versions:
+            schemas["children"][name]["external"] = True
+        if self.release is not None and self.definition.application:
+            schemas["application"] = self.definition.application
+        set_schemas(request, schemas)
 
     def compile_repeatably(self) -> PutWfSpecRequest:
         """Returns the same, because compiling is always repeatable."""
@@ -114,7 +133,10 @@ class Registration(Workflow):
             raise
         code = self.compiled.code
         if code is None:
-            return create_workflow_spec(self, config, CALL_SECONDS)
+            put = partial(
+                put_without_code, config=config, timeout=CALL_SECONDS, application=self.definition.application
+            )
+            return register_workflow(self, config, CALL_SECONDS, put)
         stored = {setting.name for setting in self.compiled.stored_settings}
         stored |= {choice.name for choice in self.compiled.stored_choices}
         if names := sorted(stored.union(self.compiled.stored_defaults)):
@@ -126,7 +148,7 @@ class Registration(Workflow):
             put = partial(
                 put_with_code, bundle=code.bundle.with_provenance(code.provenance), config=config, timeout=CALL_SECONDS
             )
-            register_workflow(self, config, CALL_SECONDS, put)
+            register_workflow(self, config, CALL_SECONDS, partial(put, application=self.definition.application))
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":
                 advice = "Give the parameter a new name, or upgrade the servers"
@@ -166,7 +188,8 @@ class Registration(Workflow):
     def is_outdated(self, config: LHConfig) -> bool:
         """Returns whether the version of a newer release is known to be in force."""
         with ignoring(PERMISSION_DENIED):
-            return self.release is not None and is_outdated(self.release, self._stored(config) or WfSpec())
+            if self.release is not None and (stored := self._stored(config)):
+                return is_outdated(self.release, stored) and not is_transferred(stored, self.definition.application)
         return False
 
     def _stored(self, config: LHConfig) -> WfSpec | None:

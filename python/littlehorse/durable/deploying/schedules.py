@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterable
-from importlib.machinery import PathFinder
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import grpc
 
 from littlehorse.connection.admin import admin_pb2 as admin
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
+from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.admin.schedules import find_schedule_id
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, ignoring
 from littlehorse.definitions.calls import keywords_as_inputs
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition
+from littlehorse.durable.deploying.check.findings import Problem
+from littlehorse.durable.deploying.declarers import declarer, has_declared, is_own_module
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.durable.deploying.registration import DeploymentError
 from littlehorse.durable.discovery import module_level_definitions
 from littlehorse.durable.schedule import Schedule
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import GetLatestWfSpecRequest, TypeDefinition, VariableValue, WfSpec
-from littlehorse.text.class_names import stable_module_name
 from littlehorse.text.keys import id_of_key
 from littlehorse.utils import with_escaped_json
 from littlehorse.values.passing.sending import send_content
@@ -37,6 +38,7 @@ class DeclaredSchedules:
 
     def __init__(self, definitions: Iterable[AnyDefinition]) -> None:
         self._definitions = list(definitions)
+        self._targets = {_workflow_name(definition): definition for definition in self._definitions}
         self._by_id: dict[str, _Declaration] = {}
         for definition in self._definitions:
             for schedule in definition.options.schedules:
@@ -71,41 +73,63 @@ class DeclaredSchedules:
                     raise
                 raise DeploymentError(f"The schedule {schedule.key} was refused: {error.details()}") from error
 
-    def describe_abandoned(self, call: Call) -> list[str]:
-        """Returns a warning for each schedule that only an earlier release of this program has declared."""
-        stored: Iterable[admin.Schedule] = ()
-        with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
-            stored = call("ListSchedules", admin.ListSchedulesRequest(exact=True)).schedules
+    def ownerships(self, stored: Iterable[admin.Schedule]) -> list[Ownership]:
+        """Returns the schedules with their applications, under the ids that they have or will get."""
+        ids = {id_of_key(row.schedule.id.id): row.schedule.id.id for row in stored}
+        return [
+            Ownership(kind="schedule", name=ids.get(id, schedule.to_message().id), application=definition.application)
+            for id, (schedule, definition) in self._by_id.items()
+        ]
+
+    def removed(self, stored: Iterable[admin.Schedule], owners: Owners) -> list[str]:
+        """Returns the ids of the schedules that the deployed functions have declared, and no longer do (02/E-4206)."""
+        return [
+            row.schedule.id.id
+            for row in stored
+            if row.schedule.id.id not in self and (target := self._targets.get(row.schedule.wf_spec_id.name))
+            if has_declared(target, row.declared_by, owners.of("schedule", row.schedule.id.id))
+        ]
+
+    def takeovers(self, stored: Iterable[admin.Schedule], owners: Owners) -> Iterator[Problem]:
+        """Yields the schedules that the deployment would take from functions outside it."""
+        for row in stored:
+            id = row.schedule.id.id
+            target = row.schedule.wf_spec_id.name
+            if id not in self or target in self._targets:
+                continue
+            has_moved = owners.of("schedule", id) and is_own_module(row.declared_by, self._definitions)
+            if not has_moved:
+                text = f"it would be taken from {target}, which this deployment does not contain"
+                yield Problem(
+                    f"schedule {id}", text, f"Give yours another key, or run `lh schedules delete {id}` first"
+                )
+
+    def describe_abandoned(self, stored: Iterable[admin.Schedule], owners: Owners) -> list[str]:
+        """Returns a warning for each schedule that this program seems to have declared, and that stays."""
+        applications = {"", *(definition.application for definition in self._definitions)}
         return [
             f"The schedule {row.schedule.id.id} of {row.schedule.wf_spec_id.name} is no longer declared in "
             f"{row.declared_by}, but it still exists. To end it: lh schedules delete {row.schedule.id.id}"
             for row in stored
-            if row.declared_by and row.schedule.id.id not in self and self._is_abandoned(row)
+            if row.declared_by and owners.of("schedule", row.schedule.id.id) in applications
+            if row.schedule.id.id not in self and self._is_abandoned(row)
         ]
 
     def _is_abandoned(self, row: admin.Schedule) -> bool:
         """Returns False for the schedules of other programs, and of the parts of this program that are not deployed."""
-        if row.schedule.wf_spec_id.name in map(_workflow_name, self._definitions):
-            return True
+        if (target := self._targets.get(row.schedule.wf_spec_id.name)) is not None:
+            return not target.is_external
         imported = [schedule for found in module_level_definitions() for schedule in found.options.schedules]
         if any(id_of_key(schedule.key) == id_of_key(row.schedule.id.id) for schedule in imported):
             return False
-        return row.declared_by in map(_module_name, self._definitions) or _is_imported_or_deleted(row.declared_by)
+        return is_own_module(row.declared_by, self._definitions)
 
 
-def _is_imported_or_deleted(module: str) -> bool:
-    """Returns whether a module is imported, or is missing from an imported package. It imports nothing."""
-    if module in sys.modules:
-        return True
-    package = module.rpartition(".")[0]
-    while package and package not in sys.modules:
-        module = package
-        package = module.rpartition(".")[0]
-    return bool(package) and PathFinder.find_spec(module, getattr(sys.modules[package], "__path__", [])) is None
-
-
-def _module_name(definition: AnyDefinition) -> str:
-    return stable_module_name(definition.__module__)
+def stored_schedules(call: Call) -> list[admin.Schedule]:
+    """Returns the schedules of the tenant; none if the caller may not list them."""
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+        return list(call("ListSchedules", admin.ListSchedulesRequest(exact=True)).schedules)
+    return []
 
 
 def _workflow_name(definition: AnyDefinition) -> str:
@@ -117,7 +141,8 @@ def _request(call: Call, schedule: Schedule, definition: AnyDefinition) -> admin
     register_if_missing(call, workflow)
     request = schedule.to_message()
     request.id = find_schedule_id(call, schedule.key, request.id)
-    request.declared_by = _module_name(definition)
+    request.declared_by = declarer(definition)
+    request.application = definition.application
     request.target.wf_spec_name = workflow
     wf_spec = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow))
     for name, value in _inputs(schedule, definition, wf_spec).items():

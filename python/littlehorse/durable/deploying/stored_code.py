@@ -22,11 +22,24 @@ from littlehorse.model import PutWfSpecRequest, WfSpec, WfSpecId
 ListedVersion = ListWfSpecCodeResponse.Version
 
 
-def put_with_code(request: PutWfSpecRequest, bundle: Bundle, config: LHConfig, timeout: float | None) -> WfSpec:
+def put_with_code(
+    request: PutWfSpecRequest, bundle: Bundle, config: LHConfig, timeout: float | None, application: str = ""
+) -> WfSpec:
     """Registers a resumable WfSpec with its signed code. Raises grpc.RpcError."""
-    put = PutWfSpecWithCodeRequest(name=request.name, wf_spec=request, code={"bundle": bundle.to_bytes()})
+    put = PutWfSpecWithCodeRequest(
+        name=request.name, wf_spec=request, code={"bundle": bundle.to_bytes()}, application=application
+    )
     if (signature := Trust.of(config, request.name).sign_code(bundle.header)) is not None:
         put.code.signatures.append(signature)
+    stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
+    return stored
+
+
+def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float | None, application: str) -> WfSpec:
+    """Registers the WfSpec of an agent or of the builder. Raises grpc.RpcError."""
+    if not application:
+        return config.stub().PutWfSpec(request, timeout=timeout)
+    put = PutWfSpecWithCodeRequest(name=request.name, wf_spec=request, application=application)
     stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
     return stored
 

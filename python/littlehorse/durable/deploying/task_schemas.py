@@ -41,14 +41,16 @@ def put_with_schemas(
     `may_replace`, it replaces a TaskDef that has another signature (02/E-2440).
     """
     stored = stored_schemas(task.name, config, timeout)
-    in_force = stored.get("release", -1)
+    in_force = release_in_force(task, stored)
     if release is not None and in_force > release:
         _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
         return False
     known: dict[str, object] = {"function": function_path(task)}
     if release is not None:
         known["release"] = release
-    known |= stored_options(task.job_options)
+    if task.application:
+        known["application"] = task.application
+    known |= stored_options(task.job_options, with_defaults=bool(task.application))
     try:
         _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)
     except TaskDefDiffers:
@@ -63,12 +65,20 @@ def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: f
 
     def call(rpc: str, request: Any) -> Any:
         if rpc == "PutTaskDef":
-            put = PutTaskDefWithSchemaRequest(name=request.name, task_def=request, schema=schema, replaces=replaces)
+            put = PutTaskDefWithSchemaRequest(
+                name=request.name, task_def=request, schema=schema, replaces=replaces, application=task.application
+            )
             with ignoring(UNIMPLEMENTED):
                 return rpc_on(config.channel(), "PutTaskDefWithSchema")(put, timeout=timeout)
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)
+
+
+def release_in_force(task: AnyTask, stored: Mapping[str, Any]) -> int:
+    """Returns the release that has deployed a task; -1 if there is none, or it is that of a former owner."""
+    is_transferred = stored.get("application", task.application) != task.application
+    return -1 if is_transferred else int(stored.get("release", -1))
 
 
 def function_id(stored: Mapping[str, Any]) -> str:

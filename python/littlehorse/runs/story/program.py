@@ -89,6 +89,8 @@ class Program:
     """What the compiler has said about its steps, by the name of the node."""
     call_ends: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     """The line and the column at which the call of each of its operations ends."""
+    deployed_by: str = ""
+    """Empty if the server has not authenticated the deployer."""
 
     def frames_of_step(self, node: NodeRun) -> tuple[Frame, ...]:
         """Returns the calls through which a thread has reached its node, the outermost first."""
@@ -157,6 +159,7 @@ def program_of(source: WfSpecSource) -> Program | None:
     nodes = [entry for thread in source.threads.values() for entry in thread.nodes.items()]
     return Program(
         functions=tuple(functions.values()),
+        deployed_by=source.deployed_by,
         frames={
             (thread_name, name): tuple(
                 functions[it.function].frame(it.line) for it in node.frames if it.function in functions

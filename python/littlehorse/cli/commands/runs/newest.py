@@ -9,8 +9,10 @@ from littlehorse.cli.access.connection import Connection, credentials
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse.cli.display.output import CommandResult, Sentences, Table, struct_of
 from littlehorse.cli.errors import CliError
+from littlehorse.cli.owners import add_application_filter, owners_with
 from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.admin_pb2 import ListFailedHandlersRequest, ListFailedHandlersResponse
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.model import SearchWfRunRequest
 from littlehorse.runs.titles import with_title
 from littlehorse.text.run_ids import run_name
@@ -25,6 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs list`."""
     add_filters(parser)
     add_span(parser)
+    add_application_filter(parser)
     parser.add_argument("--title", metavar="TEXT", help="only runs with this title, or with this value in it")
     parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
     parser.add_argument("--before", default="", metavar="PLACE", help="continue where the previous list ended")
@@ -39,6 +42,11 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     search = search_request(connection, arguments)
     # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
     connection.call("SearchWfRun", SearchWfRunRequest(wf_spec_name=search.wf_spec_name, limit=1))
+    if arguments.application:
+        if search.wf_spec_name or arguments.failed_handlers:
+            raise CliError("--application excludes a WORKFLOW and --failed-handlers.", exit_code=2)
+        owners_with(connection, arguments.application)
+        search.wf_spec_name = APPLICATION_PREFIX + arguments.application
     if arguments.failed_handlers:
         return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search

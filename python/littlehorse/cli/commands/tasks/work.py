@@ -280,6 +280,7 @@ def _create_workers(
 ) -> tuple[Workers, str]:
     """Returns the workers of the chosen functions, and their names. Raises CliError."""
     from littlehorse.cli.access.command_config import CommandConfig
+    from littlehorse.cli.program import with_worker_id
     from littlehorse.worker import Workers
     from littlehorse.worker.step_workers import TaskFunctions, built_in_steps_of
 
@@ -302,7 +303,7 @@ def _create_workers(
     with with_user_location(arguments.source, module.__file__):
         workers = Workers(
             TaskFunctions(chosen, built_in_steps_of(functions) if takes_steps else {}),
-            CommandConfig(connection.settings),
+            with_worker_id(CommandConfig(connection.settings), module, chosen.values()),
             in_processes=arguments.in_processes,
             drain_seconds=arguments.drain,
             concurrency=limits,
@@ -444,7 +445,7 @@ def _functions(module: ModuleType, source: str) -> Functions:
     """Returns the functions of the module's tasks by TaskDef."""
     from littlehorse.cli.program import omissions
 
-    deployment = decorated_among(vars(module).values(), module, source)
+    deployment = decorated_among(vars(module).values(), module, source, is_dev=DEV_ADDRESSES in os.environ)
     for text in omissions(module, deployment, listed_tasks(module)):
         print(f"lh: {text}.", file=sys.stderr, flush=True)
     functions = deployment.task_functions()

@@ -8,6 +8,7 @@ from collections import defaultdict
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import time_text
+from littlehorse.cli.owners import add_application_filter, keep_owned
 from littlehorse.connection.reads import PERMISSION_DENIED, all_results, find
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 from littlehorse.model import SearchTaskDefRequest, TaskWorkerGroup, TaskWorkerMetadata
@@ -15,11 +16,18 @@ from littlehorse.model import SearchTaskDefRequest, TaskWorkerGroup, TaskWorkerM
 _OF_WORKFLOW = f"-{COMPUTING_TASK}"
 
 
-def workers(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh workers`."""
+    add_application_filter(parser)
+
+
+def workers(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetTaskWorkerGroup for each TaskDef. The JSON has these groups by the names of their TaskDefs."""
     groups: dict[str, TaskWorkerGroup] = {}
     served: defaultdict[str, dict[str, TaskWorkerMetadata]] = defaultdict(dict)
-    for id in all_results(connection.call, "SearchTaskDef", SearchTaskDefRequest()):
+    ids = all_results(connection.call, "SearchTaskDef", SearchTaskDefRequest())
+    keep_owned(connection, arguments.application, ids, lambda id: ("task", id.name))
+    for id in ids:
         if (group := find(connection.call, "GetTaskWorkerGroup", id, PERMISSION_DENIED)) is not None:
             groups[id.name] = group
             for worker, metadata in group.task_workers.items():

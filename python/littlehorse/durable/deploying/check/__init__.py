@@ -4,6 +4,8 @@
 |---|---|
 | `comparison.py` | applies the other modules to every version that is in use: begin there |
 | `findings.py` | the result |
+| `callers.py` | finds the workflows of other programs that depend on it |
+| `removals.py` | finds the functions that have left an application, and are still needed |
 | `borders.py` | compares the schemas of tasks, children, events, forms and schedules |
 | `task_defs.py` | compares the tasks with their TaskDefs |
 | `frozen_code.py` | finds whether the new workers can execute the stored code of a version |

@@ -10,6 +10,7 @@ one border and defaulted at another.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -17,7 +18,7 @@ from littlehorse.definitions.compatibility import call_problems
 from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
 from littlehorse.durable.deploying.check.defaults import Path
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
-from littlehorse.model import Node, PutWfSpecRequest, WfSpec
+from littlehorse.model import Node, PutWfSpecRequest, TaskDef, WfSpec
 from littlehorse.runs.versions import Version
 from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
@@ -106,6 +107,36 @@ def task_problems(
     may_be_set = [dropped for dropped in passed_on if not keeps_default(dropped.path, unsent)]
     for text in _lost(may_be_set, "result", defaulted):
         yield Problem(subject, text, OF_LOST_FIELD)
+
+
+def with_input_names(expected: Schemas, task_def: TaskDef) -> Schemas:
+    """Gives the parameters of a declaration the names that they have in its TaskDef, because they pass by position."""
+    inputs = expected["inputs"]
+    names = dict(zip(inputs["properties"], (variable.name for variable in task_def.input_vars), strict=False))
+    properties = {names.get(name, name): schema for name, schema in inputs["properties"].items()}
+    required = [names.get(name, name) for name in inputs["required"]]
+    return {**expected, "inputs": inputs | {"properties": properties, "required": required}}
+
+
+def as_relied_on(declared: Schemas, deployed: Schemas) -> Schemas:
+    """Completes a declaration. Where it has a plain dict instead of a record, it relies on the deployed fields."""
+
+    def records(schema: Schema) -> int:
+        return json.dumps(schema).count('"properties": ')
+
+    relied_on = dict(declared)
+    if declared["result"].get("type") != "null" and records(deployed["result"]) > records(declared["result"]) == 0:
+        relied_on["result"] = deployed["result"]
+    if any(found.kind is Kind.UNTYPED for found in differences(declared["inputs"], deployed["inputs"])):
+        relied_on["inputs"] = deployed["inputs"]
+    return relied_on
+
+
+def may_be_misread(found: list[Difference]) -> bool:
+    """Returns whether a value would arrive without an error, but with a renamed field lost or with another meaning."""
+    extended_records = {difference.path[:-1] for difference in _of_kind(Kind.DEFAULTED, found)}
+    may_be_renamed = any(difference.path[:-1] in extended_records for difference in _of_kind(Kind.DROPPED, found))
+    return may_be_renamed or any(difference.is_misread for difference in found)
 
 
 def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted: Defaulted) -> Iterator[Problem]:

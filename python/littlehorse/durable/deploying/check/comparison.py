@@ -16,18 +16,21 @@ from littlehorse.connection.reads import find
 from littlehorse.definitions.calls import SPELLING
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
-from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.definitions.workflow_release import is_outdated, release_of
+from littlehorse.definitions.spec_schemas import external_children, schemas_of
+from littlehorse.definitions.workflow_release import is_outdated, is_transferred, release_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check import borders
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.borders import Defaulted, Schemas
+from littlehorse.durable.deploying.check.callers import latest_callers
 from littlehorse.durable.deploying.check.defaults import Path, keeps_default
 from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
 from littlehorse.durable.deploying.check.frozen_code import CodeCheck
 from littlehorse.durable.deploying.check.names import ProgramNames, has_left_module
 from littlehorse.durable.deploying.check.passed_tasks import remaining_calls
+from littlehorse.durable.deploying.check.removals import RemovalCheck
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
+from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.task_schemas import function_id
 from littlehorse.model import (
     ExternalEventDefId,
@@ -81,12 +84,16 @@ def _received_events(spec: _Spec) -> set[str]:
 class DeploymentCheck:
     """The check of one deployment. `served` has the names of further tasks that its workers execute."""
 
-    def __init__(self, deployment: Deployment, config: LHConfig, served: Collection[str] = ()) -> None:
+    def __init__(
+        self, deployment: Deployment, config: LHConfig, plan: Plan, findings: Findings, served: Collection[str]
+    ) -> None:
         self._call = calls_on(config.channel(), CALL_SECONDS)
-        self._findings = Findings()
+        self._deployment = deployment
+        self._plan = plan
+        self._findings = findings
+        self._applications = deployment.applications
         self._served = {*served, *deployment.tasks}
         self._requests = deployment.requests
-        self._schedules = deployment.schedules
         self._definitions = {name: task for name, task in deployment.tasks.items() if not task.is_external}
         self._workflows: dict[str, Schemas] = {name: schemas_of(request) for name, request in self._requests.items()}
         """The new schemas, like the next. What a newer release has deployed is removed, because it stays in force."""
@@ -98,16 +105,20 @@ class DeploymentCheck:
         self._renewing: list[Version] = []
         self._foreign_tasks: dict[str, Schemas] = {}
         functions = [definition.function for definition in (*deployment.tasks.values(), *deployment.workflows)]
+        functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
         self._names = ProgramNames(deployment.bundles.values(), functions, deployment.package)
-        self._stored = TaskDefCheck(config, self._findings, self._requests, deployment.release)
+        self._stored = TaskDefCheck(
+            config, findings, {*self._requests, *plan.pruned_names("workflow")}, deployment.release
+        )
         self._code = CodeCheck(config, self._findings, deployment.own_codes, self._names)
+        self._removals = RemovalCheck(deployment, config, plan, self._code)
 
-    def findings(self) -> Findings:
-        """Returns the findings. Raises grpc.RpcError if the versions in use cannot be read."""
+    def run(self) -> None:
+        """Adds to the findings. Raises grpc.RpcError if the versions in use cannot be read."""
         in_use, sees_all_runs = self._versions_in_use()
         for name in sorted(self._tasks):
             self._stored.check(self._definitions[name], in_use.versions, sees_all_runs)
-            if self._stored.stays_in_force(name):
+            if self._stored.stays_in_force(self._definitions[name]):
                 del self._tasks[name]
         for name in self._requests:
             if latest := self._replaced(name):
@@ -116,32 +127,45 @@ class DeploymentCheck:
             del self._workflows[name]
         self._renewing = list(filter(borders.renews, in_use.versions))
         for version in in_use.versions:
+            owner = self._plan.owners.of("workflow", version.workflow)
+            self._findings.conflicts += self._removals.conflicts(version)
+            self._note_pinned_children(version)
             for problem in self._problems_ahead(version):
                 self._findings.harms.append(
-                    Harm(version.workflow, version.number, version.open_runs, version.use, problem, version.failed_runs)
+                    Harm(
+                        version.workflow,
+                        version.number,
+                        version.open_runs,
+                        version.use,
+                        problem,
+                        version.failed_runs,
+                        owner,
+                    )
                 )
         for row in in_use.following:
             self._findings.harms += self._schedule_harms(row.schedule)
-        self._findings.notes += self._schedules.describe_abandoned(self._call)
         self._findings.notes = list(dict.fromkeys(self._findings.notes))
-        return self._findings
 
     def _versions_in_use(self) -> tuple[VersionsInUse, bool]:
         """Returns them, and whether they include those of other workflows."""
+        find_in_use = partial(
+            VersionsInUse, is_replaced=self._is_replaced, replaced_schedules=self._plan.replaced_schedules
+        )
+        callers = latest_callers(self._call, self._deployment, self._plan.owners, self._plan.pruned_names("workflow"))
         try:
-            return VersionsInUse(self._call, is_replaced=self._is_replaced, replaced_schedules=self._schedules), True
+            return find_in_use(self._call, callers=callers), True
         except grpc.RpcError as error:
             if error.code() is not grpc.StatusCode.PERMISSION_DENIED or not self._workflows:
                 raise
             self._findings.notes.append(f"Other workflows that call these tasks were not checked: {error.details()}")
-        workflows = list(self._workflows)
-        return VersionsInUse(self._call, workflows, self._is_replaced, replaced_schedules=self._schedules), False
+        return find_in_use(self._call, list(self._workflows)), False
 
     def _replaced(self, name: str) -> WfSpec | None:
         """Returns the latest version of one of the workflows; None if it has none, or that version stays in force."""
         if name not in self._latest:
             latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
-            if latest and is_outdated(release_of(self._requests[name]), latest):
+            is_older = latest and is_outdated(release_of(self._requests[name]), latest)
+            if is_older and not is_transferred(latest, self._workflows[name].get("application", "")):
                 self._outdated.add(name)
                 latest = None
             self._latest[name] = latest
@@ -208,10 +232,11 @@ class DeploymentCheck:
         called: Mapping[str, Schemas] = version.schemas.get("tasks", {})
         expected = {name: schemas for name, schemas in called.items() if remaining is None or name in remaining}
         internal = {name: schemas for name, schemas in expected.items() if "external" not in schemas}
-        foreign = self._tasks_of_other_programs(internal)
-        yield from self._foreign_task_problems(internal, foreign)
+        compared = {name: schemas for name, schemas in expected.items() if "id" in schemas}
+        foreign = self._tasks_of_other_programs(compared)
+        yield from self._foreign_task_problems(compared, foreign)
         yield from self._renamed_event_problems(version)
-        defaulted = self._defaulted_fields(version, internal, foreign)
+        defaulted = self._defaulted_fields(version, compared, foreign)
         for event, receiver, found in self._sent(version):
             defaulted |= borders.defaulted_in(found, f"the receiver of the event {event}")
             yield from borders.sent_problems(event, receiver, found)
@@ -224,10 +249,11 @@ class DeploymentCheck:
         yield from borders.renewed_child_problems(version, self._renewing, self._workflows, defaulted)
         if not self._is_own(version):
             self._note_renamed_workflow(version)
+            yield from self._removals.problems(version, expected if version.schemas else version.queues)
             return
         yield from borders.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
         needed = internal if version.schemas else [queue for queue in version.queues if COMPUTING_TASK not in queue]
-        for name in sorted(set(needed) - self._served):
+        for name in sorted(name for name in set(needed) - self._served if not self._is_foreign("task", name)):
             advice = "Keep its function, and deploy it with the program"
             yield Problem(f"task {name}", "the new code does not have it, so no new worker executes it", advice)
         if is_resumable(version.spec):
@@ -243,9 +269,24 @@ class DeploymentCheck:
         """Returns whether the workers of this program execute a version: it is of its workflows, or a former child."""
         family = [version]
         for member in family:
-            family += [parent for parent in member.parents if parent not in family]
+            if not self._is_foreign("workflow", member.workflow):
+                parents = [parent for parent in member.parents if member.workflow not in external_children(parent.spec)]
+                family += [parent for parent in parents if parent not in family]
         is_python = PYTHON_RULES in version.spec.thread_specs
         return is_python and any(member.workflow in self._workflows for member in family)
+
+    def _is_foreign(self, kind: str, name: str) -> bool:
+        return self._plan.owners.of(kind, name) not in ("", *self._applications)
+
+    def _note_pinned_children(self, version: Version) -> None:
+        """Warns if another program goes on starting an earlier major version of one of these workflows."""
+        for child in version.children() if version.gets_new_runs else ():
+            if child.name in self._workflows and not self._is_replaced(child):
+                self._findings.note_on(
+                    version,
+                    f"keeps starting major version {child.major_version} of {child.name}, with its old code, until it "
+                    "is deployed with the new signature",
+                )
 
     def _note_renamed_workflow(self, version: Version) -> None:
         """Warns if the program has a new workflow, and no longer has that of a version which needs a worker."""
@@ -267,7 +308,11 @@ class DeploymentCheck:
         defaulted = borders.defaulted_fields(called, foreign | self._tasks)
         defaulted |= borders.defaulted_fields(version.schemas.get("children", {}), self._workflows)
         successor = self._workflows.get(version.workflow)
-        if version.schemas and successor:
+        # Other programs that start an earlier major version also read its result with their earlier classes.
+        is_only_pinned = not (version.open_runs or version.failed_runs or version.schedules) and all(
+            version.workflow in external_children(parent.spec) for parent in version.parents
+        )
+        if version.schemas and successor and not is_only_pinned:
             found = differences(version.schemas["result"], successor["result"])
             defaulted |= borders.defaulted_in(found, "the reader of its result")
         return defaulted
@@ -311,13 +356,22 @@ class DeploymentCheck:
             )
         is_kept = partial(self._keeps_default, name)
         is_harmless = partial(self._is_harmless, version, name)
-        problems = borders.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
+        yield from self._names.caught_problems(expected.get("caught", ()), expected.get("raised", {}))
         if "external" not in expected:
-            yield from problems
+            yield from borders.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
             return
-        # A declaration may always have differed from the function.
-        where = f"Version {version.number} of {version.workflow} declares the task {name} differently"
-        self._findings.notes += [f"{where}: {problem.text}" for problem in problems]
+        # A declaration may always have differed from the function, so only the new differences are harms.
+        deployed = self._stored.schemas.get(name) or new
+        declared = borders.with_input_names(expected, self._stored.task_defs.get(name, TaskDef()))
+        relied_on = borders.as_relied_on(declared, deployed)
+        renames = "id" in expected and relied_on["result"] is declared["result"]
+        known = set(borders.task_problems(name, relied_on, deployed, {}, renames_result=renames))
+        for problem in borders.task_problems(name, relied_on, new, defaulted, is_kept, renames):
+            if problem in known:
+                where = f"Version {version.number} of {version.workflow} declares the task {name} differently"
+                self._findings.notes.append(f"{where}: {problem.text}")
+            else:
+                yield problem
 
     def _task_problems_without_schemas(self, version: Version) -> Iterator[Problem]:
         """Assumes that a version expects what the last deployment of each task has stored."""

@@ -23,7 +23,7 @@ class Problem(NamedTuple):
 
 @dataclass(frozen=True)
 class Harm:
-    """A problem of one version. `use` says what needs that version."""
+    """A problem of one version. `use` says what needs that version. Without a version, it concerns the new code."""
 
     workflow: str
     version: str
@@ -31,12 +31,16 @@ class Harm:
     use: str
     problem: Problem
     failed_runs: int = 0
+    application: str = ""
 
     @property
     def without_advice(self) -> str:
         """The first sentence of its text."""
         subject, text, _ = self.problem
-        return f"Version {self.version} of {self.workflow}, used by {self.use}: {subject}: {text}."
+        if not self.version:
+            return f"Workflow {self.workflow}: {subject}: {text}." if self.workflow else f"The {subject}: {text}."
+        owner = f" in the application {self.application}" if self.application else ""
+        return f"Version {self.version} of {self.workflow}{owner}, used by {self.use}: {subject}: {text}."
 
     def __str__(self) -> str:
         return f"{self.without_advice} {self.problem.advice}."
@@ -49,9 +53,11 @@ class Findings:
     harms: list[Harm] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
-    """The changes to signatures of tasks that are still needed. Not even a forced deployment makes them."""
+    """What not even a forced deployment does, such as taking the name of another application."""
     replaced_tasks: list[str] = field(default_factory=list)
     """The names of the tasks whose signature changes, and whose old one nothing needs (02/E-2440)."""
+    changes: list[str] = field(default_factory=list)
+    """What it would adopt, end or delete."""
 
     def note_on(self, version: Version, predicate: str) -> None:
         """Adds a note that begins with a version."""
@@ -71,6 +77,8 @@ class Findings:
             given_advice.add(harm.problem.advice)
         if any(harm.failed_runs for harm in self.harms):
             lines.append("Cancel the failed runs that you will not rescue: `lh runs cancel`.")
+        if not any(harm.version for harm in self.harms):
+            return "\n".join([*lines, f"You can also {override}."])
         lines.append(
             f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks that "
             "do not fit the new workers then wait for a worker with the old code."

@@ -230,13 +230,20 @@ class ProgramNames:
         namespaces = _namespaces(module)
         return (module, name) in self._live or not namespaces or any(name in namespace for namespace in namespaces)
 
-    def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
-        """Yields what a version needs of exceptions, and this process lacks. It does not pass on `defaulted` fields."""
-        for name in bundle.lines.get("raised", ()):
+    def caught_problems(self, caught: Iterable[str], read: Mapping[str, list[list[str]]]) -> Iterator[Problem]:
+        """Yields the exception classes that a version names, and the attributes it may `read`, if they are gone."""
+        for name in caught:
             if not self._has_exception(name):
                 text = "no class has this name any more, so the run would not catch its successor"
                 advice = f"Keep the old name beside the class: `{_without_module(name)} = NewName`"
                 yield Problem(f"exception {name}", text, advice)
+            for cls in self._classes.get(_without_module(name), []) if name in read else ():
+                attributes = [names[0] for names in read[name]]
+                yield from _class_problems(name, cls, ReliedOn(bases=[], attributes=attributes), {})
+
+    def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
+        """Yields what a version needs of exceptions, and this process lacks. It does not pass on `defaulted` fields."""
+        yield from self.caught_problems(bundle.lines.get("raised", ()), {})
         for name, relied_on in bundle.lines.get(RELIED_ON, {}).items():
             namesakes = self._classes.get(_without_module(name), [])
             successors = [cls for cls in namesakes if class_name(cls) == name] or namesakes

@@ -18,7 +18,7 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
     has no thread at the moment.
     """
     main_step = bundle.code["main_step"]
-    if version.failed_runs or version.schedules or version.parents or main_step is None:
+    if version.failed_runs or version.schedules or version.parents or version.gets_new_runs or main_step is None:
         return None
     step = versions.Version(bundle).functions[main_step]
     nodes = bundle.code["nodes"]

@@ -13,7 +13,7 @@ from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check.borders import Schemas
 from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.task_schemas import function_path, stored_schemas
+from littlehorse.durable.deploying.task_schemas import function_path, release_in_force, stored_schemas
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version
@@ -41,7 +41,7 @@ class TaskDefCheck:
                 return
             self.task_defs[task.name] = task_def
             self.schemas[task.name] = stored_schemas(task.name, self._config, CALL_SECONDS)
-            if self.stays_in_force(task.name):
+            if self.stays_in_force(task):
                 return
             if changes := fixed_differences(task_def, task.implementation):
                 self._check_replacement(task.name, changes, in_use, sees_all_runs)
@@ -50,14 +50,14 @@ class TaskDefCheck:
             if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
                 raise
 
-    def stays_in_force(self, name: str) -> bool:
+    def stays_in_force(self, task: AnyTask) -> bool:
         """Returns whether a newer release of the program has registered a task that was checked."""
-        return self._release is not None and self.schemas.get(name, {}).get("release", -1) > self._release
+        return self._release is not None and release_in_force(task, self.schemas.get(task.name, {})) > self._release
 
     def _note_namesake(self, task: AnyTask) -> None:
         path = function_path(task)
         stored_path = self.schemas[task.name].get("function", path)
-        if stored_path == path:
+        if stored_path == path or "application" in self.schemas[task.name]:
             return
         callers = self._call("SearchWfSpec", SearchWfSpecRequest(task_def_name=task.name)).results
         others = [

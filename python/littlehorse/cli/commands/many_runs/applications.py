@@ -1,0 +1,114 @@
+"""`lh applications`: shows what applications own, transfers definitions, and grants the rights for an application."""
+
+from __future__ import annotations
+
+import argparse
+from typing import get_args
+
+from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.identity import principal_blocks
+from littlehorse.cli.display.output import CommandResult, Table, struct_of
+from littlehorse.cli.errors import CliError
+from littlehorse.cli.input.acls import deployer_acl, worker_acl
+from littlehorse.cli.lookup import find
+from littlehorse.cli.owners import callers_by_definition, owners_with
+from littlehorse.cli.parser import add_command
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
+from littlehorse.connection.admin.owners import OwnedKind
+from littlehorse.durable.applications import require_valid_name
+from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, ServerACL
+
+_KINDS = get_args(OwnedKind)
+
+
+def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
+    """Declares the subcommands of `lh applications`."""
+    verbs = parser.add_subparsers(required=True, metavar="COMMAND", title="commands")
+    add_command(verbs, "list", list_all, "list the applications", output)
+    shown = add_command(verbs, "get", get, "show what an application owns", output)
+    shown.add_argument("application", metavar="APPLICATION", help="name of the application")
+    granted = add_command(verbs, "grant", grant, "give principals the rights for an application", output)
+    granted.add_argument("application", metavar="APPLICATION", help="name of the application, which may be new")
+    for flag, verb in (("--deployer", "deploy"), ("--worker", "serve")):
+        text = f"let this principal {verb} the application; repeatable"
+        granted.add_argument(flag, action="append", default=[], metavar="PRINCIPAL", help=text)
+    granted.add_argument("--tenant", help="tenant of the application (default: that of this command)")
+    moved = add_command(verbs, "transfer", transfer, "give a definition to another application", output)
+    moved.add_argument("kind", choices=_KINDS, metavar="KIND", help=", ".join(_KINDS))
+    moved.add_argument("name", metavar="NAME", help="name of the definition")
+    owner = moved.add_mutually_exclusive_group(required=True)
+    owner.add_argument("--to", metavar="APPLICATION", help="its new owner")
+    owner.add_argument("--to-none", action="store_true", help="let any program deploy it")
+
+
+def list_all(connection: Connection, _arguments: argparse.Namespace) -> CommandResult:
+    """Calls ListOwners, and counts the definitions of each application."""
+    owners = owners_with(connection)
+    table = Table(["NAME", *(f"{kind.upper()}S" for kind in _KINDS)])
+    content = []
+    for application in owners.applications:
+        owned = {f"{kind}s": owners.names(kind, application) for kind in _KINDS}
+        table.rows.append([application, *(str(len(names)) for names in owned.values())])
+        content.append({"name": application, **owned})
+    return CommandResult(struct_of({"applications": content}), [table])
+
+
+def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Lists the definitions of an application, each with the workflows whose latest versions call it."""
+    owners = owners_with(connection, arguments.application)
+    callers = callers_by_definition(connection, owners)
+    table = Table(["KIND", "NAME", "CALLED BY"], complete=["CALLED BY"])
+    content = []
+    for kind in _KINDS:
+        for name in owners.names(kind, arguments.application):
+            table.rows.append([kind, name, ", ".join(map(str, callers[kind, name]))])
+            content.append(
+                {"kind": kind, "name": name, "callers": [caller._asdict() for caller in callers[kind, name]]}
+            )
+    return CommandResult(struct_of({"name": arguments.application, "definitions": content}), [table])
+
+
+def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls TransferDefinition."""
+    if not arguments.to_none:
+        _require_name(arguments.to)
+    request = Ownership(kind=arguments.kind, name=arguments.name, application=arguments.to)
+    former: Ownership = connection.call_admin("TransferDefinition", request)
+    new, old = (owned.application or "no application" for owned in (request, former))
+    return CommandResult(request, [], f"The {request.kind} {request.name} now belongs to {new}, instead of {old}.")
+
+
+def grant(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls PutPrincipal for each deployer and worker (08/E-4220)."""
+    _require_name(arguments.application)
+    grants = [(id, deployer_acl(arguments.application)) for id in arguments.deployer]
+    grants += [(id, worker_acl(arguments.application)) for id in arguments.worker]
+    if not grants:
+        raise CliError("Name at least one principal with --deployer or --worker.", exit_code=2)
+    tenant = arguments.tenant or connection.settings.tenant or "default"
+    stored = {id: _add_acl(connection, id, acl, tenant) for id, acl in grants}
+    return CommandResult(stored, [block for principal in stored.values() for block in principal_blocks(principal)])
+
+
+def _require_name(application: str) -> None:
+    try:
+        require_valid_name(application)
+    except ValueError as error:
+        raise CliError(f"{error}.", exit_code=2) from error
+
+
+def _add_acl(connection: Connection, id: str, acl: ServerACL, tenant: str) -> Principal:
+    """Adds a right in one tenant, because another tenant may have an application of the same name."""
+    before = find(connection, "GetPrincipal", PrincipalId(id=id)) or Principal()
+    if before.global_acls.acls and tenant not in before.per_tenant_acls:
+        raise CliError(
+            f"{id} has rights in all tenants, which rights in {tenant} would replace there. Use another principal, or "
+            f"remove its rights first: lh principals put {id} --overwrite"
+        )
+    request = PutPrincipalRequest(
+        id=id, global_acls=before.global_acls, per_tenant_acls=before.per_tenant_acls, overwrite=True
+    )
+    if acl not in request.per_tenant_acls[tenant].acls:
+        request.per_tenant_acls[tenant].acls.append(acl)
+    stored: Principal = connection.call("PutPrincipal", request)
+    return stored

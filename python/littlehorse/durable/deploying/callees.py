@@ -1,0 +1,240 @@
+"""Binds a workflow to the deployed tasks and workflows of other programs that it calls (02/E-4204, E-4205).
+
+The caller has only a description of them: a declaration, or some release of their owner's package. The server has the
+truth, so a deployment compares the two, and records in the new version what keeps them in step:
+
+* A task gets an `id` in the caller's schemas. Its worker then receives these schemas, renames fields for the caller,
+  and declines a task that either side would misread.
+* A child gets the major version that fits. Its revisions never break a caller.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Container, Iterator
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.durable.definitions import AnyDefinition, AnyTask, AnyWorkflow
+from littlehorse.durable.deploying.check import borders
+from littlehorse.durable.deploying.check.borders import Schemas
+from littlehorse.durable.deploying.check.findings import Problem
+from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
+from littlehorse.durable.options import RESULT
+from littlehorse.exceptions import TaskSchemaMismatchException
+from littlehorse.model import GetLatestWfSpecRequest, TaskDef, TaskDefId, WfSpec
+from littlehorse.runs.versions import Version
+from littlehorse.values.notes.annotations import has_aliases
+from littlehorse.values.schemas.comparison import Difference, Kind, differences
+from littlehorse.worker.calling.expected_schemas import result_differences
+from littlehorse.worker.task import check_declaration
+from littlehorse.worker.task_definition import input_name
+
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler import CompiledWorkflow
+
+_OWNER_OPTIONS = frozenset({"retries", "backoff", "timeout"})
+_ADVICE = "Update your declaration or your copy of its package, or wait until its owner has deployed the change"
+
+
+@dataclass
+class Binding:
+    """What a version records about the functions of other programs, and what is wrong with its calls."""
+
+    tasks: dict[str, Schemas] = field(default_factory=dict)
+    """What it expects of each task."""
+    major_versions: dict[str, int] = field(default_factory=dict)
+    """By the names of the children."""
+    problems: list[Problem] = field(default_factory=list)
+    conflicts: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def is_foreign(callee: AnyDefinition, caller: AnyWorkflow) -> bool:
+    """Returns whether another program deploys a function that a workflow calls."""
+    return callee.is_external or callee.application not in ("", caller.application)
+
+
+def task_def_conflict(task: AnyTask, task_def: TaskDef | None) -> str | None:
+    """Returns why the TaskDef of another program cannot take the calls of a task."""
+    if not task.is_external:
+        subject = f"The task {task.name} of the application {task.application}"
+        if task_def is None:
+            return f"{subject} is not deployed: deploy that application first"
+        deployed = [variable.name for variable in task_def.input_vars]
+        imported = _input_names(task)
+        if imported != deployed[: len(imported)]:
+            return f"{subject} takes ({', '.join(deployed)}), and not ({', '.join(imported)}). {_ADVICE}"
+        return None
+    if task_def is None:
+        return f"The external task {task.name} has no TaskDef: let the program that executes it register one first"
+    try:
+        check_declaration(task.implementation, task_def)
+    except TaskSchemaMismatchException as error:
+        return f"The external task {task.name} differs from its TaskDef. {error}"
+    is_result_shown = RESULT in task.options.masked and not task_def.return_type.return_type.masked
+    return missing_masks(task, task_def) if is_result_shown else None
+
+
+def missing_masks(task: AnyTask, task_def: TaskDef) -> str | None:
+    """Describes the masks of a declaration that its TaskDef lacks."""
+    types = dict(zip(task.signature.parameters, (input.type_def for input in task_def.input_vars), strict=False))
+    types[RESULT] = task_def.return_type.return_type
+    readable = sorted(name for name in task.options.masked & types.keys() if not types[name].masked)
+    if not readable:
+        return None
+    return (
+        f"The external task {task.name} cannot mask {', '.join(readable)}, because its TaskDef does not: "
+        "add the mask in the program that executes it"
+    )
+
+
+def _input_names(definition: AnyDefinition) -> list[str]:
+    return [input_name(parameter) for parameter in definition.signature.parameters.values()]
+
+
+class Callees:
+    """The functions of other programs that one workflow calls, apart from the `skipped` ones. Raises grpc.RpcError."""
+
+    def __init__(
+        self, call: Call, caller: AnyWorkflow, compiled: CompiledWorkflow, skipped: Container[AnyDefinition] = ()
+    ) -> None:
+        self._call = call
+        self._caller = caller
+        self._tasks = [task for task in compiled.tasks if is_foreign(task, caller) and task not in skipped]
+        self._children = [child for child in compiled.children if is_foreign(child, caller) and child not in skipped]
+        self._expected = schemas_of(compiled.request) if self._tasks or self._children else {}
+        self._deployed_tasks: dict[str, Schemas] = {}
+        self._binding = Binding()
+
+    def bind(self) -> Binding:
+        """Compares all of them with the server's."""
+        for task in self._tasks:
+            self._bind_task(task)
+        latest = {child.name: self._find_workflow(child.name) for child in self._children}
+        of_children = {name: schemas for name, spec in latest.items() if spec and (schemas := schemas_of(spec))}
+        defaulted = borders.defaulted_fields(self._binding.tasks, self._deployed_tasks)
+        defaulted |= borders.defaulted_fields(self._expected.get("children", {}), of_children)
+        for child in self._children:
+            self._bind_child(child, latest[child.name], defaulted)
+        self._find_lost_fields(defaulted)
+        return self._binding
+
+    def _find_workflow(self, name: str, major_version: int | None = None) -> WfSpec | None:
+        request = GetLatestWfSpecRequest(name=name, major_version=major_version)
+        found: WfSpec | None = find(self._call, "GetLatestWfSpec", request)
+        return found
+
+    @cached_property
+    def _in_force(self) -> Version:
+        """The caller's latest version, which the deployments of the owners have taken into account."""
+        return Version(self._find_workflow(self._caller.name) or WfSpec())
+
+    def _bind_task(self, task: AnyTask) -> None:
+        id = TaskDefId(name=task.name)
+        task_def = find(self._call, "GetTaskDef", id)
+        if conflict := task_def_conflict(task, task_def):
+            self._binding.conflicts.append(conflict)
+            return
+        stored = find(self._call, "GetTaskDefSchema", id, UNIMPLEMENTED, PERMISSION_DENIED)
+        if not (stored and stored.json):  # it is written in another language, or was never deployed
+            return
+        deployed = json.loads(stored.json)
+        expected = borders.with_input_names(self._expected["tasks"][task.name], task_def)
+        of_inputs = differences(expected["inputs"], deployed["inputs"])
+        of_result = result_differences(deployed, expected)
+        texts = list(_texts(of_inputs, of_result, harmless=(Kind.RENAMED, Kind.UNTYPED)))
+        # A program without a name may always have declared a task loosely, and must go on working.
+        is_loose = task.is_external and not self._caller.application
+        if texts and is_loose and not (borders.may_be_misread(of_inputs) or borders.may_be_misread(of_result)):
+            where = f"Workflow {self._caller.name} declares the task {task.name} differently"
+            self._binding.notes += [f"{where}: {text}" for text in texts]
+            return
+        if not is_loose:
+            texts += _swapped_parameters(task, task_def)
+        self._binding.problems += [Problem(f"task {task.name}", text, _ADVICE) for text in texts]
+        recorded = {"id": FOR_ALL_WORKERS, **expected}
+        if "application" in deployed and not is_loose:
+            recorded["owner_options"] = sorted(
+                _OWNER_OPTIONS.difference(task.given_options if task.is_external else ())
+            )
+        self._binding.tasks[task.name] = recorded
+        self._deployed_tasks[task.name] = deployed
+
+    def _find_lost_fields(self, defaulted: borders.Defaulted) -> None:
+        """Finds the fields that the caller would drop between two functions, unless its latest version does so too."""
+        lost = [
+            problem
+            for name, deployed in self._deployed_tasks.items()
+            for problem in borders.passed_on_problems(name, self._binding.tasks[name], deployed, defaulted)
+        ]
+        if not lost:
+            return
+        before = self._in_force.schemas.get("tasks", {})
+        parts = ((name, part) for name in self._binding.tasks for part in ("inputs", "result"))
+        if any(before.get(name, {}).get(part) != self._binding.tasks[name][part] for name, part in parts):
+            self._binding.problems += [problem._replace(advice=_ADVICE) for problem in lost]
+
+    def _bind_child(self, child: AnyWorkflow, latest: WfSpec | None, defaulted: borders.Defaulted) -> None:
+        """Chooses the latest major version, or else the one that the caller already starts, which is still served."""
+        where = f"Workflow {self._caller.name} starts {child.name}"
+        if latest is None:
+            self._binding.conflicts.append(f"{where}, which is not deployed: let its own program deploy it first")
+            return
+        texts = "; ".join(self._child_texts(child, latest, defaulted))
+        if not texts:
+            self._binding.major_versions[child.name] = latest.id.major_version
+            return
+        for started in self._in_force.children():
+            earlier = self._find_workflow(child.name, started.major_version) if started.name == child.name else None
+            if earlier is not None and not any(self._child_texts(child, earlier, defaulted)):
+                self._binding.major_versions[child.name] = earlier.id.major_version
+                number = Version(earlier).number
+                self._binding.notes.append(f"{where} in version {number}, because the latest differs: {texts}")
+                return
+        self._binding.conflicts.append(f"{where}, which differs on the server: {texts}. {_ADVICE}")
+
+    def _child_texts(self, child: AnyWorkflow, spec: WfSpec, defaulted: borders.Defaulted) -> Iterator[str]:
+        deployed = schemas_of(spec)
+        if not deployed:
+            yield from _variable_texts(child, spec)
+            return
+        expected = self._expected["children"][child.name]
+        of_result = result_differences(deployed, expected)
+        # No worker stands between a parent and its child, so nothing would rename a field.
+        yield from _texts(differences(expected["inputs"], deployed["inputs"]), of_result, harmless=(Kind.UNTYPED,))
+        yield from (problem.text for problem in borders.passed_on_problems(child.name, expected, deployed, defaulted))
+
+
+def _texts(of_inputs: list[Difference], of_result: list[Difference], harmless: tuple[Kind, ...]) -> Iterator[str]:
+    """Describes what would be lost or misread. A caller may omit optional inputs, and ignore parts of the result."""
+    for difference in of_inputs:
+        if difference.kind not in (Kind.DEFAULTED, *harmless):
+            yield difference.sentence("", "your code", "the deployed code")
+    for difference in of_result:
+        if difference.kind not in (Kind.DROPPED, *harmless):
+            yield difference.sentence("result", "the deployed code", "your code")
+
+
+def _swapped_parameters(task: AnyTask, task_def: TaskDef) -> Iterator[str]:
+    deployed = [variable.name for variable in task_def.input_vars]
+    for declared, name in zip(_input_names(task), deployed, strict=False):
+        if declared != name and declared in deployed:
+            yield f"{declared} has the position of {name}, and would arrive as that parameter"
+
+
+def _variable_texts(child: AnyWorkflow, spec: WfSpec) -> Iterator[str]:
+    """Compares a signature with a workflow that has no schemas. The server checks the type of each value."""
+    variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
+    required = {variable.var_def.name for variable in variables if variable.required}
+    given = set(_input_names(child))
+    for name in sorted(given - {variable.var_def.name for variable in variables}):
+        yield f"it has no variable {name}"
+    for name in sorted(required - given):
+        yield f"it requires {name}"
+    for name, parameter in child.signature.parameters.items():
+        if has_aliases(parameter.annotation):
+            yield f"it would get the fields of {name} without their aliases, so give the fields its own names"

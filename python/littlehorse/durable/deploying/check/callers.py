@@ -1,0 +1,44 @@
+"""Finds the workflows of other programs that depend on a deployment, with or without open runs (02/E-4208)."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from typing import TYPE_CHECKING
+
+from littlehorse.connection.admin.owners import Owners, latest_calls
+from littlehorse.connection.reads import Call, find
+from littlehorse.definitions.spec_schemas import external_children, schemas_of, task_of_jobs
+from littlehorse.durable.deploying.check import borders
+from littlehorse.model import WfSpec
+
+if TYPE_CHECKING:
+    from littlehorse.durable.deploying.deployment import Deployment
+
+
+def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: Container[str]) -> Iterator[WfSpec]:
+    """Yields the latest versions outside a deployment that call its functions, or exchange events with it.
+
+    Between programs without names, only a declaration shows that a caller is no abandoned part of the same program.
+    """
+    requests = deployment.requests
+    tasks = {name for name, task in deployment.tasks.items() if not task.is_external}
+    workflows = set(requests)
+    for application in deployment.applications:
+        tasks.update(owners.names("task", application))
+        workflows.update(owners.names("workflow", application))
+    events: set[str] = set()
+    for request in requests.values():
+        events |= borders.sent_events(request) | borders.received_events(schemas_of(request))
+    for caller in latest_calls(call):
+        name = caller.id.name
+        called = tasks.intersection(caller.tasks)
+        started = workflows.intersection(caller.children)
+        if name in requests or name in pruned or not (called or started or events.intersection(caller.events)):
+            continue
+        spec = find(call, "GetWfSpec", caller.id)
+        if spec is None or task_of_jobs(spec):
+            continue
+        expected = schemas_of(spec).get("tasks", {})
+        declares = any("external" in expected.get(task, ()) for task in called) or started & external_children(spec)
+        if declares or deployment.applications or owners.of("workflow", name):
+            yield spec

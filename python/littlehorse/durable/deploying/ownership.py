@@ -1,0 +1,100 @@
+"""Claims the definitions of a deployment for their applications, and deletes those that have left the code."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from littlehorse.connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
+from littlehorse.connection.admin.owners import Owners, companions, taken_text
+from littlehorse.connection.reads import Call, all_results, find
+from littlehorse.definitions.limit_numbers import subjects_of
+from littlehorse.durable.deploying.limits import remove_subjects, stored_limits
+from littlehorse.model import (
+    DeleteScheduledWfRunRequest,
+    DeleteTaskDefRequest,
+    DeleteWfSpecRequest,
+    SearchWfSpecRequest,
+)
+
+_DELETION_ORDER = ("schedule", "limit", "workflow", "task")
+"""Each kind comes before those that it refers to, so that an interruption leaves nothing broken."""
+
+
+class Claims:
+    """The `definitions` of a deployment, each with its application or none. All methods raise grpc.RpcError."""
+
+    def __init__(self, call: Call, owners: Owners, definitions: Sequence[Ownership]) -> None:
+        self._call = call
+        self._owners = owners
+        self._definitions = definitions
+        self._applications = sorted({definition.application for definition in definitions} - {""})
+
+    def _taken(self) -> Iterator[tuple[Ownership, str]]:
+        for definition in self._definitions:
+            owner = self._owners.of(definition.kind, definition.name)
+            if owner not in ("", definition.application):
+                yield definition, owner
+
+    def conflicts(self) -> list[str]:
+        """Returns why the deployment cannot have its names."""
+        if self._applications and not self._owners.are_supported:
+            return [f"The application {self._applications[0]} can be deployed once all servers are upgraded."]
+        return [taken_text(definition.kind, definition.name, owner) for definition, owner in self._taken()]
+
+    def take_over(self) -> None:
+        """Transfers the names that others own, on a server that belongs to one developer or test."""
+        for definition, _ in self._taken():
+            self._call("TransferDefinition", definition)
+            self._owners.by_definition[definition.kind, definition.name] = definition.application
+
+    def store(self, *, is_dry: bool = False) -> list[Ownership]:
+        """Claims the names, which also checks the rights. Returns the definitions that had no owner (02/E-4200)."""
+        adopted: list[Ownership] = []
+        for application in self._applications:
+            own = [definition for definition in self._definitions if definition.application == application]
+            request = ClaimDefinitionsRequest(application=application, definitions=own, is_dry=is_dry)
+            adopted += self._call("ClaimDefinitions", request).adopted
+        return adopted
+
+    def left_over(self) -> list[Ownership]:
+        """Returns what the applications own beyond the deployment."""
+        deployed = {(definition.kind, definition.name) for definition in self._definitions}
+        return [
+            Ownership(kind=kind, name=name, application=application)
+            for kind in _DELETION_ORDER
+            for application in self._applications
+            for name in self._owners.names(kind, application)
+            if (kind, name) not in deployed
+        ]
+
+
+def release(call: Call, owners: Owners, kind: str, name: str) -> None:
+    """Frees the name of a deleted definition."""
+    if owners.by_definition.pop((kind, name), ""):
+        call("TransferDefinition", Ownership(kind=kind, name=name))
+
+
+def delete_definitions(call: Call, owners: Owners, definitions: Iterable[Ownership]) -> None:
+    """Deletes definitions with all their versions, and with what was generated for them (02/E-4207)."""
+    for definition in definitions:
+        subject = definition.kind, definition.name
+        for limit in stored_limits(call).values() if definition.kind != "schedule" else ():
+            if subject == ("limit", limit.name):
+                remove_subjects(call, limit, subjects_of(limit), definition.application)
+            elif limit.declared_by and subject in subjects_of(limit):
+                remove_subjects(call, limit, [subject], definition.application)
+        _delete(call, *subject)
+        for generated in companions(*subject)[:1]:
+            if generated not in owners.by_definition:  # otherwise a function of the program has this name
+                _delete(call, *generated)
+        release(call, owners, *subject)
+
+
+def _delete(call: Call, kind: str, name: str) -> None:
+    if kind == "schedule":
+        call("DeleteScheduledWfRun", DeleteScheduledWfRunRequest(id={"id": name}))
+    elif kind == "task":
+        find(call, "DeleteTaskDef", DeleteTaskDefRequest(id={"name": name}))
+    elif kind == "workflow":
+        for id in all_results(call, "SearchWfSpec", SearchWfSpecRequest(name=name)):
+            find(call, "DeleteWfSpec", DeleteWfSpecRequest(id=id))
