@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from littlehorse.connection.admin.admin_pb2 import ListSchedulesResponse
+from littlehorse.connection.admin.definition_owners_pb2 import ListOwnersResponse
 from littlehorse.model import WfSpec, WfSpecId, WfSpecIdList
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -24,6 +25,8 @@ def test_the_list_reads_each_definition_once(monkeypatch: pytest.MonkeyPatch) ->
     def call(rpc: str, request: Any) -> Any:
         if rpc == "SearchWfSpec":
             return WfSpecIdList(results=[WfSpecId(name=f"w{number:04}") for number in range(WORKFLOWS)])
+        if rpc == "ListOwners":
+            return ListOwnersResponse()
         read.append(request.name)
         spec = WfSpec(id=request)
         spec.created_at.FromMilliseconds(int(request.name[1:]))

@@ -87,8 +87,8 @@ def _limit(limit: Limit, use: LimitUse) -> dict[str, Any]:
     return {
         "name": limit.name,
         "isPause": is_pause(limit.name),
-        "task": limit.task,
-        "workflow": limit.workflow,
+        "task": limit.task and ", ".join([limit.task, *limit.shared_with]),
+        "workflow": limit.workflow and ", ".join([limit.workflow, *limit.shared_with]),
         "by": limit.by,
         "runningMax": limit.running if limit.HasField("running") else None,
         "startsMax": starts_text(limit),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.definitions.searchable_fields import searchable_fields
 from littlehorse.model import ERROR, SearchWfRunRequest, VariableValue, WfRunId
 from littlehorse.runs.titles import with_title
@@ -33,7 +34,8 @@ LINES_MIN = 15
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns the runs that match the filters, and the position of the next page.
 
-    Filters: `workflow`, its `version`, `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`, `title`;
+    Filters: `application`, or `workflow` and its `version`;
+    `status`, `since` and `until` (milliseconds), `parent`, `var.NAME`, `title`;
     `step` and `cause` as on the start page; `error`, a part of the error text. `columns` has names of variables whose
     values the rows contain. With `folded`, the page shows a run and its children as one line, and may need more rows.
     `before` is `next` of the previous page. `total` is the number of runs, if it is known without a search.
@@ -88,11 +90,13 @@ def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
         request.wf_spec_major_version, request.wf_spec_revision = id.major_version, id.revision
     if values := query.with_prefix("var"):
         _add_variables(client, request, query.text("version"), values)
+    if query.text("application") and not request.wf_spec_name:
+        request.wf_spec_name = APPLICATION_PREFIX + query.text("application")
     return with_title(request, query.text("title")) if query.text("title") else request
 
 
 def _total(client: ServerClient, query: Query) -> int | None:
-    uncounted = ("version", "since", "until", "parent", "step", "cause", "error", "title")
+    uncounted = ("application", "version", "since", "until", "parent", "step", "cause", "error", "title")
     if any(query.text(name) for name in uncounted) or query.with_prefix("var"):
         return None
     status = query.text("status")

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
+from littlehorse.connection.admin.owners import Owners
 from littlehorse.model import (
     TASK_SCHEDULED,
     CountTaskRunRequest,
@@ -40,7 +41,9 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     found = queues(client)
     metrics: SumTaskMetricsResponse = client.call_admin("SumTaskMetrics", ListTaskMetricsRequest())
     all_limits = limits.limits(client)
+    owners = Owners(client.call)
     for queue in found:
+        queue["application"] = owners.of("task", queue["name"])
         _add_pause(client, queue, all_limits)
         queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
     return {
@@ -77,7 +80,7 @@ def paused(client: ServerClient) -> list[dict[str, Any]]:
 
 def _add_pause(client: ServerClient, queue: dict[str, Any], all_limits: list[dict[str, Any]]) -> None:
     """Marks a queue as paused or not. The tasks of a paused queue wait at its limits, and are counted too."""
-    own = [limit for limit in all_limits if limit["task"] == queue["name"]]
+    own = [limit for limit in all_limits if queue["name"] in limit["task"].split(", ")]
     queue["isPaused"] = any(limit["isPause"] for limit in own)
     if queue["isPaused"]:
         queue["waiting"] += sum(limit["waiting"] for limit in own)

@@ -7,6 +7,7 @@ from functools import cache, partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ListSchedulesRequest, ListSchedulesResponse, Schedule
+from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import CATCH_UPS, OUTCOMES, OVERLAPS, timing_text
 from littlehorse.connection.reads import if_permitted
@@ -44,11 +45,13 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         for part in run_counts(client, days, with_late_failures=days > 0):
             found = {status: part.runs.get(status, 0) for status in statuses}
             runs.setdefault(part.workflow, Counter()).update(found)
+    owners = Owners(client.call)
     return {
         "days": DAYS,
         "workflows": [
             {
                 "name": name,
+                "application": owners.of("workflow", name),
                 "version": version(id),
                 "versions": counts[name],
                 "created": client.created_ms(id),
@@ -73,8 +76,11 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     schedules = _schedules(client, _SCHEDULES_MAX + 1, name)
     if len(schedules) > _SCHEDULES_MAX:
         note_gap(f"Only the {_SCHEDULES_MAX} schedules that start next are included.")
+    program = client.program(chosen[0])
     return {
-        "workflow": workflow(client.wf_spec(chosen[0]), client.program(chosen[0])),
+        "workflow": workflow(client.wf_spec(chosen[0]), program),
+        "application": Owners(client.call).of("workflow", name),
+        "deployedBy": program.deployed_by if program else "",
         "versions": [version(id) for id in reversed(ids)],
         "before": None if previous is None else version(previous),
         "changes": [] if previous is None else changes(client, previous, chosen[0]),

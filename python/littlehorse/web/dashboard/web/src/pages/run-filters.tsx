@@ -7,6 +7,7 @@ import { STATUSES, statusWord } from "../parts";
 import { useView } from "../server";
 import type { Workflow } from "../shapes";
 import { dayOf, minuteOf, zone } from "../text";
+import { ApplicationFilter } from "./applications";
 
 type Parameters = Record<string, string>;
 
@@ -30,18 +31,19 @@ export function earliestStart({ span, since }: Parameters): string | undefined {
 }
 
 export function Filters({ parameters, isFiltered }: { parameters: Parameters; isFiltered: boolean }) {
-  const { data } = useView<{ workflows: { name: string }[] }>("workflows", {}, 60);
-  const { workflow = "", status = "", error = "" } = parameters;
+  const { data } = useView<{ workflows: { name: string; application: string }[] }>("workflows", {}, 60);
+  const { application = "", workflow = "", status = "", error = "" } = parameters;
   const chosen = Object.entries(parameters).filter(([name]) => CHOSEN[name] || name.startsWith("var."));
   // Another workflow has other versions and variables, and only failed runs have an error.
   const ofWorkflow = Object.keys(parameters).filter((name) => ["version", "columns"].includes(name) || name.startsWith("var."));
-  const setWorkflow = (name: string) => filter({ workflow: name, ...Object.fromEntries(ofWorkflow.map((field) => [field, undefined])) });
+  const setWorkflow = (name: string, owner = application) => filter({ application: owner, workflow: name, ...Object.fromEntries(ofWorkflow.map((field) => [field, undefined])) });
   const setStatus = (name: string) => filter({ status: name, error: FAILED.includes(name) ? error : undefined });
   return (
     <div class="filters" role="group" aria-label="Filters">
+      <ApplicationFilter of={data?.workflows ?? []} chosen={application} choose={(name) => setWorkflow("", name)} />
       <label>Workflow <select value={workflow} onChange={(event) => setWorkflow(event.currentTarget.value)}>
         <option value="">any</option>
-        {data?.workflows.map(({ name }) => <option key={name} value={name}>{name}</option>)}
+        {data?.workflows.filter((one) => !application || one.application === application).map(({ name }) => <option key={name} value={name}>{name}</option>)}
         {workflow && !data?.workflows.some(({ name }) => name === workflow) && <option value={workflow}>{workflow}</option>}
       </select></label>
       <label>Status <select value={status || (error && "ERROR")} onChange={(event) => setStatus(event.currentTarget.value)}>

@@ -1,19 +1,20 @@
 // The page "Tasks and workers": task queues, the workers that poll them, and the limits that let tasks wait.
 
 import { useState } from "preact/hooks";
-import { to } from "../address";
+import { change, to } from "../address";
 import { Action, Ago, Blank, Section, Trouble } from "../parts";
 import { write } from "../server";
 import { useListView } from "../steady";
 import type { Queue } from "../shapes";
 import { count, duration } from "../text";
+import { ApplicationFilter } from "./applications";
 
 interface Task {
   name: string; description: string; created: number; inputs: { name: string; type: string }[]; workflows: string[];
 }
 /** Attempts of the last hour, with their average waiting and execution times. */
 interface RecentResults { done: number; failed: number; waited: number | null; worked: number | null }
-type QueueWithResults = Queue & { lately: RecentResults; isPaused: boolean };
+type QueueWithResults = Queue & { application: string; lately: RecentResults; isPaused: boolean };
 /** Tasks or runs that count for a limit, or for one of its values. */
 interface LimitUse { running: number; started: number; waiting: number }
 interface Limit extends LimitUse { name: string; task: string; workflow: string; by: string; runningMax: number | null; startsMax: string }
@@ -26,13 +27,18 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const { data, error } = useListView<Tasks>("tasks", { name, limit }, 5);
   if (!data) return <Blank error={error} />;
   const isAbandoned = (queue: QueueWithResults) => queue.waiting > 0 && !queue.workers.length && !queue.isPaused;
-  const queues = [...data.queues].sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting);
+  const application = fields.get("application") ?? "";
+  const owned = data.queues.filter((queue) => !application || queue.application === application);
+  const queues = owned.sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting);
   const chosen = data.queues.find((queue) => queue.name === name);
   const chosenLimit = data.limits.find((one) => one.name === limit);
   return (
     <>
       <h1>Tasks and workers</h1>
       <Trouble error={error} />
+      {(application || data.queues.some((queue) => queue.application)) && (
+        <div class="filters"><ApplicationFilter of={data.queues} chosen={application} choose={(chosen) => change({ application: chosen })} /></div>
+      )}
       {!queues.length && <p class="empty">No task is registered yet. A worker registers its tasks when it starts.</p>}
       {data.task && chosen && <One key={name} task={data.task} queue={chosen} />}
       {queues.length > 0 && (
@@ -41,7 +47,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
           <tbody>
             {queues.map((queue) => (
               <tr key={queue.name} class={queue.name === name ? "chosen" : ""}>
-                <td><div class="run-title"><a class="run" href={to("tasks", { name: queue.name })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</div></td>
+                <td><div class="run-title"><a class="run" href={to("tasks", { name: queue.name, application: application || undefined })} data-row><bdi class="name">{queue.title}</bdi></a>{queue.isPaused && <> <span class="status wait">paused</span></>}</div></td>
                 <td class="end">{queue.waiting.toLocaleString("en")}</td>
                 <td class="end spare">{queue.oldest !== null && <Ago at={queue.oldest} />}</td>
                 <td class="end spare">{queue.lately.done.toLocaleString("en")}</td>
@@ -143,6 +149,7 @@ function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
         <div>
           {queue.isPaused && <p><span class="status wait">paused</span> No worker gets this task until you resume it.</p>}
           {task.description && <p><bdi>{task.description}</bdi></p>}
+          {queue.application && <p>Belongs to the application {queue.application}.</p>}
           <p>Takes {task.inputs.length ? task.inputs.map(({ name, type }) => `${name} (${type})`).join(", ") : "nothing"}.</p>
           <p>Used by {task.workflows.length ? task.workflows.map((name, index) => (
             <span key={name}>{index > 0 && ", "}<a href={to("workflow", { name })}><bdi>{name}</bdi></a></span>

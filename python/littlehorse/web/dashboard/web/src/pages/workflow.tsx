@@ -13,11 +13,12 @@ import { type LineMark, lineKey, Source } from "../source";
 import { useListView } from "../steady";
 import type { Node, StepNumbers, StepStatistics, ThreadSpec, Workflow } from "../shapes";
 import { count, duration } from "../text";
+import { ApplicationFilter } from "./applications";
 
-interface WorkflowSummary { name: string; version: string; versions: number; created: number; running: number; failed: number }
+interface WorkflowSummary { name: string; application: string; version: string; versions: number; created: number; running: number; failed: number }
 interface Change { sign: "+" | "-"; text: string }
 interface VersionUse { version: string; open: number; failed: number; schedules: string[]; tasks: { name: string; title: string; workers: number | null }[] }
-interface One { inUse: VersionUse[]; workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
+interface One { application: string; deployedBy: string; inUse: VersionUse[]; workflow: Workflow; versions: string[]; before: string | null; changes: Change[]; schedules: Schedule[] }
 
 // A shorter list needs no filter.
 const FILTERED_MIN = 20;
@@ -26,13 +27,18 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
   const { data, error } = useListView<{ days: number; workflows: WorkflowSummary[]; schedules: Schedule[] }>("workflows", {}, 10);
   if (!data) return <Blank error={error} />;
   const part = fields.get("part") ?? "";
-  const shown = data.workflows.filter(({ name }) => name.toLowerCase().includes(part.toLowerCase()));
+  const application = fields.get("application") ?? "";
+  const hasApplications = Boolean(application) || data.workflows.some((one) => one.application);
+  const owned = data.workflows.filter((one) => !application || one.application === application);
+  const schedules = data.schedules.filter((one) => !application || owned.some(({ name }) => name === one.workflow));
+  const shown = owned.filter(({ name }) => name.toLowerCase().includes(part.toLowerCase()));
   return (
     <>
       <h1>Workflows{data.workflows.length >= FILTERED_MIN && <span class="total"> {data.workflows.length.toLocaleString("en")}</span>}</h1>
       <Trouble error={error} />
-      {data.workflows.length >= FILTERED_MIN && (
+      {(hasApplications || data.workflows.length >= FILTERED_MIN) && (
         <div class="filters">
+          <ApplicationFilter of={data.workflows} chosen={application} choose={(name) => change({ application: name })} />
           <label>Name contains <input value={part} onInput={(event) => change({ part: event.currentTarget.value })} autocomplete="off" spellcheck={false} /></label>
         </div>
       )}
@@ -40,11 +46,12 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
       {!data.workflows.length && <p class="empty">No workflow is registered yet. <code>lh deploy</code> registers the workflows of a Python file.</p>}
       {shown.length > 0 && (
         <table aria-label="Workflows">
-          <thead><tr><th>Name</th><th>Version</th><th class="end spare">Registered</th><th class="end">Running</th><th class="end">Failed in {data.days} days</th><th class="end spare">Runs</th></tr></thead>
+          <thead><tr><th>Name</th>{hasApplications && <th class="spare">Application</th>}<th>Version</th><th class="end spare">Registered</th><th class="end">Running</th><th class="end">Failed in {data.days} days</th><th class="end spare">Runs</th></tr></thead>
           <tbody>
             {shown.map((one) => (
               <tr key={one.name}>
                 <td><a class="run" href={to("workflow", { name: one.name })} data-row><bdi class="name">{one.name}</bdi></a></td>
+                {hasApplications && <td class="spare">{one.application}</td>}
                 <td class="one-line">{one.version}{one.versions > 1 && <span class="soft spare">, {one.versions} versions</span>}</td>
                 <td class="end spare"><Moment at={one.created} /></td>
                 <td class="end">{one.running ? <a class="plain" href={to("runs", { workflow: one.name, status: "RUNNING" })}>{one.running.toLocaleString("en")}</a> : <span class="soft">0</span>}</td>
@@ -55,10 +62,10 @@ export function WorkflowsPage({ fields }: { fields: URLSearchParams }) {
           </tbody>
         </table>
       )}
-      {data.schedules.length > 0 && (
+      {schedules.length > 0 && (
         <Section title="Upcoming scheduled runs">
           <ul class="waits">
-            {data.schedules.map((one) => (
+            {schedules.map((one) => (
               <li key={one.id}>
                 <a class="run" href={to("workflow", { name: one.workflow })} data-row><bdi class="name">{one.workflow}</bdi><bdi class="soft id">{one.id}</bdi></a>
                 <code class="short soft">{one.cron} {one.zone}</code>
@@ -101,6 +108,8 @@ export function WorkflowPage({ fields }: { fields: URLSearchParams }) {
         <label>Version <select value={workflow.version} onChange={(event) => change({ version: event.currentTarget.value }, true)}>
           {data.versions.map((version) => <option key={version} value={version}>{version}</option>)}
         </select></label>
+        {data.application && <a class="soft" href={to("workflows", { application: data.application })}>Application {data.application}</a>}
+        {data.deployedBy && <span class="soft">Deployed by <bdi>{data.deployedBy}</bdi></span>}
         {data.versions.length > 1 && <a class="button" href={to("compare", { workflow: name, one: workflow.version, other: data.before ?? undefined })}>Compare versions</a>}
         <a class="button" href={to("runs", { workflow: name })}>Show runs</a>
       </header>
