@@ -13,7 +13,7 @@ from tests.wire.conftest import no_client_settings as no_client_settings
 from tools.manual.reference.sdk import MODULES, public_names
 
 EXAMPLES = ROOT / "examples"
-APPLICATIONS = ("agent", "django_billing", "java_worker", "web_app")
+APPLICATIONS = ("agent", "django_billing", "java_worker", "teams", "web_app")
 SINGLE_FILES = sorted({path.parent.name for path in EXAMPLES.glob("*/*.py")} - set(APPLICATIONS))
 # Their modules can only be imported in a Django project.
 DJANGO_NAMES = {
