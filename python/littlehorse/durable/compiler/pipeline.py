@@ -43,8 +43,7 @@ from littlehorse.durable.compiler.frozen_workflow import (
 )
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
-from littlehorse.durable.compiler.masking.derivation import Derivation, derive
-from littlehorse.durable.compiler.masking.fields import FieldInterpreter
+from littlehorse.durable.compiler.masking._budget import Derivation, declares_masks, derive
 from littlehorse.durable.compiler.masking.masked_sources import (
     MaskedSources,
     asks_for_secret,
@@ -63,7 +62,7 @@ from littlehorse.durable.compiler.spec.annotations import Annotation, helper_typ
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
-from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces, receives_secrets
+from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, refuse_unknown_syntax
 from littlehorse.durable.compiler.spec.places import Places
@@ -135,6 +134,8 @@ class CompiledWorkflow:
     forgotten_awaits: tuple[CompileError, ...] = ()
     """They refuse a new version. Workers still serve one that an earlier release has deployed."""
     warnings: tuple[str, ...] = ()
+    has_exact_masks: bool = True
+    """As `Derivation.is_exact`."""
     asks_for_secrets: bool = False
     """Whether the form of one of its user tasks has a secret type."""
     choices: FreezingChoices | None = None
@@ -225,7 +226,8 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),
         forgotten_awaits=forgotten,
-        warnings=tuple(dict.fromkeys(readable_events(graph, masks))),
+        warnings=_mask_warnings(workflow, analysis, graph, masks),
+        has_exact_masks=analysis.derivation.is_exact,
         asks_for_secrets=any(map(asks_for_secret, graph.steps)),
         choices=choices,
     )
@@ -262,7 +264,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         places=places,
         flow=find_flow(places, tree),
         survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
-        derivation=_derivation(workflow, places, list(variables.values())),
+        derivation=derive(workflow, places, list(variables.values())),
         shared_caches=shared_caches(freezer),
         shared_classes=shared_classes(freezer),
     )
@@ -274,16 +276,16 @@ def _masks_paths(workflow: FrozenWorkflow) -> bool:
     return any("." in name for definition in definitions for name in definition.options.masked)
 
 
-def _derivation(workflow: FrozenWorkflow, places: Places, variables: list[str]) -> Derivation:
-    freezer = workflow.freezer
-    function = workflow.definition.function
-    derivation = derive(freezer, places.of_calls, function, workflow.tree, variables)
-    definitions = (workflow.definition, *freezer.definitions.values())
-    if any(definition.masked_fields for definition in definitions) or any(map(receives_secrets, places.all)):
-        by_field = FieldInterpreter(freezer, places.of_calls, workflow.tree)
-        by_field.run(function, variables)
-        derivation.flows["by_field"] = by_field.flows()
-    return derivation
+def _mask_warnings(
+    workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, masks: MaskedSources
+) -> tuple[str, ...]:
+    warnings = list(dict.fromkeys(readable_events(graph, masks)))
+    if not analysis.derivation.is_exact and declares_masks(workflow, analysis.places):
+        warnings.append(
+            "its helpers call each other in too many ways to follow each masked value, so further values may be "
+            "masked, including its result. Move the steps that need secrets into a child workflow"
+        )
+    return tuple(warnings)
 
 
 def _require_signatures(workflow: FrozenWorkflow, places: Places) -> None:

@@ -18,11 +18,11 @@ import inspect
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.masking._sources import SourceIndex
 from littlehorse.durable.compiler.masking.derived_calls import Calls
 from littlehorse.durable.compiler.masking.derived_values import (
     ANY,
@@ -31,8 +31,6 @@ from littlehorse.durable.compiler.masking.derived_values import (
     Closure,
     Datum,
     Value,
-    parts_of,
-    sources_of,
     union,
 )
 from littlehorse.durable.compiler.masking.library_effects import effect_of_method
@@ -56,35 +54,18 @@ from littlehorse.text.class_names import has_library_folder
 
 _DISPLAYS = (ast.List, ast.Set, ast.Dict, ast.ListComp, ast.SetComp, ast.DictComp)
 
-
-class Derivation(NamedTuple):
-    """The sources of one workflow's values."""
-
-    flows: Flows
-    returned: set[Source]
-    """Those that the result is or contains, as opposed to those that it is computed from."""
-    parameter_sources: Callable[[str], set[Source]]
-    """Returns those of the parameters with a name, in all functions but the workflow's own."""
-
-
-def derive(
-    table: UnitTable,
-    places: Mapping[ast.AST, Place],
-    function: Callable[..., object],
-    main: NamedFunction,
-    variables: Collection[str],
-) -> Derivation:
-    """Interprets a workflow whose code is not lowered yet. `main` is the tree inside the decorators of `function`."""
-    interpreter = Interpreter(table, places, main)
-    interpreter.run(function, variables)
-    return Derivation(interpreter.flows(), interpreter.returned_sources(), interpreter.parameter_sources)
+_EXPRESSION_STEPS = 12
+"""Number of operations on small sets that take as long as the visit of an expression."""
 
 
 class Interpreter(Calls):
     """Interprets the statements and expressions of one workflow."""
 
-    def __init__(self, table: UnitTable, places: Mapping[ast.AST, Place], main: NamedFunction) -> None:
-        super().__init__(table, places)
+    def __init__(
+        self, table: UnitTable, places: Mapping[ast.AST, Place], main: NamedFunction, budget: int, is_exact: bool
+    ) -> None:
+        super().__init__(table, places, budget, is_exact)
+        self._index = SourceIndex()
         self._main = main
         self._result: Value = set()
         self._variables: dict[str, Value] = {}
@@ -104,7 +85,7 @@ class Interpreter(Calls):
                 self._add_methods(statement, unit, unit.value)
 
     def run(self, function: Callable[..., object], variables: Collection[str]) -> None:
-        """Interprets all calls until no set grows."""
+        """Interprets all calls until no set grows. Raises OverBudget."""
         inputs: Arguments = [(name, {self._source(name)}) for name in inspect.signature(function).parameters]
         while self._has_grown:
             self._has_grown = False
@@ -136,13 +117,13 @@ class Interpreter(Calls):
         )
 
     def _sources_of(self, value: Value) -> list[Source]:
-        return sources_of(value)
+        return self._index.sources_of(value)
 
     def parameter_sources(self, name: str) -> set[Source]:
         """See `Derivation`."""
         calls = (call for call in self._calls.values() if not self._is_main(call))
         values = [call.variables[name] for call in calls if name in parameter_names(call.function.node.args)]
-        return set(sources_of(set().union(*values)))
+        return set(self._index.sources_of(union(values)))
 
     def returned_sources(self) -> set[Source]:
         """See `Derivation`."""
@@ -150,7 +131,7 @@ class Interpreter(Calls):
         more = self._result
         while more:
             held |= more
-            more = parts_of(more) - held
+            more = self._parts_of(more) - held
         return {datum.source for datum in held}
 
     @property
@@ -244,7 +225,7 @@ class Interpreter(Calls):
         old = self._value(node.target)
         added = self._value(node.value)
         containers = {datum for datum in old if isinstance(node.value, _DISPLAYS) or datum.cls is not None}
-        self._store(containers, parts_of(added), added)
+        self._store(containers, self._parts_of(added), added)
         self._assign(node.target, {self._datum(node, (old, added), is_opaque=True)})
 
     def _return(self, node: ast.Return) -> None:
@@ -311,6 +292,7 @@ class Interpreter(Calls):
             value = self._expression(node)
         else:
             value = self._constant(node, known)
+        self._spend(_EXPRESSION_STEPS, len(value))
         for line in {self._line, line_of(node) or self._line}:
             self._lines[f"{self._file}:{line}"] |= value
         return value
@@ -363,6 +345,7 @@ class Interpreter(Calls):
         """Returns an inner function, and gives its calls their defaults."""
         datum = self._datum(node, code=Closure(node, self._current.function.unit, self._current))
         for name, default in defaults_of(node.args).items():
+            self._spend(len(self._calls) // 8)
             for call in [call for call in self._calls.values() if call.function.node is node]:
                 self._add(call.variables[name], self._value(default))
         return {datum}

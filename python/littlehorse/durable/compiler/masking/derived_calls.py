@@ -31,7 +31,6 @@ from littlehorse.durable.compiler.masking.derived_values import (
     Value,
     Values,
     in_order,
-    parts_of,
     union,
 )
 from littlehorse.durable.compiler.masking.library_effects import Effect, effect_of_function
@@ -59,8 +58,10 @@ class Argument(NamedTuple):
 class Calls(Values):
     """Interprets calls. The key `at` of most methods identifies the expression, and is usually its node."""
 
-    def __init__(self, table: UnitTable, places: Mapping[ast.AST, Place]) -> None:
-        super().__init__()
+    def __init__(self, table: UnitTable, places: Mapping[ast.AST, Place], budget: int, is_exact: bool) -> None:
+        super().__init__(budget)
+        self.is_exact = is_exact
+        """Whether a function has variables of its own for each chain of calls."""
         self._table = table
         self._places = places
         self._units = {id(unit.value): unit for unit in table.units if not unit.is_library}
@@ -115,6 +116,7 @@ class Calls(Values):
         found: Value = set()
         for method in list(self._methods[name].values()):
             assert not isinstance(method.node, ast.Lambda)
+            self._spend(4 + len(receiver) // 2)
             decorators = set(map(last_name, method.node.decorator_list))
             objects = {datum for datum in receiver if datum.code is None and _may_have(datum.cls, method)}
             classes = {datum for datum in receiver if isinstance(datum.code, type) and _may_have(datum.code, method)}
@@ -151,13 +153,15 @@ class Calls(Values):
 
     def _note_retry_callbacks(self, arguments: Arguments) -> None:
         options = union(_values_of(arguments))
-        callbacks = {datum.code.node for datum in options | parts_of(options) if isinstance(datum.code, Closure)}
+        callbacks = {datum.code.node for datum in options | self._parts_of(options) if isinstance(datum.code, Closure)}
         self._has_grown |= not callbacks <= self._retry_callbacks
         self._retry_callbacks |= callbacks
 
     def _call_of(self, at: Hashable, function: Closure) -> Call:
         """Returns the call that an expression makes. The body of a new one is interpreted later."""
-        chain = () if self._call is None else (*self._call.chain[:_CHAIN_START], at)
+        chain: tuple[Hashable, ...] = ()
+        if self._call is not None:
+            chain = (*self._call.chain[:_CHAIN_START], at) if self.is_exact else (None,)
         key = function.node, function.outer, chain
         if key not in self._calls:
             call = self._calls[key] = Call(function, chain, {name: set() for name in local_names(function.node)})
@@ -191,7 +195,10 @@ class Calls(Values):
 
     def _apply(self, at: Hashable, callees: Value, arguments: Arguments) -> Value:
         """Returns the result of calling any of the callees."""
+        self._spend(len(callees))
         result: Value = set()
+        # Callees that are not frozen are called together, as far as they do the same.
+        unfrozen: defaultdict[tuple[int, frozenset[Datum]], list[Datum]] = defaultdict(list)
         for callee in in_order(callees):
             code = callee.code
             if isinstance(code, Closure):
@@ -204,7 +211,9 @@ class Calls(Values):
                 result |= self._apply(at, self._bound(at, {callee}, "__call__"), arguments)
                 result.add(self._datum(at, _values_of(arguments)))
             elif code is not None or (callee in callee.parts[ANY] and not callee.source):
-                result |= self._library(at, {callee}, arguments, effect_of_function(code))
+                unfrozen[id(code), frozenset(self._parts_of({callee}) & self._callbacks)].append(callee)
+        for group in unfrozen.values():
+            result |= self._library(at, set(group), arguments, effect_of_function(group[0].code))
         return result
 
     def _construct(self, at: Hashable, cls: type, arguments: Arguments) -> Value:
@@ -217,22 +226,22 @@ class Calls(Values):
         for name in list(self._methods):
             if name.startswith("__") and name not in ("__init__", "__call__"):  # Python calls these by itself
                 given = self._apply((at, name), self._bound((at, name), instance, name), [(ANY, instance)])
-                self._add(datum.parts[""], given | parts_of(given - instance))
+                self._add(datum.parts[""], given | self._parts_of(given - instance))
         return instance
 
     def _library(self, at: Hashable, receiver: Value, arguments: Arguments, effect: Effect) -> Value:
         """Returns the result of code that is not frozen. It may call the functions that it gets."""
         given = union(_values_of(arguments))
         passed = union(value for key, value in arguments if key != 0 or not effect.has_key)
-        items = (passed | parts_of(passed) | parts_of(receiver)) if effect.shares else set()
-        held = set() if effect.is_method else parts_of(receiver)  # as by `partial`
-        callbacks = {datum for datum in given | held if isinstance(datum.code, (Closure, *DEFINITION_CLASSES))}
+        items = (passed | self._parts_of(passed) | self._parts_of(receiver)) if effect.shares else set()
+        held = set() if effect.is_method else self._parts_of(receiver)  # as by `partial`
+        callbacks = (given | held) & self._callbacks
         others = (given | receiver | held) - callbacks
         for callback in in_order(callbacks):
-            items |= self._apply((at, "callback"), {callback}, [(ANY, others | parts_of(others))])
+            items |= self._apply((at, "callback"), {callback}, [(ANY, others | self._parts_of(others))])
         if effect.is_changing:
             changed = receiver if effect.is_method else next(iter(_values_of(arguments)), set())
-            self._store(changed, (passed | parts_of(passed)) - changed, given - changed)
+            self._store(changed, (passed | self._parts_of(passed)) - changed, given - changed)
         if effect.may_quote:
             self._add(self._raised.inputs, given | receiver)
         if effect.may_give_errors or any(key == "return_exceptions" for key, _ in arguments):

@@ -8,7 +8,7 @@ may give. After
 `lines` has one datum, whose `parts` have the datum of the text, whose `inputs` have the source `pin`. Parts and inputs
 are kept apart because a change of a part, as in `lines[0].append(x)`, reaches everything that contains it.
 
-Sets only grow, so the interpretation ends.
+Sets only grow, so the interpretation ends. That can take cubic time, so each step is paid for from a budget.
 """
 
 from __future__ import annotations
@@ -18,14 +18,23 @@ import itertools
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.names import Function
+from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Source
 from littlehorse.values.classes import is_record_type
 
 ANY = "*"
 """The key of an argument whose position is unknown, and of the parts that any attribute may give."""
+
+_STEP_COST = 40
+"""What an operation on a set costs beside its members, each of which costs 1."""
+
+
+class OverBudget(Exception):
+    """An interpretation has used up its budget. Its sets are incomplete, and must not be used."""
 
 
 @dataclass(eq=False)
@@ -43,8 +52,14 @@ class Datum:
     """Its class, if that is frozen or it is a list, dict or set."""
     number: int = field(default_factory=itertools.count().__next__)
 
+    @cached_property
+    def without_parts(self) -> Datum:
+        """Shares its set of inputs. What is read from a datum refers to this, instead of copying all those inputs."""
+        return Datum(inputs=self.inputs)
+
 
 Value = set[Datum]
+_NOTHING: Value = set()
 Arguments = list[tuple[int | str, Value]]
 """Values with their positions, their keywords or ANY."""
 
@@ -80,7 +95,7 @@ class Call:
 
 def union(values: Iterable[Value]) -> Value:
     """Returns all data in some values."""
-    return set[Datum]().union(*values)
+    return _NOTHING.union(*values)
 
 
 def in_order(value: Value) -> list[Datum]:
@@ -88,29 +103,15 @@ def in_order(value: Value) -> list[Datum]:
     return sorted(value, key=lambda datum: datum.number)
 
 
-def parts_of(value: Value) -> Value:
-    """Returns what indexing or iterating can give."""
-    return {part for datum in value for parts in datum.parts.values() for part in parts}
-
-
-def sources_of(value: Value) -> list[Source]:
-    """Returns the sources from which a value or any part of it derives."""
-    seen = set(value)
-    pending = list(value)
-    while pending:
-        datum = pending.pop()
-        new = datum.inputs.union(*datum.parts.values()) - seen
-        seen |= new
-        pending += new
-    return sorted({datum.source for datum in seen} - {""})
-
-
 class Values:
     """Creates and changes data. It is the first of three layers: `Calls` and `Derivation` add the language."""
 
-    def __init__(self) -> None:
+    def __init__(self, budget: int) -> None:
+        self._budget = budget
         self._has_grown = True
         self._data: dict[Hashable, Datum] = {}
+        self._callbacks: Value = set()
+        """The data of frozen functions, tasks and workflows."""
         self._call: Call | None = None
         """The call that is being interpreted; None outside the workflow function."""
         self._raised = Datum()
@@ -118,7 +119,22 @@ class Values:
         self._raised_in_branches = Datum()
         """What is raised outside the workflow function, and may come out of a future."""
 
+    def _spend(self, steps: int, members: int = 0) -> None:
+        """Pays for work. Unlike a time, the count is the same for a deployment and for its workers."""
+        self._budget -= steps * _STEP_COST + members
+        if self._budget < 0:
+            raise OverBudget
+
+    def _union(self, values: list[Value]) -> Value:
+        self._spend(1 + len(values) // 4, sum(map(len, values)))
+        return union(values)
+
+    def _parts_of(self, value: Value) -> Value:
+        """Returns what indexing or iterating can give."""
+        return self._union([parts for datum in value for parts in datum.parts.values()])
+
     def _add(self, target: Value, value: Value) -> None:
+        self._spend(1, len(value))
         if not value <= target:
             target |= value
             self._has_grown = True
@@ -140,6 +156,8 @@ class Values:
         datum = self._data.get(key)
         if datum is None:
             datum = self._data[key] = Datum(code=code, cls=cls)
+            if isinstance(code, (Closure, *DEFINITION_CLASSES)):
+                self._callbacks.add(datum)
             if is_opaque:
                 datum.parts[ANY].add(datum)
         for value in inputs:
@@ -154,17 +172,19 @@ class Values:
     def _read(self, node: ast.AST, value: Value, *indexes: Value, name: str | None = None) -> Value:
         """Returns the items of a value, or its attribute with a name. They derive from what the value does."""
         if name is None:
-            found = parts_of(value)
+            found = self._parts_of(value)
         else:
-            found = union(datum.parts[name] | datum.parts[ANY] for datum in value)
-        return found | {self._datum((node, "read"), (*indexes, *(datum.inputs for datum in value)))}
+            found = self._union([datum.parts[key] for datum in value for key in (name, ANY) if key in datum.parts])
+        return found | {self._datum((node, "read"), (*indexes, {datum.without_parts for datum in value}))}
 
     def _store(self, value: Value, stored: Value, key: Iterable[Datum] = (), name: str = ANY) -> None:
         """Makes a value an item under a key, or an attribute with a name. Only plain objects keep attributes apart."""
+        keys = set(key)
         for datum in value:
             is_plain = datum.cls is not None and not is_record_type(datum.cls)
             self._add(datum.parts[name if is_plain else ANY], stored)
-            self._add(datum.inputs, set(key))
+            if keys:
+                self._add(datum.inputs, keys)
 
     def _raise(self, raised: Datum, into: Datum | None = None) -> None:
         """Passes on exceptions, by default to the current statement."""

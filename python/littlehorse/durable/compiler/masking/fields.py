@@ -13,7 +13,7 @@ import ast
 from collections.abc import Iterable
 
 from littlehorse.durable.compiler.masking.derivation import Interpreter
-from littlehorse.durable.compiler.masking.derived_values import ANY, Datum, Value, sources_of, union
+from littlehorse.durable.compiler.masking.derived_values import ANY, Datum, Value, union
 from littlehorse.durable.format.flows import FIELD_SEPARATOR, INSIDE, ITSELF, Source
 from littlehorse.durable.format.nodes import RECEIVE
 
@@ -59,7 +59,7 @@ class FieldInterpreter(Interpreter):
     def _sources_of(self, value: Value) -> list[Source]:
         whole = {datum for datum in value if datum.source and FIELD_SEPARATOR not in datum.source}
         others = (value - whole) | union(datum.inputs for datum in whole)
-        return sorted(ITSELF + datum.source for datum in whole) + sources_of(others)
+        return sorted(ITSELF + datum.source for datum in whole) + super()._sources_of(others)
 
 
 def _has_fields(datum: Datum) -> bool:

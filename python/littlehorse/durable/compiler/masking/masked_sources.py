@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from littlehorse.definitions.spec_extensions import MASKED
 from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.masking.derivation import Derivation
+from littlehorse.durable.compiler.masking._budget import Derivation
 from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.compiler.syntax.names import own_nodes
 from littlehorse.durable.compiler.syntax.resolution import static_value
@@ -64,7 +64,9 @@ def find_masked_sources(
     nodes = frozenset(step.name for step in steps).union(*(handled_nodes(name, graph, derivation) for name in masked))
     sources = set(map(_source_of, steps))
     is_computed = any(masked.isdisjoint(used) and not sources.isdisjoint(used) for used in flows["results"].values())
-    if RESULT in masked or not is_computed or not sources.isdisjoint(derivation.returned):
+    # A coarse derivation may list a source that is secret for another reason, and must then not spare it.
+    can_spare = is_computed and derivation.is_exact
+    if RESULT in masked or not can_spare or not sources.isdisjoint(derivation.returned):
         return MaskedSources(nodes, flows)
     holders = {name for name, used in flows["variables"].items() if not sources.isdisjoint(used)}
     spared = sources | (holders - masked - workflow.signature.parameters.keys())

@@ -1,0 +1,99 @@
+"""Derives the sources of a workflow's values as exactly as a budget allows (03/E-4500).
+
+Any run may get a masked value from its parent or from an operator, so every workflow needs an answer. Each attempt
+masks all that the previous one would have masked:
+
+1. A helper has variables of its own for each chain of calls.
+2. All calls of a helper share its variables.
+3. Every value derives from every source, which needs no interpretation.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection
+from typing import NamedTuple
+
+from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
+from littlehorse.durable.compiler.masking.derivation import Interpreter
+from littlehorse.durable.compiler.masking.derived_values import OverBudget
+from littlehorse.durable.compiler.masking.fields import FieldInterpreter
+from littlehorse.durable.compiler.spec.interfaces import receives_secrets
+from littlehorse.durable.compiler.spec.places import Places
+from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.format.flows import Flows, Source
+from littlehorse.durable.format.nodes import ASK
+
+_BUDGET = 8_000_000
+"""What each attempt may spend on any workflow. It takes about 0.2 s; a usual workflow needs a tenth of it."""
+
+_BUDGET_PER_NODE = 3_000
+"""What each node of the syntax trees adds. Code without helpers needs a third of it."""
+
+_DECLARED_FACTOR = 4
+"""How much more a workflow with masks of its own gets, because all its runs would notice a coarser answer."""
+
+
+class Derivation(NamedTuple):
+    """The sources of one workflow's values."""
+
+    flows: Flows
+    returned: set[Source]
+    """Those that the result is or contains, as opposed to those that it is computed from."""
+    parameter_sources: Callable[[str], set[Source]]
+    """Returns those of the parameters with a name, in all functions but the workflow's own."""
+    is_exact: bool
+    """Whether the first attempt has succeeded."""
+
+
+def declares_masks(workflow: FrozenWorkflow, places: Places) -> bool:
+    """Returns whether a workflow or one of its callees has the option `masked` or a secret type."""
+    definitions = (workflow.definition, *workflow.freezer.definitions.values())
+    return any(definition.options.masked for definition in definitions) or _has_masked_fields(workflow, places)
+
+
+def _has_masked_fields(workflow: FrozenWorkflow, places: Places) -> bool:
+    definitions = (workflow.definition, *workflow.freezer.definitions.values())
+    return any(definition.masked_fields for definition in definitions) or any(map(receives_secrets, places.all))
+
+
+def derive(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation:
+    """Interprets a workflow whose code is not lowered yet."""
+    budget = _BUDGET + _BUDGET_PER_NODE * sum(len(walk(tree)) for tree in workflow.freezer.own_trees().values())
+    if declares_masks(workflow, places):
+        budget *= _DECLARED_FACTOR
+
+    def interpret(cls: type[Interpreter]) -> Interpreter | None:
+        for is_exact in (True, False):
+            with contextlib.suppress(OverBudget):
+                interpreter = cls(workflow.freezer, places.of_calls, workflow.tree, budget, is_exact)
+                interpreter.run(workflow.definition.function, variables)
+                return interpreter
+        return None
+
+    whole = interpret(Interpreter)
+    if whole is None:
+        return _from_everything(workflow, places, variables)
+    flows = whole.flows()
+    # Without the fields, a run masks such a value as a whole.
+    if _has_masked_fields(workflow, places) and (by_field := interpret(FieldInterpreter)):
+        flows["by_field"] = by_field.flows()
+    return Derivation(flows, whole.returned_sources(), whole.parameter_sources, whole.is_exact)
+
+
+def _from_everything(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation:
+    """Lists only what the compiler needs. A run takes any other value to derive from all sources."""
+    outcomes = {"#", *(f"{callee.name}#" for callee in workflow.freezer.definitions.values())}
+    for place in places.all:
+        callees = [target.name for target in place.targets if isinstance(target, DEFINITION_CLASSES)]
+        outcomes.update(f"{name}#{place.number}" for name in ("", *callees))
+    sources = sorted({*variables, *outcomes, *(f"!{outcome}" for outcome in outcomes)})
+    flows = Flows(
+        results={"": sources},
+        variables=dict.fromkeys(sorted(workflow.definition.options.masked.intersection(variables)), sources),
+        arguments={f"#{place.number}": {"": {"prefill": sources}} for place in places.all if place.kind == ASK},
+        lines={},
+        unnamed=sorted(outcomes),
+    )
+    return Derivation(flows, set(sources), lambda _: outcomes, is_exact=False)
