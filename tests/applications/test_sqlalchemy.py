@@ -16,6 +16,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import sqlalchemy as sa
 from pydantic import BaseModel, SecretStr
+from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
@@ -460,3 +461,12 @@ def test_an_event_does_not_reach_the_run_that_a_refused_start_should_replace(
         outbox.run("notes").send_event("noted", "for the new run")
     start, event = database.rows()
     assert event.error == f"HeldBack: It waits for row {start.id}, which was refused"
+
+
+def test_a_maker_of_sessions_is_refused() -> None:
+    """Nothing would commit the session that it makes."""
+    own = Outbox(sa.MetaData())
+    maker: Any = orm.sessionmaker()
+    with pytest.raises(TypeError, match="sessionmaker makes a new session"):
+        own.of(maker)
+    assert own.of(orm.scoped_session(maker))

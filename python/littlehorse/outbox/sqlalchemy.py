@@ -72,6 +72,11 @@ class Outbox:
     def of(self, session: orm.Session | AsyncSession | orm.scoped_session[Any]) -> OutboxWriter:
         """Returns the methods that start runs and send events in a session's transaction. They need no `await`."""
         given: Any = session() if callable(session) else session
+        if callable(session) and given is not session():  # unlike a scoped session
+            raise TypeError(
+                f"This {type(session).__name__} makes a new session, which nothing would commit. Give the outbox the "
+                "session of your transaction: `with Session.begin() as session: outbox.of(session).start(...)`"
+            )
         plain = getattr(given, "sync_session", given)
         if not isinstance(plain, orm.Session):
             raise TypeError(f"The outbox needs a Session or an AsyncSession, not {type(session).__name__}")
