@@ -250,6 +250,8 @@ durable-seeds: build ## compare generated Python workflows with CPython (SEEDS=1
 
 call-seeds: build ## compare generated calls and settings with plain Python (SEEDS=2000 FIRST=0)
 	$(PY) -m tests.durable.calls --first $(or $(FIRST),0) --seeds $(or $(SEEDS),2000)
+	$(PY) -m tests.durable.calls --releases --first $(or $(FIRST),0) --seeds $(or $(SEEDS),2000)
+	$(PY) -m tests.durable.calls.libraries
 
 repair-seeds: build ## fail and repair generated Python workflows (SEEDS=5000)
 	$(PY) -m tests.durable.generated --repairs --seeds $(or $(SEEDS),5000)

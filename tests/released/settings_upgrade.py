@@ -68,9 +68,9 @@ def main(older: str) -> None:
             for run in runs:
                 run.send_event("go", True)
             results = [run.result(timeout=SECONDS) for run in runs]
-        assert results == ["CI CI 10", "CI CI 10", "PRODUCTION PRODUCTION 30"], results
-        assert "shop.FEE, shop.settings.account, which differ" in log.read_text(), log.read_text()
-    print("two runs of the older release have kept their values, and a new one has read those of its worker")
+        assert results == ["CI CI 10", "PRODUCTION PRODUCTION 30", "PRODUCTION PRODUCTION 30"], results
+        assert "not those of the deployment" in log.read_text(), log.read_text()
+    print("a run that had begun has kept its values, and the others have read those of their worker")
 
 
 if __name__ == "__main__":

@@ -49,6 +49,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "machine",
         "replacements",
         "mock_calls external_workflows",
+        "_service_names",
         "discovery services",
         "definitions primitives",
         "decorated decorator_arguments",
@@ -61,8 +62,10 @@ LAYERS: dict[str, Sequence[str]] = {
     ),
     "durable.compiler.": (
         "forms",
+        "_releases",
+        "_live_settings",
         "pipeline",
-        "bundling shortcuts masking provenance",
+        "bundling shortcuts masking",
         "frozen_workflow",
         "spec",
         "freezing lowering",
@@ -143,7 +146,7 @@ FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
 TABLE = "integrations.__init__"
 # Imports that may point up, because what users hold has methods that the higher layers implement.
 UPWARD = {
-    "durable.written_values": {"durable.compiler.freezing.replaced"},
+    "durable.written_values": {"durable.compiler.freezing.settings.origins"},
     "durable.definitions": {
         "durable.compiler.__init__",
         "durable.serving.worker",

@@ -21,11 +21,10 @@ FROZEN = (
     "durable/format/host.py",
     "durable/policies.py",
     # These choose that code, and their answers are in digests.
-    "durable/compiler/forms.py",
+    "durable/compiler/_releases.py",
     "durable/compiler/freezing/decorator_uses.py",
     "durable/compiler/freezing/decorators.py",
-    "durable/compiler/freezing/replaced.py",
-    "durable/compiler/freezing/settings.py",
+    "durable/compiler/freezing/settings/origins.py",
 )
 
 

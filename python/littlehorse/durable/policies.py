@@ -12,13 +12,14 @@ import contextlib
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Collection, Generator, Mapping
 from dataclasses import dataclass
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, NotRequired, TypedDict, TypeGuard
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.integrations import LIBRARIES, RETRY_ENGINE
+from littlehorse.text.class_names import cached_by_class
 from littlehorse.values.registry.hooks import UnsupportedLibrary, blaming_version, load_library, version_problem
 
 if TYPE_CHECKING:
@@ -152,6 +153,21 @@ def policy_of_loop(loop: object) -> Policy:
     assert read is not None
     with blaming_version(package_of(loop)):
         return read(loop)
+
+
+def renew_strategies(packages: Collection[str], loaded: Callable[[], Mapping[int, object]]) -> None:
+    """Fits the strategies among some loaded objects to the installed release of their library. Raises TypeError."""
+    if RETRY_ENGINE in sys.modules and not RETRY_FACTORIES.keys().isdisjoint(packages):
+        for value in loaded().values():
+            if callable(value) and _is_strategy_class(type(value)):
+                renew = load_library(RETRY_ENGINE).renew_option
+                assert renew is not None
+                renew(value)
+
+
+@cached_by_class
+def _is_strategy_class(cls: type) -> bool:
+    return any(base.__module__ in (f"{RETRY_ENGINE}.wait", f"{RETRY_ENGINE}.stop") for base in cls.__mro__)
 
 
 def _storable_option(value: object) -> object:

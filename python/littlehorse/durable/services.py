@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import gc
+import operator
 import sys
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -49,7 +51,7 @@ def objects_in(service: object) -> list[object]:
     found = [service]
     seen = {id(service)}
     for owner in found:
-        for member in _members(owner).values():
+        for member in members_of(owner).values():
             if type(member) not in _SCALARS and id(member) not in seen:
                 seen.add(id(member))
                 found.append(member)
@@ -60,7 +62,7 @@ def attributes_in(service: object) -> dict[str, set[str]]:
     """Returns the attributes of the program's own objects in a service, by the names of their classes."""
     attributes: dict[str, set[str]] = {}
     for value in filter(_has_attributes, objects_in(service)):
-        attributes.setdefault(class_name(type(value)), set()).update(map(str, _members(value)))
+        attributes.setdefault(class_name(type(value)), set()).update(map(str, members_of(value)))
     return attributes
 
 
@@ -71,7 +73,8 @@ def _has_attributes(value: object) -> bool:
     return cls is SimpleNamespace or not is_installed(cls)
 
 
-def _members(value: object) -> dict[object, object]:
+def members_of(value: object) -> dict[object, object]:
+    """Returns what a container, a partial, a method or an object of the program holds."""
     if type(value) is partial:
         return dict([*enumerate((value.func, *value.args)), *value.keywords.items()])
     if type(value) is MethodType:
@@ -95,12 +98,25 @@ class ServiceCopies:
     """The copies for one loaded version. An object that two services share has one copy."""
 
     def __init__(self) -> None:
-        self._copies: dict[int, object] = {}
+        self.by_original: dict[int, object] = {}
+        """The copies by the ids of the worker's objects."""
+        self._containers: list[tuple[object, list[object]]] = []
+        """The worker's lists and dicts among those, each with what it contained."""
+
+    def is_outdated(self) -> bool:
+        """Returns whether the program has changed a container since it was copied, as a late registration does."""
+        for container, before in self._containers:
+            present = gc.get_referents(container)
+            if len(present) != len(before) or not all(map(operator.is_, present, before)):
+                return True
+        return False
 
     def copy(self, service: object, entry: str, frozen: Mapping[str | None, object]) -> dict[str, object]:
         """Returns the copy under its entry, and the copies inside it by their paths. `frozen` is by `name_of_code`."""
         holders = _holders(service, lambda value: name_of_code(code_of(value)) in frozen)
         by_path = {}
+        watched = [value for value in objects_in(service) if value is service or id(value) in holders]
+        self._containers += [(value, gc.get_referents(value)) for value in watched if type(value) in (dict, list)]
 
         def copied(value: object, path: str) -> object:
             if id(value) not in holders:
@@ -110,9 +126,9 @@ class ServiceCopies:
                 return code
             if isinstance(value, enum.Enum):
                 return getattr(code, value.name)
-            if id(value) not in self._copies:
+            if id(value) not in self.by_original:
                 self._copy(value, cast(type, code), lambda key, member: copied(member, f"{path}.{key}"))
-            by_path[path] = self._copies[id(value)]
+            by_path[path] = self.by_original[id(value)]
             return by_path[path]
 
         root = copied(service, entry)
@@ -125,9 +141,9 @@ class ServiceCopies:
         elif _has_attributes(value):
             copy = object.__new__(cls)
         if copy is not value:
-            self._copies[id(value)] = copy  # a member may refer back to it
-        members = {key: copy_member(key, member) for key, member in _members(value).items()}
-        self._copies[id(value)] = _rebuilt(value, cls, members) if copy is value else _filled(copy, members)
+            self.by_original[id(value)] = copy  # a member may refer back to it
+        members = {key: copy_member(key, member) for key, member in members_of(value).items()}
+        self.by_original[id(value)] = _rebuilt(value, cls, members) if copy is value else _filled(copy, members)
 
 
 def _holders(service: object, is_frozen: Callable[[object], bool]) -> set[int]:
@@ -135,7 +151,7 @@ def _holders(service: object, is_frozen: Callable[[object], bool]) -> set[int]:
     objects = objects_in(service)
     owners: dict[int, list[int]] = {id(value): [] for value in objects}
     for owner in objects:
-        for member in _members(owner).values():
+        for member in members_of(owner).values():
             owners.get(id(member), []).append(id(owner))
     found = [id(value) for value in objects if is_frozen(value)]
     for holder in found:

@@ -54,7 +54,7 @@ class _Expression(NamedTuple):
         """Returns whether it is written out, or computed from the constants of the program."""
         if self.is_written_out():
             return True
-        from littlehorse.durable.compiler.freezing.replaced import follows_from_source  # clients rarely need it
+        from littlehorse.durable.compiler.freezing.settings.origins import follows_from_source  # rarely needed
 
         return follows_from_source(self.tree, self.variables)
 

@@ -69,8 +69,18 @@ LIBRARIES = {
 FAKE_DATES_MODULE = "freezegun.api"
 """Its subclasses replace `date` and `datetime` during a test, also in the annotations that are resolved meanwhile."""
 
+LATER_EXCEPTIONS = (("stamina.exceptions", "TryAgain"),)
+"""The classes that a library adds to every policy by itself, and that its oldest supported release lacks."""
+
+UNPASSED_MODELS_MODULE = "django.db.models.base"
+"""It has the base class of the models that must be passed by their ids."""
+
 RETRY_ENGINE = "tenacity"
 """The package whose strategies make up the policy of a retry loop."""
+
+
+EXPIRED_ROW_ERROR = "DetachedInstanceError"
+EXPIRED_ROW_ADVICE = "Pass its id, and load the row in the task; or refresh it before its session is closed"
 
 
 class OrmMarks(NamedTuple):

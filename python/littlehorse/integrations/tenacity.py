@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import copy
+import dis
+import functools
+import inspect
 from collections.abc import Mapping, Sequence
 from types import FunctionType, SimpleNamespace
 from typing import Any
@@ -29,6 +32,8 @@ _TENACITY_DEFAULTS = ("_portable_async_sleep", "before_nothing", "after_nothing"
 _TYPE_CONDITIONS = ("retry_if_exception_type", "retry_if_not_exception_type", "retry_unless_exception_type")
 _MESSAGE_CONDITIONS = ("retry_if_exception_message", "retry_if_not_exception_message")
 _TENACITY_LOGS = ("before_log", "after_log", "before_sleep_log")
+_SYNONYMS = {"initial": "multiplier", "multiplier": "initial"}
+"""The parameter of `wait_exponential_jitter` that 9.2 has renamed."""
 
 
 def storable_option(value: Any) -> object:
@@ -47,6 +52,34 @@ def storable_option(value: Any) -> object:
     if name in ("retry_any", "retry_all"):
         return type(value)(*map(storable_option, value.retries))
     return value
+
+
+@functools.cache
+def _assigned_by(constructor: FunctionType) -> set[str]:
+    return {step.argval for step in dis.get_instructions(constructor) if step.opname == "STORE_ATTR"}
+
+
+def _renew_strategy(strategy: object) -> None:
+    """Calls the installed constructor with the stored arguments, if it keeps them in other attributes (03/E-4504).
+
+    The stored attributes stay, so that the run can return to a worker with the other release. Raises TypeError if this
+    release cannot do what was written.
+    """
+    cls = next(base for base in type(strategy).__mro__ if base.__module__.startswith("tenacity."))
+    constructor = inspect.getattr_static(cls, "__init__")
+    stored = vars(strategy)
+    if type(constructor) is not FunctionType or _assigned_by(constructor) <= stored.keys():
+        return
+    parameters = inspect.signature(cls).parameters
+    arguments = {}
+    for name, value in stored.items():
+        parameter = name if name in _assigned_by(constructor) else _SYNONYMS.get(name, name)
+        if parameter in parameters:
+            arguments[parameter] = value
+        elif value and cls is type(strategy):  # an option of 0 or None is switched off
+            raise TypeError(f"{cls.__name__} has no option {name} in this release of tenacity")
+    if arguments:  # a subclass need not have called the constructor
+        stored.update(vars(cls(**arguments)) | stored)
 
 
 def _message_options(condition: Any) -> dict[str, object]:
@@ -99,6 +132,7 @@ HOOKS = Hooks(
     wrapper_policy=_wrapper_policy,
     loop_policy=_loop_policy,
     storable_option=storable_option,
+    renew_option=_renew_strategy,
     functions={
         **dict.fromkeys((*_TYPE_CONDITIONS, *_MESSAGE_CONDITIONS), _call_tenacity),
         **dict.fromkeys(_TENACITY_LOGS, _log_with_tenacity),

@@ -22,6 +22,7 @@ def masks() -> Masks:
         bundle=SimpleNamespace(lines={"flows": flows}, code_digest="digest"),
         facts={"masked": ["card"], "variables": {"card": "card"}},
     )
+    program.encrypted_columns = set()
     found = Masks(program, {})
     found.on_variable("card", SECRET)
     return found

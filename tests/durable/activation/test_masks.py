@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -11,6 +12,8 @@ from littlehorse.client import Client, MaskedValue, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import deploy, task, workflow
+from littlehorse.durable.compiler.masking.derivation import Interpreter
+from littlehorse.durable.compiler.masking.derived_values import OverBudget
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     ListNodeRunsRequest,
@@ -152,3 +155,54 @@ def test_an_erasure_searches_the_stored_objects(client: Client, capsys: pytest.C
         assert main(["erase", "--where", where, "--dry-run", "--output", "json"]) == 0
         found = json.dumps(json.loads(capsys.readouterr().out)[key])
         assert all(run.id in found for run in runs.values())
+
+
+@pytest.mark.parametrize("failed_attempts", [1, 2])
+def test_a_coarser_derivation_masks_no_less(failed_attempts: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-4500."""
+    exact = [program.compile().code.bundle.lines["flows"] for program in PROGRAMS]
+    interpret = Interpreter.run
+
+    def run(self: Interpreter, *arguments: Any) -> None:
+        if self.is_exact or failed_attempts == 2:
+            raise OverBudget
+        interpret(self, *arguments)
+
+    monkeypatch.setattr(Interpreter, "run", run)
+    for program, needed in zip(PROGRAMS, exact, strict=True):
+        compiled = program.compile()
+        assert "further values may be masked" in str(compiled.warnings)
+        coarse = compiled.code.bundle.lines["flows"]
+        # A run masks every value that these tables lack.
+        for table in ("results", "variables", "lines"):
+            assert all(set(needed[table][key]) <= set(found) for key, found in coarse[table].items())
+        for operation in coarse["arguments"].keys() & needed["arguments"].keys():
+            given = coarse["arguments"][operation][""]
+            for call in needed["arguments"][operation].values():
+                assert all(set(call[name]) <= set(given[name]) for name in call.keys() & given.keys())
+
+
+def test_a_run_without_any_derivation_shows_no_secret(
+    lh_server_of_session: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """03/E-4500. The secret is too short for a fingerprint."""
+    monkeypatch.setattr(Interpreter, "run", mock.Mock(side_effect=OverBudget))
+
+    @task(masked="return")
+    async def draw_pin() -> str:
+        return "hu" + "sh"
+
+    @task
+    async def print_pin(text: str) -> None: ...
+
+    @workflow
+    async def underived() -> str:
+        pin = (await draw_pin()).title()
+        await print_pin(pin)
+        return pin
+
+    with served(lh_server_of_session, underived) as client:
+        run = client.start(underived)
+        with pytest.raises(MaskedValue):
+            run.result(timeout=60)
+        check_reads(WfRunId(id=run.id), "hush")

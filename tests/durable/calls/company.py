@@ -31,11 +31,11 @@ class Company:
 
     def __init__(self, folder: Path, address: str) -> None:
         self._folder = folder
-        self._settings = settings(address) | {"LHC_CODE_KEY": "key-of-the-whole-company"}
+        self.settings = settings(address) | {"LHC_CODE_KEY": "key-of-the-whole-company"}
         self.checkout = folder / "checkout"
         self.installed = folder / "lib" / "site-packages"
         self.config = LHConfig()
-        self.config.load(self._settings)
+        self.config.load(self.settings)
 
     def write(self, modules: Mapping[str, str]) -> None:
         """Releases the package with these sources."""
@@ -49,7 +49,7 @@ class Company:
 
     def _environment(self, root: Path, variables: Mapping[str, str]) -> dict[str, str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("LHC_")}
-        return {**inherited, **self._settings, "PYTHONPATH": str(root), "XDG_CONFIG_HOME": str(root), **variables}
+        return {**inherited, **self.settings, "PYTHONPATH": str(root), "XDG_CONFIG_HOME": str(root), **variables}
 
     def run(self, *command: str | Path, variables: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
         """Runs a command with the checkout."""

@@ -28,10 +28,14 @@ def oracle(seeds: list[str]) -> dict[str, str]:
         return call
 
     plain: Any = SimpleNamespace(task=lambda name: awaitable, workflow=lambda name: awaitable)
+    plain.emit = plain.receive = awaitable(lambda *_: None)
     sys.modules["littlehorse"] = sys.modules["littlehorse.durable"] = plain
     results = {}
     for seed in seeds:
         module = module_of(seed)
+        if hasattr(module, "flow"):
+            results[seed] = asyncio.run(module.flow())
+            continue
         call = module.caller() if module.ROUTE == "call" else module.target(*module.CALL[0], **module.CALL[1])
         results[seed] = asyncio.run(call)
     return results

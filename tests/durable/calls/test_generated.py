@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.durable.calls.comparison import compare
+from tests.durable.calls.second_release import compare_releases
 
 
 @pytest.mark.parametrize(
@@ -20,3 +21,10 @@ def test_calls_and_settings_are_those_of_python(seeds: range, is_installed: bool
     verdicts = compare(seeds, tmp_path, is_installed)
     assert verdicts.wrong == {}
     assert len(verdicts.refused) <= 0.02 * len(seeds), verdicts.refused
+
+
+@pytest.mark.slow
+def test_open_runs_survive_a_release_and_a_rotated_key(tmp_path: Path) -> None:
+    """03/E-4501, E-4502, E-4503, E-4505."""
+    verdicts = compare_releases(range(16, 36), tmp_path)
+    assert verdicts.wrong == verdicts.refused == {}

@@ -112,12 +112,12 @@ async def test_a_library_in_any_folder_is_imported(company: Company, install: In
     edits = {"await acme": "acme"}
     install("site-packages", LIBRARY)
     usual = code_of(company, edits)
+    assert usual.earlier is None
     install("checkout", LIBRARY)
     frozen = code_of(company, edits)
     install("target", LIBRARY)
     targeted = code_of(company, edits)
     assert targeted.bundle.header == usual.bundle.header != frozen.bundle.header
-    assert usual.earlier is None
     assert targeted.earlier is not None
     assert targeted.earlier.bundle.header == frozen.bundle.header
 

@@ -1,4 +1,4 @@
-"""A workflow reads the settings of its worker, and the runs of earlier releases keep their stored values."""
+"""A workflow reads the settings of its worker, also in a version of an earlier release."""
 
 import json
 
@@ -6,6 +6,7 @@ import pytest
 
 from littlehorse.durable import deploy
 from littlehorse.durable.compiler import CompiledWorkflow
+from littlehorse.durable.compiler.freezing.settings import provenance
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import apply_passes
 from tests.durable.changes.company import Company, Edits, result_of
@@ -130,6 +131,7 @@ async def test_a_worker_without_a_key_continues_the_runs_of_an_earlier_release(
     edits = reading("settings.account")
     with monkeypatch.context() as patch:
         patch.setattr("littlehorse.durable.compiler.compile_workflow", lambda it: apply_passes(it, FreezingChoices()))
+        patch.setattr(provenance, "COMPILER", 0)
         deploy(*company.definitions(edits))
     old = await company.start()
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("home")))
@@ -138,9 +140,9 @@ async def test_a_worker_without_a_key_continues_the_runs_of_an_earlier_release(
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("home")))
     monkeypatch.setenv("PAYOUT_ACCOUNT", "production")
     assert await paid(company, edits) == "paid to production"
-    assert "differ from those" not in caplog.text
+    assert "this worker's values" not in caplog.text
     async with company.workers(edits):
         await old.send_event(company.name("go"), True)
-        assert await result_of(old) == "paid to account-of-ci"
-    assert "settings.account, which differ from those of this worker" in caplog.text
+        assert await result_of(old) == "paid to production"
+    assert "settings.account, not those of the deployment" in caplog.text
     assert "account-of-ci" not in caplog.text

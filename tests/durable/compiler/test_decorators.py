@@ -12,6 +12,7 @@ from itertools import cycle
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 import stamina
@@ -24,6 +25,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from littlehorse.durable import CompileError
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import apply_passes
+from littlehorse.durable.policies import renew_strategies
 from tests.durable.compiler.decorated import DECORATORS, HEADER, PLACES, PROGRAMS
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
@@ -227,3 +229,12 @@ def test_tenacity_may_be_installed_in_any_folder(load: Load, tmp_path: Path) -> 
     for folder in Path(tenacity.__file__).parents[1].glob("tenacity*"):
         shutil.copytree(folder, tmp_path / folder.name)
     subprocess.run([sys.executable, "-c", "import flows; flows.main.compile()"], cwd=tmp_path, check=True, timeout=60)
+
+
+@pytest.mark.parametrize("stored", [{"initial": 3}, {"multiplier": 3, "min": 0}])
+def test_a_strategy_of_any_release_of_tenacity_waits_as_it_was_written(stored: dict[str, int]) -> None:
+    """03/E-4504. These are the attributes before and after 9.2."""
+    strategy = object.__new__(tenacity.wait_exponential_jitter)
+    vars(strategy).update(stored, max=60, exp_base=2, jitter=0)
+    renew_strategies(["tenacity"], lambda: {1: strategy})
+    assert strategy(mock.Mock(attempt_number=2)) == 6

@@ -1,4 +1,7 @@
-"""A version keeps its code: it does what its source did, on a worker of the same version and on a later one."""
+"""A version keeps its code: it does what its source did, on a worker of the same version and on a later one.
+
+The projects include the live functions and classes of 03/E-4508.
+"""
 
 import asyncio
 import json

@@ -121,7 +121,7 @@ def test_a_row_of_sqlmodel_can_be_inserted_where_it_arrives() -> None:
         assert [row.id for row in next(arrivals(list[Hero], rows))] == list(range(1, 11))
         session.commit()
     engine.dispose()
-    with pytest.raises(ValueError, match=r"this Hero cannot be read: .* not bound to a Session"):
+    with pytest.raises(ValueError, match=r"this Hero cannot be read: .* not bound to a Session.*Pass its id"):
         as_result(Hero, rows[0])
 
 

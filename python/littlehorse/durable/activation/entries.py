@@ -31,6 +31,7 @@ from typing import Any, cast
 
 from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
+from littlehorse.durable._service_names import SEPARATOR, keys_of, names_in
 from littlehorse.durable.activation.live import PLACE, LiveVariables, clear_with_original, module_named
 from littlehorse.durable.activation.new_members import add_new_members
 from littlehorse.durable.format.bundle import Bundle
@@ -51,9 +52,12 @@ from littlehorse.durable.format.units import (
 from littlehorse.durable.machine import corrections, runtime, tape
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.policies import renew_strategies
 from littlehorse.durable.services import ServiceCopies
 from littlehorse.durable.state.heap import Heap
+from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.table import Table
+from littlehorse.integrations import LATER_EXCEPTIONS
 from littlehorse.values.errors import stand_in_class
 from littlehorse.worker.calling.activations import CannotExecute
 
@@ -109,7 +113,9 @@ class Entries(Table):
         self._codes: dict[int, tuple[CodeType, Namespace]] = {}
         self.await_places: dict[tuple[int, int | None], int] = {}
         """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
-        self._services = ServiceCopies()
+        self.services = ServiceCopies()
+        self._service_names: list[tuple[object, str | None]] = []
+        self._service_members: dict[tuple[str, str], object] = {}
         self._loading: set[Entry] = set()
         self._bindings: dict[Entry, list[tuple[Namespace, str]]] = {}
         """The global names of each entry."""
@@ -203,7 +209,15 @@ class Entries(Table):
         self.names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
         self._live.classes = {id(value) for entry, value in self._entries.items() if self._is_own_class(entry, value)}
         units = enumerate(self.facts["units"])
-        self._live.caches = [self._entries[unit_entry(index)] for index, unit in units if unit["kind"] == "decorated"]
+        cached = [unit_entry(index) for index, unit in units if unit["kind"] == "decorated" and unit["options"]]
+        self._live.caches = {entry: self._entries[entry] for entry in cached}
+        for copy, name in self._service_names:
+            if name is None:
+                self.names.pop(id(copy), None)
+            else:
+                self.names[id(copy)] = name
+                self._entries[name] = copy
+                self._service_members |= dict.fromkeys(keys_of(name), copy)
 
     def _share_defaults(self) -> None:
         """Watches the containers that are defaults of coroutine functions, such as the list of `seen=[]`."""
@@ -289,6 +303,8 @@ class Entries(Table):
             return self._live.at(name)
         if name.startswith("error:"):
             return self._error_class(name)
+        if name.startswith("u:") and name.count(SEPARATOR) > 1:
+            return self._service_member(name)
         if not (name.startswith("u:") and name[2:].isdigit()) or name in self._loading:
             raise LookupError(f"the version has no entry {name}")
         unit = self.facts["units"][unit_index(name)]
@@ -308,24 +324,36 @@ class Entries(Table):
                 origin, arguments = self._value(unit["rows"], entry)
                 return origin[arguments]
             case "import":
-                path = filter(None, unit["path"].split("."))
-                return tape.recorded_form(functools.reduce(getattr, path, module_named(unit["module"])))
+                return _imported(unit["module"], unit["path"])
             case "live":
                 return self._live[entry]
             case "member":
                 return getattr(self.entry(unit["owner"]), unit["name"])
             case "value" if "service" in unit:
-                original = self._live[unit["service"]]
-                copies = self._services.copy(original, entry, self._value(unit["rows"], f"{entry}.code"))
-                if copies[entry] is not original:
-                    self._share(copies)
-                return copies[entry]
+                return self._service(entry, self._live[unit["service"]], self._value(unit["rows"], f"{entry}.code"))
             case "value":
                 return self._value(self.settings.get(entry) or unit.get("rows") or self.bundle.data[entry], entry)
             case "decorated":
                 return self._decorated(entry, unit)
             case _:
                 return self._executed(entry, unit)
+
+    def _service(self, entry: Entry, original: object, frozen: Mapping[str | None, object]) -> object:
+        by_position = self.services.copy(original, entry, frozen)
+        if by_position[entry] is not original:
+            self._share(by_position)  # the rows of 0.2.0 have these names
+        copies = self.services.by_original
+        self._service_names += [(copies[id(value)], name) for value, name in names_in(original, entry, copies, frozen)]
+        return by_position[entry]
+
+    def _service_member(self, name: str) -> object:
+        """Returns the counterpart of an object that the service of another worker had, or else an Absent."""
+        for key in keys_of(name):
+            if key in self._service_members:
+                return self._service_members[key]
+        advice = "Keep a worker with the earlier settings until the run has ended"
+        service = self.facts["units"][unit_index(name.partition(".")[0])].get("name")
+        return Absent(name, f"a {name.rpartition(SEPARATOR)[2]} from an earlier content of {service}", advice)
 
     def _decorated(self, entry: Entry, unit: DecoratedUnit) -> object:
         decorator = self._callable(unit["decorator"])
@@ -352,6 +380,7 @@ class Entries(Table):
         """Builds a constant. Each of its parts that has a row gets an entry."""
         heap = Heap(self)
         (value,) = heap.load(dict(enumerate(rows, 1)))
+        renew_strategies(self.packages, heap.objects)
         parts = {number: part for number, part in heap.objects().items() if number > 1 and not isinstance(part, ATOMS)}
         self._share({f"{entry}.{number}": part for number, part in parts.items()})
         return value
@@ -446,6 +475,15 @@ class Entries(Table):
         """Returns what the bundle says about a function; None for one that is not frozen."""
         number = self.code_number(code)
         return None if number is None else self.facts["functions"][number]
+
+
+def _imported(module: str, path: str) -> object:
+    try:
+        return tape.recorded_form(functools.reduce(getattr, filter(None, path.split(".")), module_named(module)))
+    except ImportError:
+        if (module, path) not in LATER_EXCEPTIONS:
+            raise
+        return type(path, (Exception,), {"__module__": module})  # this release of its library never raises it
 
 
 def _caches(value: object) -> bool:

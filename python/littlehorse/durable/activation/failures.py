@@ -15,6 +15,7 @@ from littlehorse.durable.machine.failures import SOURCE, is_rescuable, own_failu
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.primitives import UserTaskCancelled
 from littlehorse.durable.state import tracebacks
+from littlehorse.integrations import EXPIRED_ROW_ADVICE, EXPIRED_ROW_ERROR
 from littlehorse.worker.calling.exception_details import fields_of
 
 
@@ -60,6 +61,8 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     first = json.loads(sources[0][1]) if sources else {}
     origin = first["origin"] | {"exception": "".join(first["classes"][:1])} if first.get("origin") else None
     failure = first if SOURCE in vars(error) else own_failure(error) | {"origin": origin}
+    if type(error).__name__ == EXPIRED_ROW_ERROR and SOURCE not in vars(error):
+        failure["text"] += f". {EXPIRED_ROW_ADVICE}"
     if not isinstance(error, Fault):
         has_causes = masks is None or not any(map(masks.hides_error, related(error, set(), has_contexts=True)))
         failure["fields"] = fields_of(error, failure["fields"], has_causes=has_causes)

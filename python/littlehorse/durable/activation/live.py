@@ -4,6 +4,7 @@
 |---|---|
 | a container, or a record of the project | by value |
 | a plain instance of the project, unless it is a fixed variable itself | by value, with the place of its original |
+| the `BaseSettings` of a cached function without parameters | as its place, whose step is the call |
 | anything else, such as a client | as its place and the name of its class |
 
 A place is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
@@ -28,7 +29,7 @@ import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, Bundle
@@ -39,6 +40,7 @@ from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
 
 PLACE = "live:"
+_CALL = "()"
 
 _MAPPINGS = (dict, defaultdict, OrderedDict, Counter, MappingProxyType)
 _SEQUENCES = (list, tuple, deque)
@@ -106,7 +108,8 @@ def parameters_of(signature: inspect.Signature) -> list[list[str]]:
 
 def is_settings_class(value: object) -> bool:
     """Returns whether a value is a class of pydantic-settings, whose arguments come from the environment."""
-    return isinstance(value, type) and any(base.__name__ == "BaseSettings" for base in value.__mro__)
+    bases = cast(type, value).__mro__ if issubclass(type(value), type) else ()  # `isinstance` would load a proxy
+    return any(base.__name__ == "BaseSettings" for base in bases)
 
 
 def needed_settings(cls: object, removed: Iterable[str], bundle: Bundle) -> set[str]:
@@ -144,11 +147,17 @@ def _first(items: Iterable[Any]) -> list[Any]:
 
 def _cached_results(function: object) -> Iterator[object]:
     """Yields the results that `functools.cache` or `lru_cache` keeps, among other objects of the cache."""
-    for part in _first(gc.get_referents(function)):
-        if type(part) is dict:
-            yield from _first(part.values())
-        else:
-            yield part
+    parts = _first(gc.get_referents(function))
+    tables = [part for part in parts if type(part) is dict and part is not vars(function)]
+    arguments = {id(key) for table in tables for key in _first(table)}
+    # A cache with a size refers to its arguments and results itself; any other has them only in its table.
+    yield from (part for part in parts if id(part) not in arguments and part is not vars(function))
+    yield from (result for table in tables for result in _first(table.values()))
+
+
+def _has_parameters(function: functools._lru_cache_wrapper[object]) -> bool:
+    signature = signature_of(function.__wrapped__)
+    return signature is None or bool(signature.parameters)
 
 
 class _CacheClear:
@@ -192,8 +201,8 @@ class LiveVariables:
         self._data = set(_DATA)
         self.classes: set[int] = set()
         """The ids of the frozen classes."""
-        self.caches: list[Any] = []
-        """The frozen functions under decorators, some of which keep their results."""
+        self.caches: dict[str, object] = {}
+        """The frozen functions that keep their results, by their entries."""
 
     def _find(self, entry: str) -> _Binding | None:
         if entry not in self._bindings:
@@ -241,6 +250,29 @@ class LiveVariables:
             self._find_all()
         bindings = list(self._bindings.items())
         return [(entry, namespace[name]) for entry, (namespace, name) in bindings if name in namespace]
+
+    def _all_caches(self) -> dict[str, functools._lru_cache_wrapper[object]]:
+        return {entry: value for entry, value in (*self.caches.items(), *self.items()) if type(value) is _CACHE}
+
+    def contents(self) -> Iterator[object]:
+        """Yields the values of the variables, the data in the classes among them, and the results in caches."""
+        for _, value in self.items():
+            if issubclass(type(value), type):
+                attributes = (member for name, member in _first(vars(value).items()) if not name.startswith("_"))
+                yield from (member for member in attributes if not hasattr(type(member), "__get__"))
+            else:
+                yield value
+        yield from (list(_cached_results(function)) for function in self._all_caches().values())
+
+    def _suppliers(self) -> dict[str, functools._lru_cache_wrapper[object]]:
+        """Returns the cached functions without parameters, such as `get_settings`, by their entries."""
+        return {entry: cache for entry, cache in self._all_caches().items() if not _has_parameters(cache)}
+
+    def _supplier_of(self, value: object) -> str | None:
+        for entry, function in self._suppliers().items():
+            if any(result is value for result in _cached_results(function)):
+                return entry
+        return None
 
     def _entry_of(self, value: Any) -> str | None:
         """Returns the entry of a variable that has this object, and that no function assigns."""
@@ -292,10 +324,9 @@ class LiveVariables:
         for _, value in variables:
             self._add_members(found[id(value)], found)
         reachable: _Reachable = dict(found)
-        for function in (*self.caches, *(value for _, value in variables)):
-            if type(function) is _CACHE:
-                for result in _cached_results(function):
-                    reachable.setdefault(id(result), _InCache(result, function.__name__))
+        for function in self._all_caches().values():
+            for result in _cached_results(function):
+                reachable.setdefault(id(result), _InCache(result, vars(function).get("__name__", "a function")))
         return reachable
 
     def _add_members(self, root: _InVariable, found: dict[int, _InVariable]) -> None:
@@ -317,7 +348,11 @@ class LiveVariables:
             return str(value.name)
         if issubclass(cls, type):
             return self._entry_of(value)
-        if cls in self._data or hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self.is_data(cls):
+        if cls in self._data:
+            return None
+        if is_settings_class(cls) and (supplier := self._supplier_of(value)):
+            return PLACE + json.dumps([cls.__name__, None, supplier, _CALL])
+        if hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self.is_data(cls):
             return None
         if (entry := self._entry_of(value)) is not None:
             return PLACE + json.dumps([cls.__name__, None, entry])
@@ -346,6 +381,8 @@ class LiveVariables:
     def at(self, place: str) -> Any:
         """Returns the object at a place; an Absent if this worker has another kind there. Raises LookupError."""
         kind, digest, entry, *steps = json.loads(place.removeprefix(PLACE))
+        if steps == [_CALL]:
+            return self._supplied(place, kind, entry)
         namespace, name = self._find(entry) or ({}, "")
         value = namespace[name] if name in namespace else None  # noqa: SIM401  # a closure has only `[]`
         for step in steps:
@@ -353,3 +390,10 @@ class LiveVariables:
         if type(value).__name__ == kind and (digest is None or digest == _digest(value)):
             return value
         return Absent(place, f"the {kind} from {self._label(entry)}{''.join(steps)}")
+
+    def _supplied(self, place: str, kind: str, entry: str) -> object:
+        try:
+            value = self._suppliers()[entry]()
+        except Exception as error:  # its text may quote the other settings
+            return Absent(place, f"the {kind} from a cached function ({type(error).__name__})")
+        return value if is_settings_class(type(value)) else Absent(place, f"the {kind} from a cached function")

@@ -2,33 +2,40 @@
 
 from __future__ import annotations
 
+import enum
 import functools
 import gc
 import json
 import operator
+import os
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
 from contextvars import ContextVar
-from types import CodeType, FunctionType, MethodType
+from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries
+from littlehorse.durable.activation.live import is_settings_class
 from littlehorse.durable.activation.plan import VersionPlan
 from littlehorse.durable.format.functions import StoredSite
 from littlehorse.durable.format.rows import Settings
+from littlehorse.durable.format.units import unit_entry
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.inner_variables import INNER, inner_variables
 from littlehorse.durable.state.instances import is_local_class
+from littlehorse.values.classes import is_row_class
 from littlehorse.values.passing.differences import differences
 from littlehorse.values.registry.contexts import load_context_variables
+from littlehorse.values.registry.hooks import orm
 
 _VARIANTS_MAX = 32
 """Number of the sets of settings for which a version stays loaded. Each change of the workers' environment adds one."""
 
 _NEVER_LIVE = (*ATOMS, Tracked)
+_WITHOUT_MEMBERS = (type(None), int, float, str, bytes, enum.Enum, ModuleType)
 
 
 def _strings(data: object) -> Iterator[str]:
@@ -101,6 +108,35 @@ class Program(Entries):
         """Whether its code names a `threading.local`, which a serializer of its Variables may read."""
         return self._live.holds(threading.local)
 
+    @functools.cached_property
+    def has_worker_objects(self) -> bool:
+        """Whether a run can take an object from the worker's program, apart from a logger."""
+        has_variables = any(unit["kind"] == "live" and "is_logger" not in unit for unit in self.facts["units"])
+        return has_variables or self.has_settings_class or bool(self._computed_objects or self._live.caches)
+
+    @functools.cached_property
+    def has_settings_class(self) -> bool:
+        """Whether the code names a class whose instances read the environment."""
+        live = (value for _, value in self._live.items())
+        return any(map(is_settings_class, (*self._entries.values(), *live)))
+
+    @functools.cached_property
+    def _computed_objects(self) -> list[object]:
+        """The objects that loading has not made from the source alone."""
+        found: list[object] = [os.environ] if self.mentions("environ") else []
+        for index, unit in enumerate(self.facts["units"]):
+            entry = unit_entry(index)
+            value = self._entries.get(entry)
+            if unit["kind"] == "class":
+                found += [vars(value).get(name) for name in unit.get("watched", ()) if name != "model_config"]
+            elif unit["kind"] == "import" or "service" in unit or entry in self.bundle.data or entry in self.settings:
+                found.append(value)
+        return [value for value in found if not (callable(value) or issubclass(type(value), _WITHOUT_MEMBERS))]
+
+    def worker_objects(self) -> list[object]:
+        """Returns the objects that may have the worker's settings in them."""
+        return [*self._computed_objects, *self._live.contents()]
+
     def own_name(self, value: object) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self.names.get(id(value))
@@ -165,7 +201,14 @@ class Program(Entries):
     def classes(self) -> dict[str, type]:
         """The classes that the code names, by their names in failures."""
         named = (value for entry, value in self._entries.items() if not entry.startswith("error:"))
-        return {class_name(value): value for value in named if isinstance(value, type)}
+        return {class_name(value): value for value in named if issubclass(type(value), type)}
+
+    @functools.cached_property
+    def encrypted_columns(self) -> set[str]:
+        """Those of the mapped classes that the code can reach."""
+        values = (value for _, value in (*self._entries.items(), *self._live.items()))
+        mapped = [value for value in values if issubclass(type(value), type) and is_row_class(value)]
+        return {name for cls in mapped for name in orm().encrypted_columns(cls)}
 
     def changed_constant(self) -> str | None:
         """Returns the name of an object that all runs share, if a run has changed one."""

@@ -23,6 +23,7 @@ from littlehorse.durable.format.rows import Header, Settings
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.machine.tracking import reads
+from littlehorse.durable.policies import renew_strategies
 from littlehorse.durable.state.heaps import new_heap
 from littlehorse.durable.state.loading import DamagedRows, merge, reading_rows
 from littlehorse.durable.state.parts import Rows
@@ -139,6 +140,7 @@ class RunState:
         with reading_rows():
             state.loop = state.heap.load(merge([change.rows for change in decoded]))
             state._adopt(decoded[-1])
+            renew_strategies(program.packages, state.heap.objects)
             if program.changing_records:
                 state._add_new_fields()
         if type(state.loop) is not Loop:
@@ -154,6 +156,8 @@ class RunState:
                 if not self.heap.update(change.rows):
                     return False
                 self._adopt(change)
+                if change.id == changes[-1].id:
+                    renew_strategies(self.program.packages, self.heap.objects)
             except Exception as error:  # a row may have been garbage when the run was loaded; loading reports damage
                 _log.debug("A run is loaded again, because a change does not apply to it (%s)", type(error).__name__)
                 return False

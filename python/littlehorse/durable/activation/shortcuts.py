@@ -383,6 +383,8 @@ class Shortcuts:
         """Returns an operand as a serialized VariableValue."""
         if not stored.startswith(HIDDEN):
             return self._variables.serialized(self._program.plan.variables[stored], value)
+        if self._variables.without_settings(value) is not value:
+            raise _Inexact
         if stored.endswith("-end") and isinstance(value, list):  # reading an item of an Array takes constant time
             return VariableValue(array={"items": [json_value(item) for item in value]}).SerializeToString()
         return json_value(value).SerializeToString()

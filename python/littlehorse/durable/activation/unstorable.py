@@ -33,8 +33,7 @@ def require_present(state: RunState) -> None:
     """Raises MissingVariable if the workflow may read an object of another worker's program that this one lacks."""
     for value, _ in _readable(state):
         if type(value) is Absent:
-            advice = "Create it when the module is imported, or get it again after each await"
-            raise MissingVariable(f"The run holds {value.description}, which this worker does not have. {advice}")
+            raise MissingVariable(f"The run holds {value.description}, which this worker does not have. {value.advice}")
     state.heap.has_absent = False
 
 

@@ -16,6 +16,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResul
 from littlehorse.durable.activation.arguments.inputs import has_worker_default
 from littlehorse.durable.activation.borders import CONVERSION_ERRORS, raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
+from littlehorse.durable.activation.masks._worker_objects import WorkerObjects
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.plan import VariablePlan
 from littlehorse.durable.activation.rendering import rendered
@@ -59,6 +60,7 @@ class Variables:
         self._withheld: set[str] | None = None
         self._debt = 0
         self._total_bytes = 0
+        self._worker_objects: WorkerObjects | None = None
 
     def read(self, variable: VariablePlan, written: ActivationVariable, cell: CellType | None) -> Any:
         """Returns what the server has written, as the type that the source shows, or else that of the present value."""
@@ -85,6 +87,7 @@ class Variables:
         """Adds the variables whose data the latest write of the heap has changed."""
         state = self._state
         notes = state.notes
+        self._find_worker_objects()
         variables, cells = state.shown_variables or state.find_shown_variables()
         watched: tuple[CellType | None, ...] = cells
         if "withheld" in notes:
@@ -116,11 +119,20 @@ class Variables:
     def add_all(self, result: ActivationResult) -> None:
         """Adds all variables, because the server may show those of another state."""
         self._state.notes.pop("withheld", None)
+        self._find_worker_objects()
         variables, cells = self._state.find_shown_variables()
         for variable, cell in zip(variables, cells, strict=True):
             self._state.heap.measure(cell, None)  # so that the heap knows the rows of its present data
             value = next(iter(gc.get_referents(cell)), None)
             self._add(result, variable, value, self.serialized(variable, value), is_forced=True)
+
+    def _find_worker_objects(self) -> None:
+        if self._state.program.has_worker_objects or "taken" in self._state.notes:
+            self._worker_objects = WorkerObjects(self._state)
+
+    def without_settings(self, value: object) -> object:
+        """Returns a value itself, unless people must not see the objects of the worker in it."""
+        return value if self._worker_objects is None else self._worker_objects.named_in(value)
 
     def _add_large(
         self, result: ActivationResult, variable: VariablePlan, cell: CellType, value: Any, is_last: bool
@@ -189,6 +201,10 @@ class Variables:
             shown = variable_form(cls)(value)
         if shown is None:
             shown = rendered(value).SerializeToString()
+        if self._worker_objects is not None:
+            is_public = variable.is_searchable or shown == self._received.get(variable.name)
+            if not is_public and (named := self.without_settings(value)) is not value:
+                shown = rendered(named).SerializeToString()
         self._shown[variable.name] = value, shown
         return shown
 

@@ -4,9 +4,10 @@
 
 | Part | Job |
 |---|---|
-| `forms.py` | applies the passes: once, or again with the settings left to the worker |
+| `forms.py` | applies the passes as today's release does |
+| `_releases.py` | applies them as earlier releases did, for the open runs of those |
+| `_live_settings.py` | applies them again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |
-| `provenance.py` | records the source and the globals, which workers compare with their own |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `masking/` | finds which values derive from which, so that masks follow them |
 | `spec/` | finds the calls and awaits that become nodes, and builds the WfSpec with its interfaces and its source |

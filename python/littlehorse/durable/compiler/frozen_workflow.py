@@ -6,9 +6,9 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from littlehorse.durable.compiler.freezing._variables import VariableKey
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.freezing.origins import VariableKey
 from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
@@ -38,9 +38,11 @@ class FreezingChoices:
     follows_worker: bool = False
     """Whether calls keep their spelling, and workers supply the settings in defaults and classes (decision 077)."""
     live_choices: frozenset[VariableKey] = frozenset()
-    """As `live_settings`, for the variables of `freezing/choices.py`."""
+    """As `live_settings`, for the variables of `freezing/settings/choices.py`."""
     has_services: bool = False
     """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
+    follows_holders: bool = False
+    """Whether the records and services in closures, and registries of services, count as settings (decision 102)."""
     may_stand_alone: bool = True
     masks_secret_answers: bool = False
     """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""
@@ -80,6 +82,7 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
             settings=choices.live_settings,
             choices=choices.live_choices,
             has_services=choices.has_services,
+            follows_holders=choices.follows_holders,
             replaces_decorators=choices.replaces_decorators,
         )
         workflow = _freeze_project(definition, project, revisions)

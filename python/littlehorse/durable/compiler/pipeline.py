@@ -21,7 +21,7 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
@@ -29,10 +29,11 @@ from littlehorse.definitions.calls import PLAIN_CALLS, spelling_variable
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
-from littlehorse.durable.compiler.freezing.choices import Choice, frozen_choices, settings_in_definitions
 from littlehorse.durable.compiler.freezing.constants import call_rules
-from littlehorse.durable.compiler.freezing.services import find_services
-from littlehorse.durable.compiler.freezing.settings import Setting, stored_settings
+from littlehorse.durable.compiler.freezing.settings._stored import Setting, stored_settings, varying_data
+from littlehorse.durable.compiler.freezing.settings.choices import Choice, frozen_choices, settings_in_definitions
+from littlehorse.durable.compiler.freezing.settings.provenance import has_replaced_globals, provenance_of
+from littlehorse.durable.compiler.freezing.settings.services import find_services
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
     FreezingChoices,
@@ -52,12 +53,12 @@ from littlehorse.durable.compiler.masking.masked_sources import (
     mark_returns,
     readable_events,
 )
-from littlehorse.durable.compiler.provenance import has_replaced_globals, provenance_of
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.shortcuts.annotations import executes_code
 from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
 from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
 from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
+from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
@@ -132,13 +133,13 @@ class CompiledWorkflow:
     replaced_packages: frozenset[str] = frozenset()
     """As in `UnitTable`."""
     forgotten_awaits: tuple[CompileError, ...] = ()
-    """They refuse a new version. Workers still serve one that an earlier release has deployed."""
+    """These, and awaits that must fail, refuse a new version. Workers still serve one that is deployed."""
     warnings: tuple[str, ...] = ()
     has_exact_masks: bool = True
     """As `Derivation.is_exact`."""
     asks_for_secrets: bool = False
     """Whether the form of one of its user tasks has a secret type."""
-    choices: FreezingChoices | None = None
+    choices: FreezingChoices = field(default_factory=FreezingChoices)
     """Those with which it was compiled."""
 
 
@@ -177,7 +178,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     workflow = freeze(definition, choices)
     freezer = workflow.freezer
     refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
-    forgotten = tuple(forgotten_awaits(freezer.own_trees()))
+    forgotten = (*forgotten_awaits(freezer.own_trees()), *undeployed_calls(freezer))
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) and not _masks_paths(workflow) else None
     analysis = _analyse(workflow, expansion)
     lowered = _lower(workflow, analysis, expansion)
@@ -196,13 +197,17 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
     callees = freezer.definitions.values()
     originals = {(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name): callee for callee in callees}
+    events = frozenset(name for place in analysis.places.all for name in place.written_names)
     code = OwnCode(
         bundle,
         analysis.shared_classes,
         live,
         originals,
         caches=analysis.shared_caches,
-        provenance=provenance_of(freezer, shortcuts.embedded),
+        provenance=provenance_of(freezer, freezer.main, shortcuts.embedded),
+        stored_data=tuple(varying_data(freezer)),
+        event_names=events,
+        reading_lines=freezer.reading_lines,
         global_names=freezer.global_names,
         has_replaced_globals=has_replaced_globals(freezer),
     )
@@ -221,7 +226,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         stored_choices=analysis.choices,
         stored_defaults=() if choices.follows_worker else tuple(defaults),
         embeds_mutable=shortcuts.embeds_mutable,
-        written_events=frozenset(name for place in analysis.places.all for name in place.written_names),
+        written_events=events,
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),
@@ -419,12 +424,12 @@ def _declare_variables(
             declared = local_definition(name, types.get(name, UNKNOWN), is_searchable)
         declared.searchable = is_searchable
         declared.var_def.type_def.masked |= name in options.masked
-        for field in sorted(field for field in options.searchable if field.startswith(f"{name}.")):
+        for path in sorted(path for path in options.searchable if path.startswith(f"{name}.")):
             annotation = parameters[name].annotation if name in parameters else types.get(name, UNKNOWN)
             try:
-                add_index(declared, field, annotation)
+                add_index(declared, path, annotation)
             except ValueError as error:
-                workflow.freezer.refusals.add(f"{field} cannot be searchable: {error}", workflow.location)
+                workflow.freezer.refusals.add(f"{path} cannot be searchable: {error}", workflow.location)
         graph.thread.variable_defs.append(declared)
     # Those of shortcuts come last.
     graph.thread.variable_defs.sort(key=lambda declared: declared.var_def.name not in variables)

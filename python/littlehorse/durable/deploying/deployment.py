@@ -24,6 +24,7 @@ from littlehorse.durable.definitions import (
 )
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import is_foreign
+from littlehorse.durable.deploying.check._live_data import record_live_data
 from littlehorse.durable.deploying.check.findings import Findings
 from littlehorse.durable.deploying.check.names import needed_of_task, reached_classes, record_live, record_raised
 from littlehorse.durable.deploying.events import register_event_or_form
@@ -228,9 +229,9 @@ class Deployment:
         tasks = [task for member in (workflow, *descendants) for task in member.compiled.tasks]
         called: list[object] = [self.tasks.get(task.name, task).function for task in tasks]
         called += [descendant.definition.function for descendant in descendants]
-        for form in workflow.compiled.code.forms:
-            record_raised(form.bundle, workflow.compiled.exceptions, called, self.package)
-            record_live(form.bundle, self.package)
+        record_raised(workflow.compiled.code.bundle, workflow.compiled.exceptions, called, self.package)
+        record_live(workflow.compiled.code.bundle, self.package)
+        record_live_data(workflow.compiled.code, self.package)
 
     def _record_needed(self, workflow: Registration) -> None:
         code = workflow.compiled.code

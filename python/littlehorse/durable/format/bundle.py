@@ -29,6 +29,9 @@ LIBRARY_FILE: Final = "<littlehorse>"
 RELIED_ON: Final = "relied_on"
 LIVE_PARAMETERS: Final = "live_parameters"
 
+COMPILER: Final = 1
+"""It grows whenever a release compiles some unchanged workflow to other code."""
+
 _BUNDLE_BYTES_MAX = 128 << 20
 """Size of the JSON at which decompression ends."""
 
@@ -117,6 +120,10 @@ class Provenance(TypedDict):
     sources: dict[str, str]
     """The digests of the modules that the compiler has read."""
     globals: list[FrozenGlobal]
+    compiler: NotRequired[int]
+    """The `COMPILER` that has made it. The releases up to 0.2.0 have recorded none."""
+    services: NotRequired[dict[str, list[str]]]
+    """The names of the code that is frozen for each service."""
 
 
 class Lines(TypedDict):
@@ -138,6 +145,8 @@ class Lines(TypedDict):
     """The positional and the keyword-only parameters of the live functions and classes, by `MODULE.NAME`."""
     service_attributes: NotRequired[dict[str, list[str]]]
     """What the code may read of the objects in its services, by the names of their classes."""
+    live_data: NotRequired[dict[str, list[str]]]
+    """Digests of the parts of the statements that define the live data, by `MODULE.NAME` (03/E-4503)."""
     provenance: NotRequired[Provenance | None]
 
 
@@ -172,6 +181,12 @@ class Bundle:
     def header(self) -> str:
         """The first input of the version's activations."""
         return json.dumps({"code": self.code_digest, "data": self.data_digest})
+
+    @property
+    def has_earlier_compiler(self) -> bool:
+        """Whether a stored version may have another form than this release makes of the same source."""
+        provenance = self.lines.get("provenance")
+        return provenance is None or provenance.get("compiler", 0) < COMPILER
 
     def with_provenance(self, provenance: Provenance | None) -> Bundle:
         """Returns the bundle as a deployment stores it."""

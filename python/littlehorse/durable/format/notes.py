@@ -48,6 +48,8 @@ class Notes(TypedDict, total=False):
     """Masked texts, which are also recognised inside other values."""
 
     # Variables
+    taken: dict[str, list[int]]
+    """Digests of the data that the run has taken from workers, by class. Variables only name it (03/E-4501)."""
     withheld: list[str]
     """The large variables that have changed, and that the server shows only when the run waits or ends."""
     debt: int

@@ -1,11 +1,32 @@
 """Defines what the compiler hands to the worker in its own process: a bundle, and objects that cannot be stored."""
 
+from __future__ import annotations
+
 import decimal
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 
 from littlehorse.durable.format.bundle import Bundle, Provenance
 from littlehorse.durable.format.units import Entry
+
+_compiling = threading.Lock()
+"""The compiler shares its caches between workflows, and several threads may load versions."""
+
+
+class EarlierForms:
+    """What earlier releases have compiled from the same source (03/E-2481). It is compiled when it is first needed."""
+
+    def __init__(self, compile_all: Callable[[], list[OwnCode]] = list) -> None:
+        self._compile_all = compile_all
+        self._forms: list[OwnCode] | None = None
+
+    def get(self) -> list[OwnCode]:
+        """Returns them, the newest first."""
+        with _compiling:
+            if self._forms is None:
+                self._forms = self._compile_all()
+            return self._forms
 
 
 @dataclass(frozen=True)
@@ -20,8 +41,7 @@ class OwnCode:
     definitions: Mapping[tuple[str, str], object] = field(default_factory=dict)
     """The tasks and workflows that it calls, by their kinds and names."""
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
-    earlier: "OwnCode | None" = None
-    """What earlier releases have compiled from the same source, if that differs (03/E-2481)."""
+    earlier_forms: EarlierForms = field(default_factory=EarlierForms)
     caches: Mapping[Entry, object] = field(default_factory=dict)
     """The functions under `lru_cache` that need no frozen copy."""
     provenance: Provenance | None = None
@@ -29,12 +49,29 @@ class OwnCode:
     """The namespace and the name of each global that it reads, by the `module` and the `name` of a FrozenGlobal."""
     has_replaced_globals: bool = False
     """Whether this process has changed a global that its deployer may have taken for a constant."""
+    stored_data: tuple[Entry, ...] = ()
+    """The computed constants that may differ between machines."""
+    event_names: frozenset[str] = frozenset()
+    """Those of its events, as the source has them."""
+    reading_lines: Mapping[str, str] = field(default_factory=dict)
+    """A `FILE:LINE` that reads each variable, by `MODULE.NAME`."""
 
     @property
-    def forms(self) -> list["OwnCode"]:
-        """Itself and the earlier ones."""
-        return [self] if self.earlier is None else [self, *self.earlier.forms]
+    def forms(self) -> list[OwnCode]:
+        """Itself and the earlier forms that differ from it."""
+        return [self, *(form for form in self.earlier_forms.get() if form.bundle.header != self.bundle.header)]
 
-    def form_with(self, code_digest: str) -> "OwnCode":
-        """Returns an earlier one if it has this digest, and otherwise itself."""
-        return next((form for form in self.forms if form.bundle.code_digest == code_digest), self)
+    @property
+    def earlier(self) -> OwnCode | None:
+        """The next of these, whose own `forms` continue the list."""
+        _, *others = self.forms
+        return replace(others[0], earlier_forms=EarlierForms(others[1:].copy)) if others else None
+
+    def form_of(self, stored: Bundle | None, code_digest: str) -> OwnCode:
+        """Returns the earlier form that a version has, or else itself. `stored` is its code, if that is readable."""
+        if code_digest == self.bundle.code_digest or not (stored is None or stored.has_earlier_compiler):
+            return self
+        form = next((form for form in self.forms if form.bundle.code_digest == code_digest), self)
+        # What a deployment has recorded about the exceptions of tasks holds for every form.
+        form.bundle.lines.update({**self.bundle.lines, **form.bundle.lines})
+        return form

@@ -14,12 +14,13 @@ import grpc
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.program import Program
-from littlehorse.durable.compiler.provenance import digest_of
+from littlehorse.durable.compiler.freezing.settings.provenance import digest_of
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import Bundle, FrozenGlobal, Provenance
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.units import unit_index
+from littlehorse.durable.serving.stored_values import other_values
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.shapes import NotStorable
 from littlehorse.durable.state.table import Table
@@ -42,28 +43,51 @@ class Comparison:
 
 def compare(program: Program, provenance: Provenance | None, own: OwnCode) -> Comparison:
     """Compares a loaded version, which has recorded its provenance unless an earlier release has deployed it."""
-    comparison = Comparison()
+    found: dict[str, tuple[str, ConstantRows | None]] = {}
     for frozen, value in _differences(program.bundle, provenance, own):
         rows = _OwnRows(program).rows(value) if _is_data(frozen, program.bundle) else None
+        key = f"{frozen['entry']}.{frozen['attribute']}".rstrip(".")
+        found[key] = _label(frozen), rows
+    for other in other_values(program.bundle, own):
+        if not other.names_event:
+            _, rows = found.get(other.entry, ("", None))
+            found[other.entry] = other.name, rows or other.rows
+        elif other.entry in found:  # with other source, the version's events are just those of its release
+            found[other.entry] = other.name, None
+    comparison = Comparison(irreplaceable=_services_with_other_code(provenance, own))
+    for key, (name, rows) in found.items():
         if rows is None:
-            comparison.irreplaceable.append(_label(frozen))
+            comparison.irreplaceable.append(name)
         else:
-            comparison.replaced.append(_label(frozen))
-            comparison.settings[f"{frozen['entry']}.{frozen['attribute']}".rstrip(".")] = rows
+            comparison.replaced.append(name)
+            comparison.settings[key] = rows
     return comparison
 
 
 def irreplaceable_globals(stored: Bundle, own: OwnCode) -> list[str]:
     """Returns the globals that keep this worker from starting runs of a version, without loading its code."""
-    differences = _differences(stored, stored.lines.get("provenance"), own)
-    return [_label(frozen) for frozen, _ in differences if not _is_data(frozen, stored)]
+    provenance = stored.lines.get("provenance")
+    names = [_label(frozen) for frozen, _ in _differences(stored, provenance, own) if not _is_data(frozen, stored)]
+    return names + _services_with_other_code(provenance, own)
 
 
-def describe_difference(names: list[str]) -> str:
+def _services_with_other_code(provenance: Provenance | None, own: OwnCode) -> list[str]:
+    """Returns the services for which the environment has chosen code that the version lacks, as by an import path."""
+    if provenance is None or own.provenance is None or not _is_same_source(provenance, own.provenance):
+        return []
+    if "services" not in provenance:  # an earlier release has deployed it
+        return []
+    ours = own.provenance.get("services", {})
+    return [name for name, code in ours.items() if not set(code) <= set(provenance["services"].get(name, ()))]
+
+
+def describe_difference(names: list[str], own: OwnCode) -> str:
     """Says why a worker declines a version, and what to do."""
+    lines = ", ".join(sorted({own.reading_lines[name] for name in names if name in own.reading_lines}))
     return (
-        f"the environment has given {', '.join(sorted(names))} another value here than in the deployment. Deploy with "
-        "the environment of the workers, or let the workflow function itself read the setting that decides"
+        f"the environment has given {', '.join(sorted(names))} another value here than in the deployment"
+        f"{lines and f' (see {lines})'}. Deploy with the environment of the workers, or let the workflow function "
+        "itself read the setting that decides"
     )
 
 
@@ -81,7 +105,9 @@ async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: 
     differences = _differences(stored, stored.lines.get("provenance"), own)
     if names := [_label(frozen) for frozen, _ in differences if frozen["is_fixed"]]:
         version = f"version {id.major_version}.{id.revision} of {id.name}"
-        raise CannotExecute(f"This worker cannot execute {version}: {describe_difference(names)}", is_of_version=True)
+        raise CannotExecute(
+            f"This worker cannot execute {version}: {describe_difference(names, own)}", is_of_version=True
+        )
 
 
 def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) -> Iterator[tuple[FrozenGlobal, object]]:

@@ -1,38 +1,71 @@
-"""Warns if a version has stored other values for its settings than this worker has (03/E-2482)."""
+"""Compares the computed constants that a version stores with those that this worker has compiled (03/E-2482).
+
+This finds the settings that no global shows, such as the argument of a factory that `main()` calls.
+"""
 
 from __future__ import annotations
 
 import json
-import logging
 import re
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.own_code import OwnCode
-
-_log = logging.getLogger("littlehorse.workflow")
+from littlehorse.durable.format.rows import ConstantRows
+from littlehorse.durable.format.units import Entry
 
 _ENTRY = re.compile(r'"u:\d+')
 """The numbers of classes differ between versions."""
 
 
-def warn_of_other_values(version: str, stored: Bundle, own: OwnCode) -> None:
-    """Logs the names of the settings that differ. Their values may be secrets."""
-    theirs = _values(stored)
-    ours = {name: value for form in own.forms for name, value in _values(form.bundle).items()}
-    if differing := sorted(name for name in theirs.keys() & ours.keys() if theirs[name] != ours[name]):
-        _log.warning(
-            "The runs of %s use the values that its deployment has stored for %s, which differ from those of this "
-            "worker. To change that, deploy with --migrate",
-            version,
-            ", ".join(differing),
-        )
+class OtherValue(NamedTuple):
+    """A constant of a version that this worker has otherwise."""
+
+    entry: Entry
+    name: str
+    rows: ConstantRows | None
+    """The worker's value; None if it refers to classes or code that have other entries in the version."""
+    names_event: bool = False
+    """Whether the worker's value names an event, for which the version may have no node."""
 
 
-def _values(bundle: Bundle) -> dict[str, str]:
-    """Returns the computed constants by the paths under which the code reads them."""
-    return {
-        f"{namespace['module']}.{name.replace('__', '.')}": _ENTRY.sub("", json.dumps(bundle.data[entry]))
-        for namespace in bundle.code["namespaces"]
-        for name, entry in namespace["names"].items()
-        if entry in bundle.data
-    }
+def other_values(stored: Bundle, own: OwnCode) -> Iterator[OtherValue]:
+    """Yields the differences. With other code than the worker's, only the names show which constants correspond."""
+    if not stored.data:
+        return
+    theirs = _entries_by_name(stored)
+    form = own.form_of(stored, stored.code_digest)
+    if form.bundle.code_digest == stored.code_digest:
+        names = {entry: name for name, entries in theirs.items() for entry in entries}
+        for entry in form.stored_data:
+            if json.dumps(stored.data.get(entry)) != json.dumps(form.bundle.data[entry]):
+                yield OtherValue(entry, names.get(entry, "an attribute or an option"), form.bundle.data[entry])
+        return
+    forms = own.forms if stored.has_earlier_compiler else [own]
+    ours = {name: (form, entries) for form in forms for name, entries in _entries_by_name(form.bundle).items()}
+    for name in sorted(theirs.keys() & ours.keys()):
+        form, own_entries = ours[name]
+        texts = [_comparable(form.bundle.data[entry]) for entry in own_entries]
+        for entry in theirs[name]:
+            if own_entries[0] in form.stored_data and _comparable(stored.data[entry]) not in texts:
+                rows = form.bundle.data[own_entries[0]]
+                is_usable = len(own_entries) == len(theirs[name]) == 1 and not _ENTRY.search(json.dumps(rows))
+                names_event = any(json.dumps(event) in json.dumps(rows) for event in form.event_names)
+                yield OtherValue(entry, name, rows if is_usable else None, names_event)
+
+
+def _comparable(rows: ConstantRows) -> str:
+    return _ENTRY.sub("", json.dumps(rows))
+
+
+def _entries_by_name(bundle: Bundle) -> dict[str, list[Entry]]:
+    """Returns the computed constants by the paths under which the code reads them. Closures may share a name."""
+    found: dict[str, list[Entry]] = {}
+    for namespace in bundle.code["namespaces"]:
+        for name, entry in namespace["names"].items():
+            if entry in bundle.data:
+                entries = found.setdefault(f"{namespace['module']}.{name.replace('__', '.')}", [])
+                if entry not in entries:
+                    entries.append(entry)
+    return found

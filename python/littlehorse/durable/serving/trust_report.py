@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 
 import grpc
@@ -32,6 +33,8 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
         _log.debug("Workflow %s: the server was not told which code this worker trusts: %s", workflow, error.details())
         return
     for version in latest.versions:
+        if version.id != WfSpecId(name=workflow) or version.header != own.bundle.header:
+            await _prepare_earlier_forms(config, own)
         if version.header != own.bundle.header:
             await _report_difference(config, own, version.id, request)
         if refusal := trust.refusal(version.header, version.code):
@@ -44,6 +47,19 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
             )
 
 
+async def _prepare_earlier_forms(config: LHConfig, own: OwnCode) -> None:
+    """Compiles them now if an earlier release has deployed the first version, because the files may change later."""
+    first = WfSpecId(name=own.bundle.code["workflow"])
+    get = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "GetWfSpecCode")
+    try:
+        code = await get(first, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        stored = Bundle.from_bytes(code.bundle)
+    except (grpc.RpcError, ValueError) as error:  # the first run that needs them has them compiled
+        _log.debug("Workflow %s: its first version was not read: %s", first.name, error)
+        return
+    await asyncio.to_thread(own.form_of, stored, stored.code_digest)
+
+
 async def _report_difference(config: LHConfig, own: OwnCode, id: WfSpecId, request: PutWorkerTrustRequest) -> None:
     """Repeats the report if this worker will decline the latest version, so that `lh deploy` shows why (03/E-3313)."""
     channel = config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
@@ -51,7 +67,7 @@ async def _report_difference(config: LHConfig, own: OwnCode, id: WfSpecId, reque
     try:
         code = await rpc_on(channel, "GetWfSpecCode")(id, timeout=timeout)
         if names := irreplaceable_globals(Bundle.from_bytes(code.bundle), own):
-            _log.error("Workflow %s: this worker begins no run, because %s", id.name, describe_difference(names))
+            _log.error("Workflow %s: this worker begins no run, because %s", id.name, describe_difference(names, own))
             request.trust.difference = ", ".join(sorted(names))
             await rpc_on(channel, "PutWorkerTrust")(request, timeout=timeout)
     except (grpc.RpcError, ValueError) as error:  # the first run of the version compares it again

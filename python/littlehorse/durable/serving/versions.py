@@ -13,7 +13,6 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.comparison import compare, describe_difference
-from littlehorse.durable.serving.stored_values import warn_of_other_values
 from littlehorse.durable.serving.trust import Trust
 from littlehorse.model.object_id_pb2 import WfSpecId
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
@@ -69,6 +68,9 @@ class Versions:
         """Returns a version. Raises CannotExecute if it cannot be loaded, or must not be."""
         key = call.host.tenant, call.host.code_keys, id.name, header
         version = self._versions.get(key) or self._load(call, id, key)
+        if version.program.services.is_outdated():
+            self.forget(version)
+            version = self._load(call, id, key)
         version.last_used = time.monotonic()
         return version
 
@@ -80,10 +82,13 @@ class Versions:
     def _load(self, call: ActivationCall, id: WfSpecId, key: _Key) -> Version:
         tenant, keys, workflow, header = key
         trust = Trust(tenant, workflow, keys)
-        form = self._own.form_with(digests_in(header)[0])
-        own = form.bundle
         number = f"version {id.major_version}.{id.revision} of {workflow}"
-        code = None if digests_in(header) == digests_in(own.header) else call.rpc("GetWfSpecCode", id)
+        digests = digests_in(header)
+        code = None if digests == digests_in(self.own_header) else call.rpc("GetWfSpecCode", id)
+        form = self._own.form_of(_readable(code), digests[0])
+        own = form.bundle
+        if digests == digests_in(own.header):
+            code = None
         with self._loading:
             if key in self._versions:
                 return self._versions[key]
@@ -105,13 +110,12 @@ class Versions:
         bundle = version.program.bundle
         found = compare(version.program, bundle.lines.get("provenance") if is_stored else form.provenance, self._own)
         if found.irreplaceable and is_stored:
-            version.refusal = f"This worker cannot begin a run of {number}: {describe_difference(found.irreplaceable)}"
+            reason = describe_difference(found.irreplaceable, self._own)
+            version.refusal = f"This worker cannot begin a run of {number}: {reason}"
         elif found.settings:
             version.program = version.program.with_settings(found.settings)
             names = ", ".join(found.replaced)
             _log.warning("New runs of %s use this worker's values of %s, not those of the deployment", number, names)
-        elif is_stored:
-            warn_of_other_values(number, bundle, self._own)
 
     def _bundle(self, trust: Trust, header: str, code: WfSpecCode, own: Bundle) -> Bundle:
         """Returns the stored code. Of a version with the worker's own code, it takes only the computed constants."""
@@ -134,3 +138,11 @@ class Versions:
         if reason := next(missing_parameters(bundle), None):
             raise CannotExecute(reason)
         return bundle
+
+
+def _readable(code: WfSpecCode | None) -> Bundle | None:
+    """Returns stored code that nothing has verified yet, to see which compiler has made it."""
+    try:
+        return None if code is None else Bundle.from_bytes(code.bundle)
+    except ValueError:  # loading reports the damage
+        return None

@@ -25,7 +25,8 @@ class Lost:
 class Absent:
     """Stands for an object of another worker's program. A run that may read it does not continue here."""
 
-    def __init__(self, name: str, description: str) -> None:
+    def __init__(self, name: str, description: str, advice: str = "") -> None:
+        self.advice = advice or "Create it when the module is imported, or get it again after each await"
         self.name = name
         self.description = description
 

@@ -6,8 +6,10 @@ import contextlib
 from collections.abc import Callable
 from typing import Any, TypedDict
 
+from sqlalchemy.exc import MissingGreenlet
 from sqlalchemy.orm.exc import DetachedInstanceError
 
+from littlehorse.integrations import EXPIRED_ROW_ADVICE
 from littlehorse.integrations.sqlalchemy import sessions, state
 from littlehorse.values.classes import declared_fields, is_declarative_class
 from littlehorse.values.notes import records
@@ -54,7 +56,10 @@ def columns_of(row: object) -> dict[str, object]:
         must_load = is_model or state.state_of(row).expired
     for name in sorted(state.unloaded_columns(row)) if must_load else ():
         if is_model or not state.state_of(row).mapper.column_attrs[name].deferred:
-            getattr(row, name)
+            try:
+                getattr(row, name)
+            except (DetachedInstanceError, MissingGreenlet) as error:
+                raise type(error)(f"{error.args[0]}. {EXPIRED_ROW_ADVICE}") from error
     return state.loaded_columns(row)
 
 

@@ -54,6 +54,7 @@ from littlehorse.values.notes.classes import class_form
 from littlehorse.values.notes.derived import derived_form, remember_metadata, require_pydantic, schema_annotation
 from littlehorse.values.notes.exceptions import EXCEPTION_FORM
 from littlehorse.values.notes.messages import data_of_message, json_data
+from littlehorse.values.notes.stand_ins import advice_for
 from littlehorse.values.registry import TypeForm, form_of
 from littlehorse.values.registry.protobuf import message_form
 
@@ -255,10 +256,7 @@ class _Builder(CodecBuilder):
             return self._form(found, arguments)
         if records.is_plain_class(kind):
             return RecordCodec(kind, functools.partial(_plain_object, kind), keeps_unknown=True)
-        raise UnsupportedAnnotation(
-            f"values of the class {kind.__qualname__} cannot be passed: pass the data that you need from it, "
-            "or describe the class with register_type()"
-        )
+        raise UnsupportedAnnotation(f"values of the class {kind.__qualname__} cannot be passed: {advice_for(kind)}")
 
     def _form(self, form: TypeForm, arguments: tuple[object, ...]) -> TypeCodec:
         simpler = form.data_annotation

@@ -45,6 +45,7 @@ from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import RowNumbers, UnpassableRow
 from littlehorse.values.notes.stand_ins import accepts_objects, original_of
 from littlehorse.values.registry import TypeForm, form_named
+from littlehorse.values.registry.hooks import orm
 from littlehorse.values.registry.standard import DICT_SUBCLASSES, is_plain_zone, loses_factory
 
 _SCALARS = (NoneType, bool, int, float, str)
@@ -130,6 +131,8 @@ class Describer:
         self._rows: RowNumbers | None = None
         self.kind = Kind.UNSET_FIELDS
         """How much depends on the notes so far."""
+        self.encrypted_columns: set[str] = set()
+        """Those of the rows in a whole value."""
 
     def _depends(self, kind: Kind = Kind.REQUIRED) -> None:
         self.kind = max(self.kind, kind, key=_KINDS.index)
@@ -142,6 +145,7 @@ class Describer:
         if not rows:
             return note  # type: ignore[no-any-return]
         table = rows.table()
+        self.encrypted_columns = {name for cls in set(map(type, rows)) for name in orm().encrypted_columns(cls)}
         if not any(table):  # they are new, and have nothing but their columns
             return self.describe(value, part)
         inner = Describer()

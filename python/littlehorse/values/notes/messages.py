@@ -22,7 +22,7 @@ from littlehorse.values.classes import (
 from littlehorse.values.converter.json_values import dump_json, is_pydantic_model, to_json_value
 from littlehorse.values.notes import records
 from littlehorse.values.notes.derived import derived_form, known_derived_form
-from littlehorse.values.notes.stand_ins import StandIn, accepts_objects, base_value, object_stand_in
+from littlehorse.values.notes.stand_ins import StandIn, accepts_objects, advice_for, base_value, object_stand_in
 from littlehorse.values.registry import TypeForm, form_of
 from littlehorse.values.registry.standard import local_offset
 
@@ -147,10 +147,7 @@ class JsonWriter:
             return [self._item(item, index, depth + 1) for index, item in enumerate(value)]
         if accepts_objects.get():
             return self.data(object_stand_in(value), depth + 1)
-        raise Unpassable(
-            f"a value of the class {cls.__qualname__} cannot be passed: pass the data that you need from it, "
-            "or describe the class with register_type()"
-        )
+        raise Unpassable(f"a value of the class {cls.__qualname__} cannot be passed: {advice_for(cls)}")
 
     def _simpler(self, form: TypeForm, value: object) -> object:
         return form.details(value) if form.is_secret and self._shows_secrets else simpler_value(form, value)

@@ -6,11 +6,11 @@ path in the notes, by which the server hides it from clients. A path continues i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.values.notes.format import MASKED, Kind, compact, decode_notes, encode_notes, notes_of, with_notes
-from littlehorse.values.notes.messages import data_of_message
+from littlehorse.values.notes.messages import data_of_message, json_message
 
 Path = list[str]
 
@@ -45,6 +45,24 @@ def with_masked_paths(written: bytes, paths: Sequence[Path]) -> bytes:
     lines = filter(None, (notes_of(message)[1:], compact({MASKED: paths}).encode()))
     message.DiscardUnknownFields()
     return with_notes(message, Kind.SECRET.value + b"\n".join(lines)).SerializeToString()
+
+
+def with_masked_columns(message: VariableValue, columns: Collection[str]) -> VariableValue:
+    """Returns a value with rows, in which some columns are masked."""
+    if not columns:
+        return message
+    paths = paths_where(data_of_message(message), lambda key, _: key in columns)
+    # Any path makes the notes secret, which have the related rows.
+    masked = with_masked_paths(message.SerializeToString(), paths or [[name] for name in sorted(columns)])
+    return VariableValue.FromString(masked)
+
+
+def without_secrets(message: VariableValue) -> VariableValue:
+    """Returns a value without its notes, and with stars in its masked fields."""
+    if paths := _masked_paths(message):
+        return json_message(with_stars(data_of_message(message), paths))
+    message.DiscardUnknownFields()
+    return message
 
 
 def parts_at(data: object, path: Sequence[str]) -> Iterator[object]:

@@ -19,6 +19,7 @@ from enum import Enum
 from types import NoneType
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
+from littlehorse.integrations import UNPASSED_MODELS_MODULE
 from littlehorse.text.class_names import cached_by_class, class_name
 from littlehorse.values.classes import NEUTRAL_BASES, attributes_of, has_declared_fields, is_installed, is_named_tuple
 from littlehorse.values.errors import refuse_use
@@ -300,3 +301,9 @@ add_state_form(
     lambda value: [base_value(value), *value._lh_original],
     lambda data: stand_in(*data),
 )
+
+
+def advice_for(cls: type) -> str:
+    """Says what to do about a class whose instances cannot be passed."""
+    is_model = any(base.__module__ == UNPASSED_MODELS_MODULE for base in cls.__mro__)
+    return "pass its id, and load it in the task" if is_model else _ADVICE

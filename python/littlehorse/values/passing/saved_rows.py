@@ -269,10 +269,12 @@ class ReceivedRows:
         else:
             notes = notes_of(result) or encode_notes(Kind.OPTIONAL, {})
         kind = Kind.SECRET if self.is_secret else Kind(notes[:1])
-        note = json.loads(notes[1:])
+        lines = notes[1:].split(b"\n")
+        masks = [line for line in lines if line.startswith(b'{"masked":')]
+        note = json.loads(lines[0]) if len(masks) < len(lines) else {}
         note = {"type": note} if isinstance(note, str) else note
         note[RECEIPT] = self.receipt(_RESULT_WITH_UPDATES_BYTES_MAX - len(written))
-        return _with_other_notes(result, encode_notes(kind, note)).SerializeToString()
+        return _with_other_notes(result, b"\n".join([encode_notes(kind, note), *masks])).SerializeToString()
 
 
 def _embed(value: object, describer: Describer) -> list[Any]:

@@ -40,6 +40,7 @@ from littlehorse.values.notes.messages import (
 )
 from littlehorse.values.notes.parts import Failed, Part
 from littlehorse.values.notes.restoring import Rules, restore
+from littlehorse.values.notes.secrets import with_masked_columns, without_secrets
 from littlehorse.values.notes.stand_ins import accepting_objects
 from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.losses import Unstorable
@@ -125,7 +126,7 @@ def _with_notes(
     """Adds the notes of a value to its message, after trying them. Raises Unpassable."""
     note = describer.describe_whole(value, whole_part(message, codec, codec.read))
     if note is None:
-        return message
+        return with_masked_columns(message, describer.encrypted_columns)
     notes = encode_notes(describer.kind, note)
     if describer.kind is not Kind.UNSET_FIELDS:
         try:
@@ -136,7 +137,7 @@ def _with_notes(
             raise Unpassable(
                 f"this {type(value).__qualname__} would not arrive as it is: describe it with register_type()"
             )
-    return with_notes(message, notes)
+    return with_masked_columns(with_notes(message, notes), describer.encrypted_columns)
 
 
 def _name_of(annotation: Any) -> str:
@@ -198,7 +199,7 @@ def send_for_display(value: object) -> VariableValue:
     """Like `send_content`, without any secret: for progress, and for the content of a business exception."""
     message = send_content(value)
     if notes_of(message).startswith(Kind.SECRET.value):
-        message.DiscardUnknownFields()
+        return without_secrets(message)
     return message
 
 
@@ -212,9 +213,10 @@ def _send_as_before(value: object, declared: TypeDefinition, border: Border) -> 
         read = data_of_message if crossing.gives_hints else ANYTHING.read
         note = describer.describe_whole(value, whole_part(message, ANYTHING, read))
     if note is None:
-        return message
+        return with_masked_columns(message, describer.encrypted_columns)
     kind = Kind.OPTIONAL if was_sendable and describer.kind is Kind.REQUIRED else describer.kind
-    return with_notes(message, encode_notes(kind, {"hints": note} if crossing.gives_hints else note))
+    notes = encode_notes(kind, {"hints": note} if crossing.gives_hints else note)
+    return with_masked_columns(with_notes(message, notes), describer.encrypted_columns)
 
 
 def _is_sendable_without_notes(value: object, declared: TypeDefinition) -> bool:

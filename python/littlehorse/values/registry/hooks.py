@@ -59,6 +59,9 @@ class Orm(Protocol):
     def columns_of(self, row: object, /) -> dict[str, object]:
         """Returns the columns to pass. An open session loads what its commit has expired."""
 
+    def encrypted_columns(self, cls: type, /) -> frozenset[str]:
+        """Returns the columns that the database has only in encrypted form."""
+
     def expired_columns(self, row: object, /) -> set[str]:
         """Returns the columns that a session would load when they are read."""
 
@@ -123,6 +126,8 @@ class Hooks:
     """Reads those of a retry loop."""
     storable_option: Callable[[object], object] | None = None
     """Returns one of its objects as a part of a policy."""
+    renew_option: Callable[[object], None] | None = None
+    """Completes such an object, which another release of the library may have made."""
     functions: Mapping[str, Callable[..., object]] = field(default_factory=dict)
     """What a stored `LibraryFunction` may call, by name."""
     orm: Orm | None = None

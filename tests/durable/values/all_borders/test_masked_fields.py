@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from littlehorse.client import InvalidRequest, MaskedValue
+from littlehorse.client import InvalidRequest, MaskedValue, RunFailed
 from littlehorse.config import LHConfig
 from littlehorse.durable import deploy
 from littlehorse.model import (
@@ -211,3 +211,61 @@ async def test_what_only_comes_back_from_a_task_is_not_shown(tmp_path: Path) -> 
         run = await client.start(main, url)
         assert await run.result(timeout=SECONDS) == "hu"
     seen_by_clients(run.id)
+
+
+ENCRYPTED = """
+import sqlalchemy as sa
+from sqlalchemy import orm
+class Reversed(sa.TypeDecorator):
+    impl = sa.String
+    cache_ok = True
+    def process_bind_param(self, value, dialect): return value and value[::-1]
+    process_result_value = process_bind_param
+class Lower(Reversed):
+    cache_ok = True
+    def process_bind_param(self, value, dialect): return value.lower()
+    process_result_value = process_bind_param
+class Base(orm.DeclarativeBase): ...
+class Person(Base):
+    __tablename__ = "person"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    name: orm.Mapped[str] = orm.mapped_column(Lower)
+    iban: orm.Mapped[str] = orm.mapped_column(Reversed)
+got = []
+@task
+def create() -> Person: return Person(name="shown", iban="hu" + "sh")
+@task
+def save(url: str, person: Person) -> list[Person]:
+    engine = sa.create_engine(url, poolclass=sa.NullPool)
+    Base.metadata.create_all(engine)
+    with orm.Session(engine) as session:
+        session.add(person)
+        session.commit()
+        return list(session.scalars(sa.select(Person)))
+@task
+def pay(iban: str) -> None: got.append(iban)
+@task
+def expired(url: str) -> Person:
+    with orm.Session(sa.create_engine(url, poolclass=sa.NullPool)) as session, session.begin():
+        return session.get_one(Person, 1)
+"""
+
+
+async def test_an_encrypted_column_is_masked(tmp_path: Path) -> None:
+    """03/E-4507"""
+    body = "new = await create()\nsaved = await save(url, new)\nawait pay(saved[0].iban)\nreturn saved[0].name"
+    flows = module_of(ENCRYPTED + main_with(body, "url: str"), tmp_path)
+    async with serving(flows.main) as client:
+        run = await client.start(flows.main, f"sqlite:///{tmp_path}/people.db")
+        assert await run.result(timeout=SECONDS) == "shown"
+    assert flows.got == ["hush"]
+    assert "shown" in str(seen_by_clients(run.id)["tasks"])
+
+
+async def test_the_error_for_an_expired_row_says_to_pass_its_id(tmp_path: Path) -> None:
+    body = "await save(url, await create())\nperson = await expired(url)\nreturn person.name"
+    flows = module_of(ENCRYPTED.replace("(Reversed)\n", "()\n") + main_with(body, "url: str"), tmp_path)
+    async with serving(flows.main) as client:
+        run = await client.start(flows.main, f"sqlite:///{tmp_path}/people.db")
+        with pytest.raises(RunFailed, match="Pass its id"):
+            await run.result(timeout=SECONDS)

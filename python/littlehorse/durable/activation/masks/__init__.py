@@ -125,6 +125,8 @@ class Masks:
         self._sources: set[str] = set()
         self.is_active = bool(self._declared) or "masked" in notes or "texts" in notes or "columns" in notes
         """False while nothing is masked, so that the activation need not ask about each value."""
+        if program.encrypted_columns:
+            self.hide_columns(program.encrypted_columns)
         if self.is_active:
             self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
             if notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest:  # places have moved

@@ -10,7 +10,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.classes import is_row_class
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.values.notes.records import objects_in
-from littlehorse.values.notes.secrets import ANY_KEY, STARS, paths_where, secret_paths, with_masked_paths, with_stars
+from littlehorse.values.notes.secrets import ANY_KEY, STARS, secret_paths, with_masked_columns, with_stars
 
 _PATHS_MAX = 64
 """Number of secret places from which a value is masked as a whole, because each change of the run stores them."""
@@ -56,7 +56,4 @@ def without_columns(value: object, shown: bytes, columns: Collection[str]) -> by
     """Returns a serialized Variable with some columns masked, if it has any rows."""
     if not any(is_row_class(type(part)) for part in objects_in(value)):
         return shown
-    data = data_of_message(VariableValue.FromString(shown))
-    paths = paths_where(data, lambda key, _: key in columns)
-    # Any path makes the notes secret, which have the related rows.
-    return with_masked_paths(shown, paths or [[name] for name in columns])
+    return with_masked_columns(VariableValue.FromString(shown), columns).SerializeToString()

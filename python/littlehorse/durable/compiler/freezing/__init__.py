@@ -20,9 +20,8 @@ name from the workflow function on, and decides for each object how a later work
 | `methods.py` | leaves out the `async` methods that nothing names |
 | `classes.py` | decides whether the statement of a class can be executed again |
 | `live.py` | finds the classes that live code can reach |
-| `origins.py` | decides whether a global is a constant, is computed at import, or changes |
-| `settings.py` | finds the computed constants that should be the worker's instead |
-| `choices.py`, `replaced.py` | find the other variables that the environment may have chosen or changed |
+| `settings/` | decides whether a variable follows from the source, or belongs to the worker |
+| `_variables.py` | defines the variables of modules and closures |
 | `sources.py` | reads the source of the project |
 | `shared_packages.py` | decides which installed modules belong to it |
 """

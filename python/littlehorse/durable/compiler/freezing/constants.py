@@ -9,16 +9,14 @@ such as a client, has no rows, so the constant that holds it stays live.
 from __future__ import annotations
 
 import ast
-import functools
 import re
 import typing
-from collections.abc import Collection
 from inspect import Parameter
-from types import BuiltinFunctionType, FunctionType, MappingProxyType, ModuleType
+from types import BuiltinFunctionType, ModuleType
 
 from littlehorse.definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules
+from littlehorse.durable.compiler.freezing._variables import CODE_CLASSES, Global, is_record_class, items_of
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
-from littlehorse.durable.compiler.freezing.origins import Global, is_record_class
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition
@@ -36,7 +34,6 @@ from littlehorse.values.schemas.settings import stores_settings
 from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 
-_CODE = (type, FunctionType, ModuleType, *DEFINITION_CLASSES)
 _STATEFUL_CLASSES = ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper")
 """A run can store instances of these, but as globals they belong to the worker."""
 
@@ -54,12 +51,6 @@ def is_atom(value: object) -> bool:
     return type(value) in (type(None), bool, int, float, complex, str, bytes, tuple, frozenset)
 
 
-def is_table(value: object) -> bool:
-    """Returns whether a value has nothing but code, so that it is frozen however it was filled."""
-    items = _items(value)
-    return bool(items) and all(isinstance(item, _CODE) for item in items)
-
-
 def holds_coroutines(value: object, depth: int = _HOLDING_DEPTH_MAX) -> bool:
     """Returns whether a value has tasks or `async` functions, which a run can await only if it is frozen."""
     if isinstance(value, DEFINITION_CLASSES) or is_async_function(value):
@@ -68,21 +59,7 @@ def holds_coroutines(value: object, depth: int = _HOLDING_DEPTH_MAX) -> bool:
         return has_async_methods(value)
     if not depth:
         return False
-    return any(holds_coroutines(item, depth - 1) for item in _items(value) if type(item) not in (str, int, float))
-
-
-def _items(value: object) -> Collection[object]:
-    """Returns what a container or a record holds. It asks only the class, because a lazy object would be loaded."""
-    cls = type(value)
-    if type(value) is functools.partial:
-        return [value.func, *value.args, *value.keywords.values()]
-    if issubclass(cls, (dict, MappingProxyType)):
-        return list(typing.cast("dict[object, object]", value).values())
-    if issubclass(cls, (list, tuple)):
-        return typing.cast("list[object]", value)
-    if is_record_class(cls) and hasattr(value, "__dict__"):
-        return vars(value).values()
-    return ()
+    return any(holds_coroutines(item, depth - 1) for item in items_of(value) if type(item) not in (str, int, float))
 
 
 def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
@@ -168,7 +145,7 @@ class ConstantTable(Table):
             return None
         is_wrapper = callable(value) and "__wrapped__" in getattr(value, "__dict__", ())
         is_sibling = id(value) in self._siblings and not (is_atom(value) or isinstance(value, re.Pattern))
-        if isinstance(value, _CODE) or is_builtin or is_special_form or is_wrapper or is_sibling:
+        if isinstance(value, CODE_CLASSES) or is_builtin or is_special_form or is_wrapper or is_sibling:
             return self._units.entry_of(value, self._siblings.get(id(value)), self._unit, is_needed=True)
         return None
 

@@ -8,10 +8,10 @@ from functools import partial
 from typing import TypeGuard
 
 from littlehorse.durable.compiler.freezing import decorators
+from littlehorse.durable.compiler.freezing._variables import variable_at
 from littlehorse.durable.compiler.freezing.checks import Checks
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines
-from littlehorse.durable.compiler.freezing.origins import variable_at
-from littlehorse.durable.compiler.freezing.settings import place_of_options
+from littlehorse.durable.compiler.freezing.settings._stored import place_of_options
 from littlehorse.durable.compiler.syntax.names import Definition
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, resolve
 from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call

@@ -21,18 +21,27 @@ from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.compiler.freezing import classes, constants, decorators
+from littlehorse.durable.compiler.freezing._variables import Global, is_table
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.lookup import StaysLive, Use
 from littlehorse.durable.compiler.freezing.methods import Methods
-from littlehorse.durable.compiler.freezing.origins import Global, Origin
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
-from littlehorse.durable.compiler.freezing.services import code_to_freeze, find_services
-from littlehorse.durable.compiler.freezing.settings import is_configured, place_of_wrapper
+from littlehorse.durable.compiler.freezing.settings._closures import trace_closure
+from littlehorse.durable.compiler.freezing.settings._stored import place_of_wrapper
+from littlehorse.durable.compiler.freezing.settings.origins import Origin
+from littlehorse.durable.compiler.freezing.settings.services import code_to_freeze, find_services
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
 from littlehorse.durable.compiler.freezing.sources import Module, Namespace, Project, attribute, globals_of
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
-from littlehorse.durable.compiler.freezing.units import Cells, Unit, import_places, name_defaults, renew_defaults
+from littlehorse.durable.compiler.freezing.units import (
+    Cells,
+    Unit,
+    import_places,
+    lasting_key,
+    name_defaults,
+    renew_defaults,
+)
 from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.syntax.trees import copied
 from littlehorse.durable.definitions import DEFINITION_CLASSES
@@ -142,9 +151,9 @@ class Freezer(UnitTable):
     def _service_entry(self, variable: Global) -> Entry | None:
         """Returns the entry of a service, which is live if none of its code can be frozen; None for other globals."""
         service = self.origins.defining(variable)
-        if service.key not in self.revisions.services:
+        if lasting_key(service) not in self.revisions.services:
             return None
-        key = "service", service.key
+        key = "service", lasting_key(service)
         if key not in self._known:
             unit = self._add(Unit(service.value, variable=service, is_needed=True), key)
             original = self.live(service, service.value)
@@ -153,6 +162,8 @@ class Freezer(UnitTable):
             rows = ConstantTable(self, unit).rows(frozen)
             assert rows is not None
             unit.stored = ValueUnit(kind="value", rows=rows, service=original.entry, name=service.name)
+            awaited = [name for name, held in frozen.items() if constants.holds_coroutines(held)]
+            self.service_code["{module}.{name}".format_map(original.stored)] = awaited
             if not frozen:
                 self._known[key] = original
         return self._known[key].entry
@@ -300,7 +311,8 @@ class Freezer(UnitTable):
                 name_defaults(definition, function, closure)
             elif function is self._below_decorators and isinstance(definition, ast.AsyncFunctionDef):
                 renew_defaults(definition, function, closure)
-        closure.is_configured = bool(closure) and is_configured(unit, function, self)
+        if closure:
+            trace_closure(closure, unit, function, self)
         unit.origin = min(self._origin(unit), Origin.COMPUTED) if closure else Origin.COMPUTED
         self._locate(unit, source.module, function.__globals__, closure)
         unit.stored = stored = FunctionUnit(
@@ -392,7 +404,7 @@ class Freezer(UnitTable):
         value = unit.value
         origin = self._origin(unit)
         is_type = constants.is_annotation(value)
-        is_code = is_type or constants.is_table(value)
+        is_code = is_type or is_table(value)
         if not (_is_constant(unit, origin) or is_code or constants.holds_coroutines(value)):
             return self.live(unit.variable, value)
         source = unit.variable and self.origins.defining(unit.variable)

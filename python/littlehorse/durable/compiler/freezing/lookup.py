@@ -13,9 +13,10 @@ import inspect
 from types import ModuleType
 from typing import NamedTuple
 
+from littlehorse.durable.compiler.freezing._variables import Global, is_record_class, is_unbound_proxy
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines
 from littlehorse.durable.compiler.freezing.methods import Methods
-from littlehorse.durable.compiler.freezing.origins import Global, Origin, is_record_class
+from littlehorse.durable.compiler.freezing.settings.origins import Origin
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit, lasting_key
 from littlehorse.durable.compiler.syntax.names import (
@@ -114,7 +115,7 @@ class Lookup(ScopedTransformer):
                 value = getattr(value, name, UNKNOWN)
             elif value is not UNKNOWN:
                 value = inspect.getattr_static(value, name, UNKNOWN)
-        return self._task_or_value(value)
+        return UNKNOWN if is_unbound_proxy(value) else self._task_or_value(value)
 
     def _task_or_value(self, value: object) -> object:
         """Returns the task that a test replaces, or that a decorator from a package wraps; else the value itself."""
@@ -137,6 +138,8 @@ class Lookup(ScopedTransformer):
     def _unless_chosen(self, binding: Binding) -> Binding:
         """Hides the value of a variable that stays live, so that nothing in the version depends on it."""
         choices = self._table.revisions.choices
+        if is_unbound_proxy(binding.value):
+            return binding._replace(value=UNKNOWN, is_choice=True, replaces_path=True)
         if choices and binding.variable is not None and lasting_key(binding.variable) in choices:
             return binding._replace(value=UNKNOWN, is_choice=True)
         return binding
@@ -182,7 +185,7 @@ class Lookup(ScopedTransformer):
             return False
         if outer.variable is None or self._table.origins.of(outer.variable) is not Origin.COMPUTED:
             return False
-        key = self._table.origins.defining(outer.variable).key
+        key = lasting_key(self._table.origins.defining(outer.variable))
         if key in self._table.revisions.services:
             return False
         is_live = key in self._table.revisions.settings

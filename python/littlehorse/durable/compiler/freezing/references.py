@@ -13,14 +13,15 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import os
 from functools import partial
 from types import ModuleType
 
+from littlehorse.durable.compiler.freezing._variables import Global, is_unbound_proxy
 from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, needs_event_loop
 from littlehorse.durable.compiler.freezing.decorator_uses import DecoratorUses
 from littlehorse.durable.compiler.freezing.lookup import Binding, Import, StaysLive
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
-from littlehorse.durable.compiler.freezing.origins import Global
 from littlehorse.durable.compiler.syntax.names import Definition, Function, NamedFunction, is_lowered
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
 from littlehorse.durable.compiler.syntax.trees import NodeT, Replacement, children, path_of, walk, without_call
@@ -214,7 +215,7 @@ class References(DecoratorUses):
         else:
             entry = self._table.live(binding.variable, value).entry
         if binding.variable is not None and not self._unit.is_library:
-            self._record_read(binding.name, binding.variable, entry)
+            self._record_read(binding.name, binding.variable, entry, node.lineno)
         is_variable = self._table.is_live(entry) and not (isinstance(value, type) and is_read)
         if is_variable and not self._annotation_depth:  # the worker's program may assign it at any time
             looked_up = ast.Subscript(ast.Name("_live_", ast.Load()), ast.Constant(entry), node.ctx)
@@ -223,14 +224,21 @@ class References(DecoratorUses):
         resolve(name, value)
         return name
 
-    def _record_read(self, name: str, variable: Global, entry: Entry) -> None:
+    def _record_read(self, name: str, variable: Global, entry: Entry, line: int) -> None:
         table = self._table
+        module = table.namespaces[self._unit.namespace]["module"]
+        table.reading_lines.setdefault(
+            f"{module}.{name.replace('__', '.')}", f"{os.path.basename(self._unit.file)}:{line}"
+        )
         table.read_variables[variable.key] = variable, entry
         if variable.module and not name.startswith("__") and not table.project.is_foreign(variable.namespace):
-            table.global_names.setdefault((table.namespaces[self._unit.namespace]["module"], name), variable)
+            table.global_names.setdefault((module, name), variable)
 
     def _check_reference(self, node: ast.expr, binding: Binding) -> None:
         value = binding.value
+        if binding.is_choice and binding.variable is not None and is_unbound_proxy(binding.variable.value):
+            advice = "use the object itself, as in `app.config[...]`, or move this into a task"
+            self._refuse(f"a run is outside the context that {binding.variable.name} needs: {advice}", node)
         if needs_event_loop(value):
             name = getattr(value, "__name__", binding.name)
             self._refuse(f"a workflow has no real event loop for asyncio.{name}: move this into a task", node)

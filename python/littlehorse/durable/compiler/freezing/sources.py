@@ -184,6 +184,10 @@ class Project:
         self.read_modules: dict[str, Module] = {}
         """The project's sources that it has returned, by the names of their modules."""
 
+    def copy(self) -> Project:
+        """Returns one for a search through modules that must not count among the `read_modules`."""
+        return Project(self._package, self._shared, self.goes_by_folders)
+
     def _has(self, module: str, file: str | None) -> bool:
         top = module.partition(".")[0]
         if module == self._package == "__main__":  # in a notebook, it has no file

@@ -9,8 +9,9 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
 from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable.compiler.freezing._variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.methods import Methods
-from littlehorse.durable.compiler.freezing.origins import Global, Origins, VariableKey
+from littlehorse.durable.compiler.freezing.settings.origins import Origins
 from littlehorse.durable.compiler.freezing.sources import Namespace, Project, globals_of
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.compiler.refusal import Location, Refusals
@@ -37,8 +38,10 @@ class Revisions:
     choices: frozenset[VariableKey] = frozenset()
     """The variables that stay live whatever they hold, by their `lasting_key`."""
     services: set[VariableKey] = field(default_factory=set)
-    """The settings of which only the code is frozen."""
+    """The settings of which only the code is frozen, by their `lasting_key`."""
     has_services: bool = False
+    """As in `FreezingChoices`."""
+    follows_holders: bool = False
     """As in `FreezingChoices`."""
     replaces_decorators: bool = True
     """As in `FreezingChoices`."""
@@ -63,6 +66,8 @@ class UnitTable(abc.ABC):
         """The tasks and child workflows."""
         self.computed_records: dict[int, Global] = {}
         """The variables of the records of which single fields are frozen, by the ids of their `__dict__`."""
+        self.service_code: dict[str, list[str]] = {}
+        """As `services` in `Provenance`."""
         self.replaced_packages: set[str] = set()
         """Those whose decorators `library/decorators` replaces in this workflow."""
         self.policies: list[Unit] = []
@@ -73,6 +78,8 @@ class UnitTable(abc.ABC):
         """The variables that the user's code names, with their entries. A module in a path has an empty entry."""
         self.global_names: dict[tuple[str, str], Global] = {}
         """The project's globals among them, by the reading module and the name that frozen code has for them."""
+        self.reading_lines: dict[str, str] = {}
+        """As in `OwnCode`."""
         self._known: dict[Hashable, Unit] = {}
         """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
         self._live_variables: dict[tuple[str, str], VariableKey] = {}

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from types import CellType, FunctionType
 
+from littlehorse.durable.compiler.freezing._variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.classes import ClassStatement
-from littlehorse.durable.compiler.freezing.origins import Global, Origin, Origins, VariableKey
+from littlehorse.durable.compiler.freezing.settings.origins import Origin, Origins
 from littlehorse.durable.compiler.freezing.sources import LIBRARY, Module, Namespace, Project, attribute
 from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.syntax.names import Function, names_in
@@ -73,6 +74,8 @@ class Cells(dict[str, object]):
     def __init__(self, label: str, *functions: FunctionType) -> None:
         self.label = label
         self.functions = functions
+        self.holder: Global | None = None
+        """The global whose statement has made its function, if that is known."""
         self.is_configured = False
         """Whether the statement that has made its function reads a setting."""
         self.cells: dict[str, CellType] = {

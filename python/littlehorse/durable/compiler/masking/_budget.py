@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
 from littlehorse.durable.compiler.masking.derivation import Interpreter
@@ -24,14 +24,16 @@ from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import ASK
+from littlehorse.values.classes import is_row_class
+from littlehorse.values.registry.hooks import orm
 
-_BUDGET = 8_000_000
-"""What each attempt may spend on any workflow. It takes about 0.2 s; a usual workflow needs a tenth of it."""
+_BUDGET = 5_000_000
+"""What each attempt may spend on any workflow. It takes about 0.15 s; a usual workflow needs a tenth of it."""
 
-_BUDGET_PER_NODE = 3_000
-"""What each node of the syntax trees adds. Code without helpers needs a third of it."""
+_BUDGET_PER_NODE = 2_000
+"""What each node of the syntax trees adds. Code without helpers needs half of it."""
 
-_DECLARED_FACTOR = 4
+_DECLARED_FACTOR = 6
 """How much more a workflow with masks of its own gets, because all its runs would notice a coarser answer."""
 
 
@@ -55,6 +57,9 @@ def declares_masks(workflow: FrozenWorkflow, places: Places) -> bool:
 
 def _has_masked_fields(workflow: FrozenWorkflow, places: Places) -> bool:
     definitions = (workflow.definition, *workflow.freezer.definitions.values())
+    classes = [cast(type, unit.value) for unit in workflow.freezer.units if issubclass(type(unit.value), type)]
+    if any(is_row_class(cls) and orm().encrypted_columns(cls) for cls in classes):
+        return True
     return any(definition.masked_fields for definition in definitions) or any(map(receives_secrets, places.all))
 
 

@@ -12,6 +12,7 @@ from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import find
 from littlehorse.definitions.spec_extensions import activation_header, needs_worker
 from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.check._live_data import edits_of_live_data
 from littlehorse.durable.deploying.check.findings import Findings, Problem
 from littlehorse.durable.deploying.check.names import ProgramNames
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers
@@ -58,7 +59,7 @@ class CodeCheck:
             return
         code_digest, _ = digests_in(activation_header(version.spec))
         own_code = self._own_codes.get(version.workflow)
-        own = own_code.form_with(code_digest).bundle if own_code else None
+        own = own_code.form_of(self.readable_bundle(version), code_digest).bundle if own_code else None
         try:
             yield from self._trust_problems(version, own)
             # Even the same code may meet other exception classes, because no digest covers those that only tasks name.
@@ -66,6 +67,8 @@ class CodeCheck:
             if bundle is not None:
                 yield from self._names.exception_problems(bundle, defaulted)
                 yield from self._names.live_problems(bundle)
+                if version.open_runs or version.failed_runs:
+                    yield from edits_of_live_data(bundle)
         except (grpc.RpcError, ValueError) as error:
             is_denied = isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED
             if is_denied and own is not None and code_digest == own.code_digest:

@@ -17,7 +17,7 @@ from typing import cast
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
 from littlehorse.durable.activation.live import is_settings_class, needed_settings, parameters_of, signature_of
 from littlehorse.durable.compiler.freezing.live import Reach
-from littlehorse.durable.compiler.freezing.origins import Origins
+from littlehorse.durable.compiler.freezing.settings.origins import Origins
 from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
@@ -44,7 +44,7 @@ def _exceptions_with_parts(classes: Iterable[type], package: str) -> list[type]:
     return sorted(reached_classes(exceptions, package).values(), key=class_name)
 
 
-def _words(data: object) -> set[str]:
+def words_in(data: object) -> set[str]:
     """Returns the names in frozen code or constants, apart from those that are only assigned."""
     texts: set[str] = set()
     pending = [data]
@@ -64,17 +64,17 @@ def _words(data: object) -> set[str]:
 
 def _words_of_bundle(bundle: Bundle) -> set[str]:
     """Does the same for a bundle of this process. Most of a typical bundle is `library/`, which is read only once."""
-    words = _words([{**bundle.code, "units": None}, bundle.data])
+    words = words_in([{**bundle.code, "units": None}, bundle.data])
     for number, unit in enumerate(bundle.code["units"]):
         lines = bundle.lines["units"].get(unit_entry(number))
         is_library = lines is not None and lines["file"] == LIBRARY_FILE
         if not is_library or "qualname" not in unit:
-            words |= _words(unit)
+            words |= words_in(unit)
             continue
         key = bundle.code["namespaces"][unit["namespace"]]["module"], unit["qualname"]
         if key not in _words_of_library:
-            _words_of_library[key] = _words(unit["tree"])
-        words |= _words_of_library[key] | _words({**unit, "tree": None})
+            _words_of_library[key] = words_in(unit["tree"])
+        words |= _words_of_library[key] | words_in({**unit, "tree": None})
     return words
 
 

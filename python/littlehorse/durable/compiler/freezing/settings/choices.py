@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_atom, is_table
-from littlehorse.durable.compiler.freezing.origins import VariableKey
-from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
+from littlehorse.durable.compiler.freezing._variables import VariableKey, is_table
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_atom
+from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origins
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
 from littlehorse.durable.compiler.syntax.names import is_lowered
@@ -35,7 +35,7 @@ class Choice(NamedTuple):
 
 def frozen_choices(table: UnitTable) -> Iterator[Choice]:
     """Yields the choices among the variables that the user's code reads. Call it before lowering."""
-    origins = VerifiedOrigins(table.project)
+    origins = Origins(table.project, VERIFIED)
     for variable, entry in table.read_variables.values():
         if table.is_live(entry) or table.project.is_foreign(variable.namespace):
             continue
@@ -54,6 +54,9 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
         # A call through a table is never a shortcut, so the comparison at the first activation suffices.
         if can_be_live or not is_table(variable.value):
             yield Choice(lasting_key(variable), variable.name, can_be_live)
+    for record in table.computed_records.values() if table.revisions.follows_holders else ():
+        if isinstance(record.namespace, Cells) and record.namespace.is_configured:
+            yield Choice(lasting_key(record), record.name, can_be_live=not holds_coroutines(record.value))
 
 
 def settings_in_definitions(workflow: AnyWorkflow, table: UnitTable, inlines_helpers: bool) -> Iterator[str]:

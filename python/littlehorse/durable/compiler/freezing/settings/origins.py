@@ -12,15 +12,22 @@ must themselves read only constants and pure modules.
 from __future__ import annotations
 
 import ast
-import builtins
 import enum
-import importlib.util
+from dataclasses import dataclass
 from types import ModuleType
-from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing.sources import Namespace, Path, Project, globals_of
+from littlehorse.durable.compiler.freezing._variables import (
+    Global,
+    VariableKey,
+    imported_globals,
+    is_record_class,
+    variable_at,
+)
+from littlehorse.durable.compiler.freezing.settings.replaced import exposes_globals, gives_other_value, selectors_of
+from littlehorse.durable.compiler.freezing.sources import Namespace, Project
 from littlehorse.durable.compiler.syntax.names import Function
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
+from littlehorse.durable.policies import RETRY_FACTORIES
 from littlehorse.values.schemas.settings import stores_settings
 
 PURE_MODULES = frozenset((
@@ -28,6 +35,13 @@ PURE_MODULES = frozenset((
     "fractions", "functools", "json", "math", "operator", "pydantic", "re", "string", "textwrap", "types", "typing",
     "typing_extensions", "uuid", "zoneinfo",
 ))  # fmt: skip
+FURTHER_PURE_MODULES = frozenset((
+    "base64", "binascii", "bisect", "calendar", "copy", "hashlib", "heapq", "http", "ipaddress", "itertools", "pytz",
+    "statistics", "struct", "unicodedata",
+))  # fmt: skip
+"""What these compute from constants follows from the source too. It stays stored as data, for its digest."""
+_OPTION_MODULES = frozenset((*RETRY_FACTORIES, "logging", "loguru", "opentelemetry"))
+"""These make the options of decorators. They only hold the functions and classes that they are given."""
 _VARYING = frozenset((
     "now", "today", "utcnow", "uuid1", "uuid4", "uuid6", "uuid7", "uuid8", "getnode", "getcontext", "astimezone",
     "open", "input", "eval", "exec", "globals", "hash", "id", "__import__",
@@ -38,12 +52,32 @@ _HOLDERS = ("MappingProxyType", "dict", "frozenset", "len", "partial", "set", "s
 
 _CONTAINERS = ("Counter", "OrderedDict", "defaultdict", "deque", "dict", "list", "set")
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
-_RECORD_MARKS = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__", "model_fields")
 
 _IMPORTS_MAX = 16
 """Number of the modules through which an imported variable is followed. They may import from each other."""
 
-VariableKey = tuple[int, str]
+
+@dataclass(frozen=True)
+class OriginRules:
+    """What counts as following from the source."""
+
+    pure_modules: frozenset[str] = PURE_MODULES | FURTHER_PURE_MODULES
+    verifies_values: bool = False
+    """Whether a constant must still have the value that its statement gives it, as `replaced.py` explains."""
+    trusts_mutable: bool = True
+    """Whether the members of a mutable constant are constant."""
+    knows_decorators: bool = False
+    """Whether the SDK's decorators, and the options of a library's decorators, are as constant as their arguments."""
+
+
+IN_CODE = OriginRules(PURE_MODULES)
+"""For what becomes part of a version's code, and thereby of its digest."""
+IN_DATA = OriginRules()
+"""For what may be stored beside that code."""
+VERIFIED = OriginRules(verifies_values=True)
+OF_DECORATORS = OriginRules(IN_DATA.pure_modules | _OPTION_MODULES, knows_decorators=True)
+_IMMUTABLE = OriginRules(verifies_values=True, trusts_mutable=False)
+"""For defaults and enum values, which no worker can compare with its own."""
 
 
 class Origin(enum.IntEnum):
@@ -52,48 +86,6 @@ class Origin(enum.IntEnum):
     LITERAL = 0
     COMPUTED = 1
     CHANGING = 2
-
-
-class Global(NamedTuple):
-    """A variable of a module or of a closure."""
-
-    namespace: Namespace
-    name: str
-
-    @property
-    def key(self) -> VariableKey:
-        """Identifies the variable."""
-        return id(self.namespace), self.name
-
-    @property
-    def value(self) -> object:
-        """Its value; None if it has none."""
-        return self.namespace.get(self.name)
-
-    @property
-    def module(self) -> str:
-        """The name of its module; empty in a closure."""
-        return str(self.namespace.get("__name__", ""))
-
-
-def variable_at(namespace: Namespace, path: Path) -> tuple[Global, Path]:
-    """Follows a path through modules, and returns the last variable with the rest of the path."""
-    name, rest = path[0], path[1:]
-    variable = Global(namespace if name in namespace else vars(builtins), name)
-    if type(variable.value) is ModuleType and rest and rest[0] in vars(variable.value):
-        return variable_at(vars(variable.value), rest)
-    return variable, rest
-
-
-def imported_globals(statement: ast.ImportFrom, namespace: Namespace) -> Namespace:
-    """Returns the globals of the module from which a statement imports."""
-    written = statement.module or ""
-    package = namespace.get("__package__")
-    try:
-        name = importlib.util.resolve_name("." * statement.level + written, str(package or ""))
-    except ImportError:
-        name = written
-    return globals_of(name)
 
 
 def is_empty_container(node: ast.AST | None) -> bool:
@@ -115,27 +107,16 @@ def contradicts(node: ast.expr, value: object) -> bool:
         return False
 
 
-def is_record_class(cls: object) -> bool:
-    """Returns whether the instances of a class are data by declaration. Settings are not."""
-    if not isinstance(cls, type) or not any(hasattr(cls, mark) for mark in _RECORD_MARKS):
-        return False
-    return not is_settings(cls)
-
-
-def is_settings(cls: type) -> bool:
-    """Returns whether the instances of a class read the environment by themselves."""
-    return any(base.__name__ == "BaseSettings" for base in cls.__mro__)
-
-
 class Origins:
     """The origins of the variables of a project."""
 
-    def __init__(self, project: Project, pure_modules: frozenset[str] = PURE_MODULES) -> None:
+    def __init__(self, project: Project, rules: OriginRules = IN_CODE) -> None:
         self._project = project
-        self._pure_modules = pure_modules
-        self._is_strict = not stores_settings.get()
+        self._rules = rules
+        self._is_strict = rules.verifies_values or not stores_settings.get()
         """False in the forms of earlier releases, which ignore a lambda's defaults and a rebound `def`."""
         self._visited: set[tuple[VariableKey, bool]] = set()
+        self._selected: dict[VariableKey, bool] = {}
 
     def statements(self, variable: Global) -> list[ast.stmt]:
         """Returns the statements of its module that bind a variable, or change its object."""
@@ -151,6 +132,13 @@ class Origins:
             return []
         changes = module.changes.items()
         return [function for path, functions in changes if path[0] == variable.name for function in functions]
+
+    def registrations(self, variable: Global) -> list[ast.stmt]:
+        """Returns the statements of its module that consist of a call of such a function."""
+        module = self._project.source(variable.namespace)
+        names = {(changer.name,) for changer in self.changers(variable) if not isinstance(changer, ast.Lambda)}
+        bare = [node for node in module.tree.body if isinstance(node, ast.Expr)] if module is not None else []
+        return [node for node in bare if isinstance(node.value, ast.Call) and path_of(node.value.func) in names]
 
     def defining(self, variable: Global, imports_left: int = _IMPORTS_MAX) -> Global:
         """Returns the variable from which one was imported, or that itself. It does not follow installed modules."""
@@ -186,6 +174,46 @@ class Origins:
                 is_literal = self._is_constant(source, False)
         return Origin.LITERAL if is_literal else Origin.COMPUTED
 
+    def is_constant(self, variable: Global, is_evaluated: bool = False) -> bool:
+        """Begins a search with `_is_constant`."""
+        self._visited = set()
+        return self._is_constant(variable, is_evaluated)
+
+    def is_unpacked_constant(self, variable: Global) -> bool:
+        """Returns whether a variable is as in `A, B = "a", "b"`. `of` calls it computed, on which digests depend."""
+        match self.statements(variable):
+            case [ast.Assign([ast.Tuple(targets)], ast.Tuple(values))] if len(targets) == len(values):
+                value = dict(zip(map(path_of, targets), values, strict=True)).get((variable.name,))
+                return value is not None and not _is_placeholder(value, variable) and self.is_constant(variable)
+        return False
+
+    def is_replaced(self, variable: Global) -> bool:
+        """Returns whether a variable would be a constant if the program had not changed it, or one of its operands."""
+        return Origins(self._project, IN_DATA).is_constant(variable) and not self.is_constant(variable)
+
+    def is_literal(self, node: ast.AST, namespace: Namespace) -> bool:
+        """Returns whether a statement or an expression of a module has the same result on every machine."""
+        self._visited = set()
+        return self._is_literal(node, namespace, False)
+
+    def is_selected(self, variable: Global) -> bool:
+        """Returns whether a statement on the way to the definition of a variable may select another object."""
+        if variable.key not in self._selected:
+            self._selected[variable.key] = False  # for a statement that reads the variable itself
+            visited = self._visited
+            self._selected[variable.key] = self._has_selector(variable)
+            self._visited = visited
+        return self._selected[variable.key]
+
+    def _has_selector(self, variable: Global) -> bool:
+        value = variable.value
+        is_library = type(value) is ModuleType and not self._project.has_module(value.__name__)
+        if is_library or self._project.is_foreign(self.defining(variable).namespace):
+            return False  # alternative imports of libraries stand for the same thing
+        selectors = selectors_of(variable, self.statements(variable))
+        is_fixed = all(self.is_literal(node, variable.namespace) for node in selectors)
+        return not is_fixed or self.is_selected(self.defining(variable, imports_left=1))
+
     def _is_constant(self, variable: Global, is_evaluated: bool) -> bool:
         """Returns whether a variable follows from the source.
 
@@ -196,8 +224,25 @@ class Origins:
         if (variable.key, is_evaluated) in self._visited:
             return True
         self._visited.add((variable.key, is_evaluated))
+        if not self._has_constant_source(variable, is_evaluated):
+            return False
+        return not self._rules.verifies_values or self._has_written_value(variable)
+
+    def _has_written_value(self, variable: Global) -> bool:
+        match self.statements(variable):
+            case [ast.Assign([ast.Name()], value) | ast.AnnAssign(value=ast.expr() as value)]:
+                return not (self._may_be_rebound(variable) or gives_other_value(value, variable))
+        return True
+
+    def _may_be_rebound(self, variable: Global) -> bool:
+        """Returns whether another machine may replace a value that a shortcut could contain."""
+        module = self._project.source(variable.namespace)
+        is_scalar = type(variable.value) in (bool, int, float, str)
+        return is_scalar and module is not None and exposes_globals(module.tree)
+
+    def _has_constant_source(self, variable: Global, is_evaluated: bool) -> bool:
         if self._project.is_foreign(variable.namespace):
-            is_pure = variable.module.partition(".")[0] in self._pure_modules and variable.name not in _VARYING
+            is_pure = variable.module.partition(".")[0] in self._rules.pure_modules and variable.name not in _VARYING
             return is_pure or (callable(variable.value) and not is_evaluated)
         is_code = type(variable.value) is ModuleType or self._is_definition(variable)
         if is_code and not is_evaluated:
@@ -211,6 +256,42 @@ class Origins:
 
     def _is_literal(self, node: ast.AST, namespace: Namespace, is_evaluated: bool) -> bool:
         """Returns the same for a statement or an expression."""
+        if not self._rules.trusts_mutable and self._reads_mutable(node, namespace):
+            return False
+        if self._rules.verifies_values and self._reads_selected(node, namespace):
+            return False
+        if self._rules.knows_decorators:
+            if isinstance(node, ast.Call) and self._package_of(node.func, namespace) in _OPTION_MODULES:
+                return all(self._is_literal(child, namespace, False) for child in children(node))
+            if self._is_of_sdk(node, namespace):
+                return True
+        return self._has_literal_parts(node, namespace, is_evaluated)
+
+    def _reads_mutable(self, node: ast.AST, namespace: Namespace) -> bool:
+        if not (isinstance(node, ast.Attribute | ast.Subscript) and (path := path_of(node.value))):
+            return False
+        owner, _ = variable_at(namespace, path)
+        is_own = not self._project.is_foreign(self.defining(owner).namespace)
+        is_fixed = isinstance(owner.value, ModuleType | enum.EnumType | enum.Enum | str | tuple)
+        return is_own and not is_fixed and owner.name in owner.namespace
+
+    def _reads_selected(self, node: ast.AST, namespace: Namespace) -> bool:
+        path = path_of(node) if isinstance(node, ast.Name | ast.Attribute) and isinstance(node.ctx, ast.Load) else ()
+        on_path = (variable_at(namespace, path[: length + 1])[0] for length in range(len(path)))
+        return any(variable.name in variable.namespace and self.is_selected(variable) for variable in on_path)
+
+    def _package_of(self, node: ast.AST, namespace: Namespace) -> str:
+        path = path_of(node)
+        return self.defining(variable_at(namespace, path)[0]).module.partition(".")[0] if path else ""
+
+    def _is_of_sdk(self, node: ast.AST, namespace: Namespace) -> bool:
+        """Returns whether a node is a name of the SDK, or `__name__`, by which loggers and tracers are made."""
+        if not (path := path_of(node)):
+            return False
+        variable, _ = variable_at(namespace, path)
+        return variable.name == "__name__" or self.defining(variable).module.startswith("littlehorse.")
+
+    def _has_literal_parts(self, node: ast.AST, namespace: Namespace, is_evaluated: bool) -> bool:
         parts = [(child, is_evaluated) for child in children(node)]
         match node:
             case ast.Name(ctx=ast.Load()) | ast.Attribute(ctx=ast.Load()) if path_of(node):
@@ -241,6 +322,17 @@ class Origins:
             case ast.Attribute() | ast.comprehension() | ast.For() | ast.Starred() | ast.FormattedValue():
                 parts = [(child, True) for child, _ in parts]
         return all(self._is_literal(part, namespace, is_part_used) for part, is_part_used in parts)
+
+
+def follows_from_source(expression: ast.expr, namespace: Namespace) -> bool:
+    """Returns whether a default or the value of a member is the same on every machine."""
+    names = [node for node in walk(expression) if isinstance(node, ast.Name)]
+    own = {name.id for name in names if not isinstance(name.ctx, ast.Load)}
+    variables = [variable_at(namespace, (name.id,))[0] for name in names if name.id not in own]
+    if any(variable.name not in variable.namespace for variable in variables):  # a local of the function around it
+        return False
+    package = str(namespace.get("__name__")).partition(".")[0]
+    return Origins(Project(package), _IMMUTABLE).is_literal(expression, namespace)
 
 
 def _is_placeholder(node: ast.expr, variable: Global) -> bool:

@@ -13,43 +13,42 @@ from types import ModuleType
 
 from littlehorse.definitions.spec_extensions import class_name, stable_module_name
 from littlehorse.durable.compiler.freezing.constants import is_annotation
-from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.freezing.origins import contradicts
-from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
+from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origins, contradicts
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.discovery import is_mock
-from littlehorse.durable.format.bundle import FrozenGlobal, Provenance
+from littlehorse.durable.format.bundle import COMPILER, FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.values.classes import declared_fields, is_installed, is_library_module
 
 
-def provenance_of(freezer: Freezer, in_wf_spec: Set[str]) -> Provenance:
+def provenance_of(table: UnitTable, main: Unit, in_wf_spec: Set[str]) -> Provenance:
     """Describes a frozen workflow. `in_wf_spec` has the globals of its function whose values shortcuts contain."""
-    main_module = stable_module_name(freezer.main.module)
+    main_module = stable_module_name(main.module)
     found: list[FrozenGlobal] = []
-    for (module, name), variable in freezer.global_names.items():
-        _, entry = freezer.read_variables[variable.key]
-        if not entry.startswith(UNIT_PREFIX) or freezer.unit(entry).kind in ("import", "live"):
+    for (module, name), variable in table.global_names.items():
+        _, entry = table.read_variables[variable.key]
+        if not entry.startswith(UNIT_PREFIX) or table.unit(entry).kind in ("import", "live"):
             continue
-        if "service" in freezer.unit(entry).stored:
+        if "service" in table.unit(entry).stored:
             continue
         is_fixed = module == main_module and name in in_wf_spec
-        for attribute, value in _parts(freezer.unit(entry), variable.value):
+        for attribute, value in _parts(table.unit(entry), variable.value):
             digest = digest_of(value)
             found.append(
                 FrozenGlobal(
                     module=module, name=name, attribute=attribute, entry=entry, digest=digest, is_fixed=is_fixed
                 )
             )
-    sources = {stable_module_name(name): module.digest for name, module in freezer.project.read_modules.items()}
-    return Provenance(sources=sources, globals=found)
+    sources = {stable_module_name(name): module.digest for name, module in table.project.read_modules.items()}
+    return Provenance(sources=sources, globals=found, compiler=COMPILER, services=table.service_code)
 
 
-def has_replaced_globals(freezer: Freezer) -> bool:
+def has_replaced_globals(table: UnitTable) -> bool:
     """Returns whether this process has changed a global that looks like a constant."""
-    return any(map(VerifiedOrigins(freezer.project).is_replaced, freezer.global_names.values()))
+    return any(map(Origins(table.project, VERIFIED).is_replaced, table.global_names.values()))
 
 
 def _parts(unit: Unit, value: object) -> Iterator[tuple[str, object]]:

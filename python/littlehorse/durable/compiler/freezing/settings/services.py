@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from types import MethodType, ModuleType
 
-from littlehorse.durable.compiler.freezing.choices import needs_machine
+from littlehorse.durable.compiler.freezing._variables import Global, VariableKey, is_table
 from littlehorse.durable.compiler.freezing.classes import functions_of, has_async_methods, is_async_function
-from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_annotation, is_table
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_annotation
 from littlehorse.durable.compiler.freezing.live import Reach
-from littlehorse.durable.compiler.freezing.origins import Global, Origin, VariableKey
-from littlehorse.durable.compiler.freezing.replaced import VerifiedOrigins
+from littlehorse.durable.compiler.freezing.settings.choices import needs_machine
+from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origin, Origins
 from littlehorse.durable.compiler.freezing.sources import LIBRARY
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
-from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
+from littlehorse.durable.compiler.syntax.names import NamedFunction
+from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.services import code_of, name_of_code, objects_in
@@ -21,7 +23,7 @@ from littlehorse.durable.services import code_of, name_of_code, objects_in
 
 def find_services(table: UnitTable) -> Iterator[VariableKey]:
     """Yields the services among the globals that are stored or live as a whole. Call it before lowering."""
-    origins = VerifiedOrigins(table.project)
+    origins = Origins(table.project, VERIFIED)
     own = [
         (unit, unit.variable) for unit in table.units if unit.variable and not unit.variable.module.startswith(LIBRARY)
     ]
@@ -31,6 +33,24 @@ def find_services(table: UnitTable) -> Iterator[VariableKey]:
         is_setting = variable.module and origins.of(variable) is Origin.COMPUTED
         if is_setting and variable.key not in table.revisions.changing_variables:
             yield variable.key
+        elif table.revisions.follows_holders and _is_held_service(variable, table):
+            yield lasting_key(variable)
+
+
+def _is_held_service(variable: Global, table: UnitTable) -> bool:
+    """Returns whether a variable is a setting in a closure, or a registry that only the worker's program fills."""
+    if isinstance(variable.namespace, Cells):
+        return variable.namespace.is_configured
+    module = table.project.source(variable.namespace)
+    changes = [path for path in module.changes if path[0] == variable.name] if module is not None else []
+    # Workers notice a later registration, but not the assignment of an attribute.
+    is_registry = type(variable.value) in (dict, list) or (bool(changes) and not any(path[-1] for path in changes))
+    if not is_registry or table.origins.of(variable) is Origin.LITERAL:
+        return False
+    frozen = {
+        node.name for tree in table.own_trees().values() for node in walk(tree) if isinstance(node, NamedFunction)
+    }
+    return not any(getattr(changer, "name", "") in frozen for changer in table.origins.changers(variable))
 
 
 def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
@@ -44,7 +64,9 @@ def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
     if unit.kind == "value" and needs_machine(unit, table):
         # A worker could not tell which frozen function a closure or a lambda stands for.
         return all(name_of_code(code_of(member)) for member in objects_in(value)) and not hasattr(value, "__wrapped__")
-    classes = Reach([variable], table.project, table.origins).classes.values()
+    classes = list(Reach([variable], table.project, table.origins).classes.values())
+    if table.revisions.follows_holders:  # the source does not show a class that is registered, or chosen by its path
+        classes += filter(table.project.has_class, {base for held in objects_in(value) for base in type(held).__mro__})
     methods = {method.__name__ for cls in classes for method in functions_of(cls) if is_async_function(method)}
     return not methods.isdisjoint(table.methods.awaited) or (type(value) is MethodType and bool(methods))
 

@@ -1,0 +1,21 @@
+"""Decides which objects are *settings*: they do not follow from the source, so a run takes them from its worker.
+
+| File | Finds | Example |
+|---|---|---|
+| `origins.py` | whether a global follows from the source: begin there | `KEY = os.environ["KEY"]` |
+| `replaced.py` | constants that the program has changed | `apply_environment(CONFIG)` |
+| `_closures.py` | closures that were made from settings | `create_workflow(config)` |
+| `choices.py` | the variables of those two kinds, and code that a setting selects | `Rules = A if IS_LIVE else B` |
+| `services.py` | settings that hold code in which a run waits | `bank = Bank(KEY)` |
+| `_stored.py` | the settings that a form still stores, so that `forms.py` can make them live | |
+| `provenance.py` | what workers need in order to notice a setting that all of these have missed | |
+
+After the compiler, settings are the subject of these modules in `durable/`:
+
+| Module | Job |
+|---|---|
+| `activation/live.py`, `services.py`, `policy_settings.py` | give a run the objects of its worker |
+| `activation/masks/_worker_objects.py` | keeps their contents out of its Variables |
+| `serving/comparison.py` | replaces the settings that a version stores, or declines it |
+| `deploying/check/_live_data.py` | refuses an edit of the settings that open runs read |
+"""

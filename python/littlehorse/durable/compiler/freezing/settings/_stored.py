@@ -1,0 +1,95 @@
+"""Finds the stored constants of a frozen workflow that are settings: they may come from the environment or a file."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator
+from types import FunctionType
+from typing import NamedTuple
+
+from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable.compiler.freezing._variables import Global, VariableKey, is_settings
+from littlehorse.durable.compiler.freezing.settings.origins import IN_DATA, OF_DECORATORS, Origin, Origins
+from littlehorse.durable.compiler.freezing.sources import Path
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Cells, Unit
+from littlehorse.durable.format.units import Entry
+from littlehorse.durable.policy_settings import Place, apply_with_settings, with_settings
+
+
+class Setting(NamedTuple):
+    """A variable whose value may differ between machines."""
+
+    key: VariableKey
+    name: str
+    is_constant: bool = False
+    """Whether only earlier releases have taken it for a setting."""
+
+
+def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
+    """Returns the settings whose values, or some of whose fields, the units store."""
+    origins = Origins(table.project, IN_DATA)
+    settings = {}
+    for unit in table.units:
+        if unit.data is not None and unit.variable is not None:
+            variable = origins.defining(_outermost(unit.variable, table))
+            is_computed_global = variable.module and origins.of(variable) is not Origin.LITERAL
+            if is_computed_global or is_settings(type(variable.value)):
+                settings[variable.key] = Setting(variable.key, variable.name, origins.is_unpacked_constant(variable))
+    return tuple(found for found in settings.values() if not (found.is_constant and table.revisions.follows_holders))
+
+
+def _outermost(variable: Global, table: UnitTable) -> Global:
+    """Returns the variable whose record has a field, or a variable itself."""
+    while id(variable.namespace) in table.computed_records:
+        variable = table.computed_records[id(variable.namespace)]
+    return variable
+
+
+def place_of_options(variable: Global, attributes: Path, table: UnitTable) -> Place | None:
+    """Returns where a worker has the options in a variable; None if they follow from the source, or in a closure."""
+    origins = Origins(table.project, OF_DECORATORS)
+    variable = origins.defining(variable)
+    if isinstance(variable.value, type):
+        is_literal = origins.is_constant(variable, is_evaluated=True)
+    else:
+        is_literal = origins.of(variable) is Origin.LITERAL
+    if is_literal or not variable.module:
+        return None
+    return stable_module_name(variable.module), variable.name, *attributes
+
+
+def place_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> Place | None:
+    """Returns the same for a wrapper of a function, which may be below other decorators."""
+    for variable in filter(None, (Global(function.__globals__, function.__name__), unit.variable)):
+        value = variable.value
+        attributes: Path = ()
+        while value is not None and value is not unit.value:
+            value = inspect.getattr_static(value, "__wrapped__", None)
+            attributes += ("__wrapped__",)
+        if value is not None:
+            return place_of_options(variable, attributes, table)
+    return None
+
+
+def varying_data(table: UnitTable) -> Iterator[Entry]:
+    """Yields the stored constants that a worker may have otherwise."""
+    origins = Origins(table.project, IN_DATA)
+    for unit in table.units:
+        if unit.data is None or (unit in table.policies and not _is_in_closure(unit, table)):
+            continue
+        if unit.variable is not None:
+            variable = origins.defining(_outermost(unit.variable, table))
+            closure = variable.namespace
+            if isinstance(closure, Cells) and closure.holder is not None and not closure.is_configured:
+                continue
+            if variable.module and (origins.of(variable) is Origin.LITERAL or origins.is_unpacked_constant(variable)):
+                continue
+        yield unit.entry
+
+
+def _is_in_closure(policy: Unit, table: UnitTable) -> bool:
+    """Returns whether a policy is that of an inner function. Any other is literal, or has a place in the worker."""
+    users = (unit.value for unit in table.units if policy.entry in unit.uses)
+    has_place = getattr(policy.value, "func", None) in (apply_with_settings, with_settings)
+    return not has_place and any("<locals>" in getattr(user, "__qualname__", "") for user in users)

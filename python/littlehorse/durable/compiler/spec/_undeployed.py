@@ -1,0 +1,70 @@
+"""Finds the awaits of methods that the version does not have, which would fail in the middle of a run (03/E-4506).
+
+    backend = import_string(PATH)()         service = orders
+    await backend.pay()                     await service.charge()      # a task method
+
+The source does not show the class of an object. So an await counts only if nothing in the version has that name.
+"""
+
+from __future__ import annotations
+
+import ast
+from collections import deque
+from collections.abc import Iterator
+from typing import cast
+
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.refusal import CompileError, Location
+from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
+from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.definitions import TaskMethod
+from littlehorse.durable.machine.operations import Definition
+from littlehorse.durable.services import attributes_in
+
+_IMPORTERS = ("__import__", "import_module", "import_string", "locate", "resolve_name")
+"""The functions of Python, Django and Werkzeug that find an object by its path."""
+
+_CHOSEN_BY_PATH = (
+    "{name}() is not deployed with the workflow, because its object is imported by a path during the run: choose from "
+    'a dict that names the classes, as in `BACKENDS = {{"card": Card}}`'
+)
+_BEHIND_ALIAS = "a run cannot reach the task {task} through another variable: write `await {task}(...)`"
+
+
+def undeployed_calls(table: UnitTable) -> Iterator[CompileError]:
+    """Yields an error for each such await. Call it before lowering."""
+    classes = [cast(type, unit.value) for unit in table.units if issubclass(type(unit.value), type)]
+    members = (item for cls in classes for base in cls.__mro__ for item in vars(base).items())
+    task_methods = {name: member.__qualname__ for name, member in members if type(member) is TaskMethod}
+    importers = {id(unit.value) for unit in table.units if unit.stored.get("path") in _IMPORTERS}
+    if not (task_methods or importers):
+        return
+    deployed = set(_deployed_names(table))
+    for unit, tree in table.own_trees().items():
+        for node in walk(tree):
+            match node:
+                case ast.Await(ast.Call(ast.Call() as finder)) if id(static_callee(finder)) in importers:
+                    yield CompileError(
+                        _CHOSEN_BY_PATH.format(name=ast.unparse(finder)), Location(unit.file, node.lineno)
+                    )
+                case ast.Await(ast.Call(ast.Attribute(attr=name) as method)) if not is_resolved(method):
+                    location = Location(unit.file, node.lineno)
+                    if name in task_methods and name not in deployed:
+                        yield CompileError(_BEHIND_ALIAS.format(task=task_methods[name]), location)
+                    elif importers and name not in deployed:
+                        yield CompileError(_CHOSEN_BY_PATH.format(name=name), location)
+
+
+def _deployed_names(table: UnitTable) -> Iterator[str]:
+    """Yields the names under which an object of a run may have something to await."""
+    for cls in (Definition, dict, list, deque):
+        yield from dir(cls)
+    for unit in table.units:
+        if unit.kind == "value":
+            yield from (name for names in attributes_in(unit.value).values() for name in names)
+        for node in walk(unit.tree) if unit.tree is not None else ():
+            match node:
+                case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.keyword(str(name)):
+                    yield name
+                case ast.Attribute(attr=name, ctx=ast.Store()) | ast.Name(name, ast.Store()):
+                    yield name

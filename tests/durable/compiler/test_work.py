@@ -1,0 +1,51 @@
+"""The compiler's work is in proportion to the source. Unlike a time, a count is stable on a busy machine."""
+
+import cProfile
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from littlehorse.durable.compiler import pipeline
+from tests.durable.compiler.long_programs import STAGES, long_program
+from tests.durable.compiler.projects import imported, write
+
+
+def calls_to_compile(source: str, folder: Path) -> int:
+    write(source, folder)
+    with imported(folder) as flows, cProfile.Profile() as profile:
+        flows.main.compile()
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_masked", [False, True])
+@pytest.mark.parametrize("kind", STAGES)
+def test_ten_times_the_source_costs_at_most_twenty_times_as_much(kind: str, is_masked: bool, tmp_path: Path) -> None:
+    """03/E-4500. The first compilation also fills the caches of `library/`."""
+    _, short, long = (calls_to_compile(long_program(kind, n, is_masked), tmp_path / str(n)) for n in (1, 2, 20))
+    assert short < long <= 20 * short
+
+
+@pytest.mark.parametrize(("result", "count"), [("1", 1), ("A + B", 2)])
+def test_earlier_forms_are_compiled_only_for_an_earlier_version(result: str, count: int, tmp_path: Path) -> None:
+    """03/E-2481."""
+    source = f"""
+        import tenacity
+        A, B = os.getenv("A"), os.getenv("B")
+        @task
+        async def send(key: str = os.environ["KEY"]) -> None: ...
+        @tenacity.retry
+        async def helper(): await send()
+        @workflow
+        async def main() -> Any:
+            await helper()
+            return {result}
+    """
+    write(source, tmp_path)
+    with imported(tmp_path) as flows, mock.patch.object(pipeline, "freeze", wraps=vars(pipeline)["freeze"]) as freeze:
+        code = flows.main.compile().code
+        code.form_of(code.bundle.with_provenance(code.provenance), "another digest")
+        assert freeze.call_count == count
+        oldest = code.forms[-1]
+        assert code.form_of(oldest.bundle, oldest.bundle.code_digest) is oldest is not code
