@@ -6,6 +6,7 @@
 | `record.py`, `arguments.py` | read what the run has done, and make its calls comparable |
 | `play.py` | executes code in memory, and gives it recorded outcomes in their order |
 | `matching.py` | finds the recorded call for each call that the code makes |
+| `items.py` | refuses a play that may confuse the items of a loop |
 | `values.py` | compares the values at which plays arrive |
 | `answer.py`, `report.py` | turn a play into the result for the server, and describe it for people |
 """

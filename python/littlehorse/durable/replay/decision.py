@@ -28,6 +28,7 @@ from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.memory.calls import is_masked, value_of
 from littlehorse.durable.migration.objects import CannotMove
 from littlehorse.durable.replay.arguments import canonical, defaults_of
+from littlehorse.durable.replay.items import require_certain_items
 from littlehorse.durable.replay.matching import PlayedCall
 from littlehorse.durable.replay.play import Moment, MustBackdate, Play, Script, can_adopt
 from littlehorse.durable.replay.record import WORK, Place, RecordedCall
@@ -82,6 +83,8 @@ def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateCh
         with contextlib.suppress(CannotMove):  # the first verdict stands, with the note below
             retrying = _choose_verdict(replace(common, collected=outdated), read_state)
             verdict = verdict if retrying.doubts else retrying
+    if verdict.doubts:  # otherwise the old code arrives at the same values, whichever calls have changed
+        require_certain_items(verdict.play)
     if kept := sorted(call.target for call in _outdated_failures(verdict.play)):
         verdict.notes.append(f"The caught error of {_listed(kept)} stays, although the new code has other arguments.")
     verdict.doubts += _doubts_about_defaults(common)

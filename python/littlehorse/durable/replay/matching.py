@@ -38,6 +38,8 @@ class PlayedCall:
     recorded: RecordedCall | None = None
     """Its match, or its counterpart if it `differs`."""
     differs: bool = False
+    is_in_loop: bool = False
+    """For a call without a match: whether its branch iterates over items."""
 
     def __post_init__(self) -> None:
         self.kind = KINDS[self.open.kind]

@@ -6,10 +6,11 @@ A *moment* is the workflow's reaction to one outcome. A play ends when the recor
 from __future__ import annotations
 
 import copy
+import gc
 import heapq
 import math
 from collections import Counter, defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass, field
 from inspect import Parameter
 from typing import Any, cast
@@ -29,7 +30,7 @@ from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.repairs import is_in_handler
 from littlehorse.durable.activation.run_state import RunState
-from littlehorse.durable.activation.steps import MAIN_BRANCH, OPERATIONS_MAX
+from littlehorse.durable.activation.steps import MAIN_BRANCH, OPERATIONS_MAX, frames_of
 from littlehorse.durable.format.nodes import HANDLE
 from littlehorse.durable.machine.futures import FINISHED, Task
 from littlehorse.durable.machine.operations import Definition
@@ -134,7 +135,7 @@ class Play(MemoryRun):
         self.overwritten: list[str] = []
         """The corrected variables that the repetition of their moments has changed again."""
         self.last_state = self.state
-        self._backdated = backdated
+        self.backdated = backdated
         self._all_changes = list(script.changes)
         self._withheld = script.withheld if script.original else set()
         self._raised: dict[int, tuple[int, BaseException]] = {}
@@ -340,11 +341,11 @@ class Play(MemoryRun):
         """Applies the next correction. One for a retry applies to the latest moment of the workflow function."""
         index, arrival = self._corrections.popleft()
         (variable,) = self.script.record.corrections[index].inputs
-        if index in self._backdated or variable.name not in self.program.plan.variables:
+        if index in self.backdated or variable.name not in self.program.plan.variables:
             return
         for moment in reversed(self.moments) if self._is_for_retry(index, arrival) else ():
             if moment.assignments is not None and moment.place != _NOWHERE:
-                self._backdated[index] = moment
+                self.backdated[index] = moment
                 raise MustBackdate
             if variable.name in moment.written:
                 break
@@ -381,7 +382,7 @@ class Play(MemoryRun):
         fields["scheduled"] = request.scheduled if request.HasField("scheduled") else None
         fields["paused_branches"] = () if resumes else self.last_state.notes.get("paused", ())
         corrected = {}
-        for index, earlier in self._backdated.items():
+        for index, earlier in self.backdated.items():
             (variable,) = self.script.record.corrections[index].inputs
             if earlier.place == place and variable.name in self.program.plan.variables:
                 self.written.append(_as_correction(variable))
@@ -471,10 +472,7 @@ class Play(MemoryRun):
         self._begun.clear()
         moment.calls += calls
         original = self._originals.get(moment.place) if self.is_new else None
-        matchable = [call for call in calls if call.kind != RecordedStep.EVENT]
-        self.matcher.match(matchable, original.calls if original else (), self.script.request.migration.nodes)
-        if self.script.is_lenient and not self.is_new:
-            self.matcher.match_by_target(matchable)
+        self.find_recorded([call for call in calls if call.kind != RecordedStep.EVENT], original)
         is_settled = self.is_new and moment.place in self.script.settled
         # The old code has begun and cancelled these within one activation, so that the server has never seen them.
         unrecorded = {(call.target, call.digest) for call in original.calls if not call.recorded} if original else ()
@@ -485,6 +483,16 @@ class Play(MemoryRun):
                 self._omissible.append(call)
             else:
                 self._expect(call)
+
+    def find_recorded(self, calls: list[PlayedCall], original: Moment | None) -> None:
+        """Sets what is `recorded` for the calls of a moment. `original` is the same moment of the old code."""
+        self.matcher.match(calls, original.calls if original else (), self.script.request.migration.nodes)
+        if self.script.is_lenient and not self.is_new:
+            self.matcher.match_by_target(calls)
+        tasks = self.last_state.loop.tasks
+        for call in calls:
+            if (call.differs or call.recorded is None) and call.open.step.branch in tasks:
+                call.is_in_loop = is_iterating(tasks[call.open.step.branch])
 
     def _described(self, call: OpenCall) -> PlayedCall:
         loop = self.last_state.loop
@@ -525,6 +533,12 @@ class Play(MemoryRun):
             return call.open.is_stopping
         # The outcome of an adopted step arrives after the rescue, which decides on its order and on its retry.
         return call.open.is_stopping or not can_adopt(call, recorded)
+
+
+def is_iterating(task: Task) -> bool:
+    """Returns whether a branch waits inside a loop over items."""
+    cells = [cell for frame in frames_of(task) for cell in frame.cells().values()]
+    return any(isinstance(value, (Iterator, AsyncIterator)) for value in gc.get_referents(*cells))
 
 
 def can_adopt(call: PlayedCall, recorded: RecordedCall) -> bool:
