@@ -547,7 +547,7 @@ def test_a_rerun_executes_only_its_step_and_later_ones(
     """03/E-1153"""
     lines = enumerate(inspect.getsource(programs).splitlines(), 1)
     step = next((str(at) for at, line in lines if "(" in name and name in line), name)
-    again = finished.rerun(step, variables=variables)
+    again = finished.rerun(step, variables=variables, force=step != "do")  # "end" is a cleanup (03/E-1743)
     if step != "do" and "upper" not in name:  # the event had not arrived by then
         again.send_event("go", "went")
     assert " ".join(map(str, again.result(timeout=SECONDS))) == result

@@ -72,7 +72,7 @@ def test_an_invoice_is_paid_only_after_three_approvals(world: World, objector: s
     run = world.run(approvals.invoice, "7")
     is_approved = objector is None and len(world.arrived) == 3
     assert calls_of(world, approvals.pay) == is_approved or (is_approved and run.is_cancelled)
-    assert objector or not world.done(approvals.send_back)
+    assert not (is_approved and world.done(approvals.send_back))
 
 
 @explore(faults=2)

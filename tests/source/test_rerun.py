@@ -19,13 +19,15 @@ def reserved(run: Run[str]) -> list[str]:
 @pytest.mark.parametrize("form", ["{}", "shop.py:{}", "tests/source/shop.py:{}", "reserve:{}"])
 def test_a_line_runs_again_with_its_arguments(runs: Runs, form: str) -> None:
     """Its latest round. The argument is computed again, although that takes a built-in step."""
-    again = runs.completed.rerun(form.format(line_of("item.upper")), variables={"item": "pot"})
+    again = runs.completed.rerun(
+        form.format(line_of("item.upper")), variables={"item": "pot"}, force=True
+    )  # despite `release`
     assert reserved(wait_for_approval(again)) == ["CUP", "POT"]
 
 
 def test_a_line_with_branches_starts_them_again(runs: Runs) -> None:
     """With the corrected variable, which the helper gets as its argument."""
-    again = runs.failed.rerun(line_of("asyncio.gather"), variables={"share": 7})
+    again = runs.failed.rerun(line_of("asyncio.gather"), variables={"share": 7}, force=True)
     wait_for_approval(again).send_event("approved")
     assert again.result(timeout=DEADLINE_SECONDS) == "receipt 14, gift reserved"
 

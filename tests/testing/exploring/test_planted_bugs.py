@@ -2,13 +2,14 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from uuid import uuid4
 
 import pytest
 
-from littlehorse.durable import ask, on, receive, shielded, task, until, workflow
+from littlehorse.durable import UserTaskCancelled, ask, on, receive, shielded, task, until, workflow
 from littlehorse.exceptions import LHTaskException
 from littlehorse.testing import World, explore
 
@@ -49,6 +50,7 @@ def remaining(world: World) -> set[str]:
 
 
 def require_all_or_nothing(world: World, saga: object, is_fixed: bool) -> None:
+    world.rely_on(do_in_thread)  # `effect_after_timeout` has its own bug
     run = world.run(saga, is_fixed)
     assert remaining(world) == ({"a", "b"} if run.status() == "COMPLETED" else set())
 
@@ -238,6 +240,47 @@ def crash_in_a_handler(world: World, is_fixed: bool) -> None:
     world.may_raise(pay, Declined())
     world.run(reports_a_refusal, is_fixed)
     assert not (world.done(pay) and world.done(do))
+
+
+@found_by("has its effect after its timeout")
+def effect_after_timeout(world: World, is_fixed: bool) -> None:
+    """09/E-4420, like the next two. The correction has the provider remember what was undone."""
+    booked: dict[str, bool] = {}
+
+    def book(what: str) -> None:
+        booked[what] = booked.get(what, True) if is_fixed else True
+
+    world.replace(do_in_thread, book)
+    world.replace(undo, lambda what: booked.update({what: False}))
+    assert world.run(abandons_a_thread, True).status() == "COMPLETED" or not booked["a"]
+
+
+@workflow
+async def reserves_for_a_review(is_fixed: bool) -> None:
+    await do("a")
+    with contextlib.suppress(UserTaskCancelled if is_fixed else ()):
+        await ask(Approval, user="ada")
+    await undo("a")
+
+
+@found_by("the form .* is cancelled by an operator")
+def cancelled_form(world: World, is_fixed: bool) -> None:
+    run = world.run(reserves_for_a_review, is_fixed)
+    assert run.is_cancelled or run.status() == "RUNNING" or not remaining(world)
+
+
+@workflow
+async def bills_the_wait(is_fixed: bool) -> float:
+    began = time.time()
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(receive("paid"), 60)
+    return min(time.time() - began, 60) if is_fixed else time.time() - began
+
+
+@found_by("has no workers for 0:02:00")
+def absent_workers(world: World, is_fixed: bool) -> None:
+    run = world.run(bills_the_wait, is_fixed)
+    assert run.is_cancelled or run.result() <= 60
 
 
 @pytest.mark.parametrize(("check", "fault"), BUGS, ids=[fault for _, fault in BUGS])

@@ -41,6 +41,7 @@ ERRORS = {
     Fate.FINISHES: None,
     Fate.FAILS: ConnectionError(),
     Fate.TIMES_OUT: TimeoutError(),
+    Fate.OVERRUNS: TimeoutError(),
     Fate.REPEATS: TimeoutError(),
     Fate.RAISES: tasks.Declined(),
     Fate.STOPS_BEFORE: InterruptedError(),
@@ -70,7 +71,7 @@ class RandomStory(StoryDirector):
         self._faults_left = 3
 
     def choose(self, moves: list[Move], faults: Callable[[], Iterator[Move]], situation: object) -> Move:
-        further = list(faults())
+        further = [move for move in faults() if move.fate is not Fate.UNSERVED]  # see tests/durable/deadlines
         if further and self._faults_left and self._draw.random() < 0.4:
             self._faults_left -= 1
             return self._draw.choice(further)
@@ -82,6 +83,7 @@ class RandomStory(StoryDirector):
 
     def moment(self) -> Moment:
         attempts = (item for item in self.engine.agenda.items if isinstance(item, Attempt))
+        attempts = (attempt for attempt in attempts if attempt not in self.overrunning)
         statuses = {run.version.workflow.name: run.status for run in self.engine.runs.values()}
         return Moment({label_of(item) for item in attempts if item.retry_ms <= self.engine.now_ms}, statuses)
 
@@ -175,6 +177,9 @@ class Performance:
             self._report(self._attempts()[label_of(subject)], fate)
         elif fate is Fate.CANCELLED:
             run.cancel()
+        elif fate is Fate.DISMISSED:
+            [form] = [form for form in run.user_tasks() if form.is_open]
+            form.cancel()
         elif fate is Fate.RESCUED:
             run.rescue()
         elif fate is Fate.ARRIVES and subject.event.is_answer:

@@ -226,6 +226,7 @@ class _Activation:
                 self._report_deadlock(main)
         if delivery.repairs is not None and not self._is_over:
             result.postponed.extend(delivery.repairs.still_postponed())
+            result.has_caught_children = bool(self._entered) and delivery.repairs.release_failed_children()
         self._state.write()
 
     def complete_result(self) -> None:
@@ -391,7 +392,10 @@ class _Activation:
         else:
             self._variables.add_changed(result, is_last=True)
         result.assignments.update(scope.assignments)
-        self._delivery.needed_repairs().describe_failure(result.failure, error)
+        repairs = self._delivery.needed_repairs()
+        if not isinstance(error, Fault):
+            result.steps.extend(repairs.lasting_cancellations(has_failed_operation=bool(operations)))
+        repairs.describe_failure(result.failure, error)
 
 
 _STAGES: tuple[Callable[[_Activation], None], ...] = (

@@ -296,6 +296,8 @@ class Delivery:
             self._postponed.append((operation, outcome))
         else:
             self._update_arguments(operation, outcome)
+            if operation.kind == kinds.CHILD:
+                self._state.notes["has_failed_child"] = True
             form = form_name(operation.target) if operation.kind == kinds.ASK else None
             operation.set_exception(failures.exception_of(outcome, form, self._program))
 

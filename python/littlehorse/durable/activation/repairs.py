@@ -27,7 +27,12 @@ from pathlib import PurePath
 from types import MethodType, NoneType
 from typing import Any
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailure, ActivationRequest, OperationOutcome
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationFailure,
+    ActivationRequest,
+    BranchStep,
+    OperationOutcome,
+)
 from littlehorse.durable.activation.failed_handlers import may_hold
 from littlehorse.durable.activation.failures import related
 from littlehorse.durable.activation.run_state import RunState
@@ -43,7 +48,7 @@ from littlehorse.durable.machine.tracking import mark_changed, touch
 
 _FAILED = OperationOutcome.FAILED
 
-REPAIR_NOTES = frozenset(("postponed", "renewed"))
+REPAIR_NOTES = frozenset(("postponed", "renewed", "has_failed_child"))
 """The notes of a run for which its next activation needs `Repairs`."""
 
 _CLOCK_STEP = 0.001
@@ -361,6 +366,22 @@ class Repairs:
         if is_renewed:
             _request(timer)
         return is_renewed
+
+    def lasting_cancellations(self, has_failed_operation: bool) -> Iterator[BranchStep]:
+        """Yields the cancellations that take effect although their activation fails the run (03/E-4403).
+
+        A rescue undoes the reaction to a failed operation, so the other work should go on. It can also begin a
+        cancelled task again, but cannot continue a child that has cleaned up, so only a timeout cancels children.
+        """
+        for operation in scope.cancelled:
+            if self.has_timed_out or (operation.kind != CHILD and not has_failed_operation):
+                yield BranchStep(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
+
+    def release_failed_children(self) -> bool:
+        """Returns True once, when the errors of child runs can no longer be on their way to end the run (03/E-4405)."""
+        if "has_failed_child" not in self._notes or any(isinstance(unread, Task) for unread in self._loop.neglected):
+            return False
+        return not any(map(is_in_handler, self._loop.tasks.values())) and self._notes.pop("has_failed_child")
 
     def describe_failure(self, failure: ActivationFailure, error: BaseException) -> None:
         """Adds what the server must know to rescue a run that fails with an error."""

@@ -47,6 +47,9 @@ WAITS_MAX = 30_000
 _ARGUMENTS_BYTES_MAX = 16 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
 
+_RELINKED_MAX = 64
+"""Number of open operations up to which a new timeout is also linked with child runs that have begun earlier."""
+
 _NEW_THREADS_MAX = 20
 """Number of branches of one activation that get a thread only to show their exceptions."""
 
@@ -91,8 +94,10 @@ def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterato
     seen = set()
     while pending:
         future, before = pending.pop()
-        yield from (number for number in timers.get(future, ()) if number < before)
-        for callback in () if future in seen else future.callbacks:
+        shields = shields_of(future) if isinstance(future, Task) else []
+        after = shields[-1].count if shields else 0
+        yield from (number for number in timers.get(future, ()) if after < number < before)
+        for callback in () if shields or future in seen else future.callbacks:
             above: Any = getattr(callback, "__self__", callback)
             # An asyncio task, a `gather` and a TaskGroup pass a cancellation on, unlike `wait` and `shield`.
             if isinstance(above, Task) or (isinstance(above, Future) and hasattr(above, "children")):
@@ -101,6 +106,19 @@ def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterato
                 # A timeout that is younger than the task is inside the block of its group.
                 pending.append((above._parent, math.inf if above._is_exiting else future.branch))
         seen.add(future)
+
+
+def _is_cleaning_up(task: Task, program: Program) -> bool:
+    """Returns whether the user's code of a task waits in an `except` or `finally` block, or in the exit of a `with`."""
+    handlers = 0
+    is_called_by_user = False
+    for frame in frames_of(task):
+        # A TaskGroup waits for its ordinary work in its exit.
+        if is_called_by_user and frame.step.__code__.co_qualname == "TaskGroup.__aexit__":
+            handlers -= 1
+        if is_called_by_user := bool(frame.blocks) and program.is_in_own_code(frame):
+            handlers += sum(kind == "interrupted" for kind, _ in frame.blocks)
+    return handlers > 0
 
 
 class Steps:
@@ -215,22 +233,38 @@ class Steps:
         mark_changed(loop.queued)[:] = queued
 
     def _linked(self, operation: Operation) -> list[int]:
-        """Returns the timers that cancel a user task, or the user tasks that a timer cancels (03/E-1226)."""
+        """Returns the timers that cancel a user task or a child run, or the reverse for a timer (03/E-1226)."""
         if self._links is None:
             self._links, timers = defaultdict(list), defaultdict(list)
             for each in self._loop.operations.values():
                 if each.kind == DEADLINE:
                     timers[_timed_task(each)].append(each.number)
-            for ask in (it for it in self._loop.operations.values() if it.kind == ASK):
-                for timer in _timers_above(ask, timers):
+            for limited in filter(self._needs_links, self._loop.operations.values()) if timers else ():
+                for timer in _timers_above(limited, timers):
                     # The step that begins later has the link, because the server keeps the earlier one unchanged.
-                    self._links[max(ask.number, timer)].append(min(ask.number, timer))
+                    self._links[max(limited.number, timer)].append(min(limited.number, timer))
         return self._links[operation.number]
+
+    def _needs_links(self, operation: Operation) -> bool:
+        if operation.kind == CHILD:
+            return operation.branch in scope.moved or len(self._loop.operations) <= _RELINKED_MAX
+        return operation.kind == ASK
+
+    @functools.cached_property
+    def _first_cleaning_branch(self) -> float:
+        """The oldest branch that is known to clean up. Its cleanup may have started any younger branch."""
+        tasks = (task for task in (self._loop.main, *scope.moved.values()) if isinstance(task, Task))
+        return min((task.branch for task in tasks if _is_cleaning_up(task, self._program)), default=math.inf)
 
     @functools.cached_property
     def _has_shields(self) -> bool:
         """Whether any branch is inside `shielded()`, and so may wait for a child run that another branch starts."""
         return self._program.mentions(Shield.__module__) and any(map(shields_of, self._loop.tasks.values()))
+
+    def _is_cleanup(self, task: Task) -> bool:
+        if task.branch == MAIN_BRANCH:
+            return _is_cleaning_up(task, self._program)
+        return task.branch >= self._first_cleaning_branch
 
     def _enter(self, operation: Operation) -> None:
         task = self._loop.tasks.get(operation.branch)
@@ -241,8 +275,11 @@ class Steps:
         step.arguments = operation.arguments or b""
         if path := call_path(task, self._program):
             step.call_path.extend(path)
-        if operation.kind in (ASK, DEADLINE):
+        if operation.kind in (ASK, CHILD, DEADLINE):
             step.linked_operations.extend(self._linked(operation))
+        if task is not None and self._is_cleanup(task):
+            step.is_cleanup = True
+        # Only servers before machine version 20 read `is_shielded`.
         if operation.kind == CHILD:
             step.is_shielded = self._has_shields
         elif operation.branch == MAIN_BRANCH and task is not None and task.callbacks:

@@ -74,6 +74,8 @@ class Notes(TypedDict, total=False):
     """The run in which they have failed. A rerun has another id."""
     paused: list[int]
     """The branches of failed handlers that wait for a rescue (03/E-3020)."""
+    has_failed_child: bool
+    """The workflow has got the failure of a child run, and has not gone on yet (03/E-4405)."""
     renewed: list[int]
     """The sleeps that a rescue has started again."""
     expired: int

@@ -231,13 +231,14 @@ class Operation(Future):
         """
         if self.done():
             return False
-        is_left = self.kind == TASK and scope.is_deadline and not self.target.is_interruptible
-        is_left = is_left and self.number not in scope.postponed
-        if self.kind not in (TASK, CHILD) or self.arguments is not None or is_left:
+        if self.kind not in (TASK, CHILD, ASK) or self.arguments is not None:
             return super().cancel(msg)
         if not self.is_stopping:
             scope.cancelled.append(self)
             self.value = msg
+        is_threaded = self.kind == TASK and not self.target.is_interruptible
+        if self.kind == ASK or (is_threaded and scope.is_deadline and self.number not in scope.postponed):
+            return super().cancel(msg)
         touch(self).is_stopping = True
         self.is_late |= scope.is_deadline
         return True

@@ -133,7 +133,7 @@ class MemoryRun:
         else:
             self.last_step = steps[-1]
         for step in steps:
-            self._take(step)
+            self.take(step)
         return result
 
     def next_outcomes(self) -> list[OperationOutcome]:
@@ -172,7 +172,8 @@ class MemoryRun:
         self.held = [number for number in self.held if number in numbers]
         return [outcome for outcome in outcomes if outcome.operation not in numbers]
 
-    def _take(self, step: BranchStep) -> None:
+    def take(self, step: BranchStep) -> None:
+        """Executes a step of an activation."""
         if step.action == BranchStep.CANCEL:
             call = self.open.get(step.operation)
             if call is not None and not call.is_stopping:

@@ -113,6 +113,8 @@ class Task:
     """When the pause before a retry ends, if the server says so."""
     deadline_ms: int = 0
     """The deadline for its retries, if it has failed without using all of them."""
+    is_held: bool = False
+    """Whether its next attempt waits until a worker has executed its workflow, or that of a related run."""
 
 
 @dataclass(frozen=True, slots=True)

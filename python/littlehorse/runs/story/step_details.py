@@ -49,7 +49,7 @@ from littlehorse.runs.story.model import (
     Worker,
 )
 from littlehorse.runs.story.run_data import RunData
-from littlehorse.runs.story.stops import Stops
+from littlehorse.runs.story.stops import Stops, is_held
 from littlehorse.text.colour_codes import without_colour_codes
 from littlehorse.values.passing.saved_rows import without_placeholder
 
@@ -92,6 +92,7 @@ class StepDetails:
                 _task(task, data.workers),
                 turn=turn_of(data, task.id.task_guid),
                 is_withdrawn=self.stops.is_withdrawn(task),
+                is_held=is_held(task),
                 checkpoints=data.checkpoints.get(task.id.task_guid, ()),
             )
             for task in data.tasks

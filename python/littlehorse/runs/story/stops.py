@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from littlehorse.connection.admin.retry_extensions_pb2 import NextAttempt
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTING, RUNNING, TASK_PENDING, TaskRun, ThreadRun, WfRun
 from littlehorse.runs.story.outcome import cancellation_of as cancellation_of
+
+
+def is_held(task: TaskRun) -> bool:
+    """Returns whether the next attempt of a task waits for a workflow that may cancel it (03/E-4400)."""
+    return task.status == TASK_PENDING and NextAttempt.FromString(task.SerializeToString()).is_held
 
 
 class Stops:
@@ -19,7 +25,7 @@ class Stops:
 
     def is_withdrawn(self, task: TaskRun) -> bool:
         """Returns whether the next attempt of a task is not handed out (04/TW-15a). Other PENDING ones are retries."""
-        if task.status != TASK_PENDING:
+        if task.status != TASK_PENDING or is_held(task):
             return False
         if self._is_cancelled or len(task.attempts) == 1:
             return True

@@ -30,7 +30,7 @@ from littlehorse.text.run_ids import run_name
 
 Kind = Literal[
     "no worker", "queue", "worker", "retry", "event", "person", "sleep", "run", "threads", "condition", "task to end",
-    "resume", "failure", "turn", "withdrawn",
+    "resume", "failure", "turn", "withdrawn", "held",
 ]  # fmt: skip
 _ACTIVE = ("STARTING", "RUNNING", "HALTING")
 
@@ -168,6 +168,8 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     last = task.attempts[-1] if task.attempts else None
     if task.status == "TASK_RUNNING" and last is not None:
         return "worker", name, f"{name} has been running since", last.started
+    if task.is_held:
+        return "held", name, f"{name} waits for the workflow's worker, which may have to cancel it", None
     if task.status == "TASK_PENDING" and last is not None:
         times = "once" if last.number == 1 else f"{last.number} times"
         when = "after a pause" if task.next_attempt is None else "at"

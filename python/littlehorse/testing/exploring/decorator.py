@@ -50,7 +50,7 @@ def explore(
     Args:
         test: A function with the parameter `world`.
         faults: The most things that go wrong in one story.
-        cancel: Whether one of them can be the cancellation of a run.
+        cancel: Whether one of them can be the cancellation of a run or a form.
         story: Runs only this story, whose name a failure has printed.
         limit: The number of stories beyond which the test fails instead of continuing.
     """

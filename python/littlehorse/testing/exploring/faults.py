@@ -15,6 +15,8 @@ from datetime import timedelta
 from functools import partial
 from typing import NoReturn, Protocol, cast
 
+from littlehorse.durable.format.nodes import ASK, DEADLINE
+from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.model import ReportTaskRun, VariableValue
 from littlehorse.testing.exploring.loops import FAULTY_ROUNDS_MAX, ROUNDS_MAX, Rounds
 from littlehorse.testing.exploring.story import Fate, Line, Move
@@ -36,6 +38,10 @@ _OUTAGE = replace(
     fields=fields_of(ConnectionError(_OUTAGE_TEXT), {}),
 )
 _TIMEOUT = Failure.of_server("TIMEOUT", "Task timed out", TimeoutError)
+_DISMISSAL = Failure.of_server("user-task-cancelled", "The user task was cancelled.", None)
+
+_ABSENCE_AFTER_TIMER = timedelta(minutes=1)
+"""How long absent workers stay away after the timer that they miss."""
 
 
 class Chooser(Protocol):
@@ -56,13 +62,15 @@ class StoryDirector(Director):
         self._cancels = cancels
         self._history = 0
         """A hash of the attempts and arrivals so far, in their order, and of the calls of the test."""
-        self._injected = {"TimeoutError"}
+        self._injected = {"TimeoutError", "UserTaskCancelled"}
         self._rescued: set[tuple[object, ...]] = set()
         """The failures that were rescued since the latest fault. Another rescue would not help."""
         self._newest_seen = -1
         """The number of the newest item at earlier turns. A task can come early only at its first turn."""
         self._stop_fate: Fate | None = None
         self._outlasting: set[Attempt] = set()
+        self.overrunning: set[Attempt] = set()
+        """The attempts that have timed out before their effects."""
         self._rested_at: object = None
 
     def play(self, until_ms: int = NEVER_MS - 1, is_done: Callable[[], bool] = bool) -> None:
@@ -102,14 +110,14 @@ class StoryDirector(Director):
         return True
 
     def _take_turn_at_rest(self) -> bool:
-        """Offers a cancellation once in each state in which all runs wait."""
+        """Offers the faults of operators and workers once in each state in which all runs wait."""
         state = len(self.lines), [run.history for run in self.started]
-        if state == self._rested_at or not any(self._cancellations()):
+        if state == self._rested_at or not any(self._faults_at_rest()):
             return False
         if self.rounds.have_reached(FAULTY_ROUNDS_MAX, self.engine.agenda.items[:1]):
             return False
         self._rested_at = state
-        move = self._chooser.choose([Move(Fate.WAITS, self.started[0], False)], self._cancellations, self._situation)
+        move = self._chooser.choose([Move(Fate.WAITS, self.started[0], False)], self._faults_at_rest, self._situation)
         if move.is_fault:
             self._make(move)
         return move.is_fault
@@ -121,6 +129,8 @@ class StoryDirector(Director):
             return [Move(Fate.ARRIVES, item, False)]
         if not item.is_cancelled:
             return [Move(Fate.SUCCEEDS, item, False)]
+        if item in self.overrunning:
+            return [Move(Fate.LANDS, item, False)]
         if item in self._outlasting:
             return [Move(Fate.FINISHES, item, False)]
         fates = [Fate.STOPS_BEFORE, Fate.FINISHES]
@@ -145,9 +155,20 @@ class StoryDirector(Director):
             yield from self._failures(item)
         elif not (item.is_left or is_coroutine_function(item.task.function)):
             yield Move(Fate.STOPS_AFTER, item)  # it fails or times out
-        if item.rank is Rank.FIRST:
-            return
-        yield from self._cancellations()
+        if item.rank is not Rank.FIRST:
+            yield from self._cancellations()
+            yield from self._other_orders(item, others, is_cancelled)
+        # The name of a story has the numbers of its moves, so new kinds of faults come last.
+        if isinstance(item, Arrival):
+            yield from self._dismissals()
+        elif not is_cancelled and _may_overrun(item) and item.task.name not in self.assumptions.reliable:
+            yield Move(Fate.OVERRUNS, item)
+        if not is_cancelled:
+            yield from self._absences()
+
+    def _other_orders(
+        self, item: Attempt | Arrival, others: list[Attempt | Arrival], is_cancelled: bool
+    ) -> Iterator[Move]:
         if others and item.rank is not Rank.LAST:
             yield Move(Fate.LAST, item)
         for other in others:
@@ -160,7 +181,8 @@ class StoryDirector(Director):
 
     def _failures(self, attempt: Attempt) -> Iterator[Move]:
         for error in self.assumptions.errors.get(attempt.task.name, ()):
-            if all(effect.key != attempt.key for effect in self.effects):  # a bank does not decline what it has paid
+            paid = [effect.key for effect in self.effects] + [late.key for late in self.overrunning]
+            if attempt.key not in paid:  # a bank does not decline what it has paid
                 yield Move(Fate.RAISES, attempt, detail=error)
         if attempt.task.name not in self.assumptions.reliable:
             yield Move(Fate.FAILS, attempt)
@@ -173,6 +195,26 @@ class StoryDirector(Director):
             if run.status == "RUNNING" and not run.is_cancelled:
                 yield Move(Fate.CANCELLED, run)
 
+    def _faults_at_rest(self) -> Iterator[Move]:
+        yield from self._cancellations()
+        yield from self._dismissals()
+        yield from self._absences()
+
+    def _dismissals(self) -> Iterator[Move]:
+        for run in self.engine.runs.values() if self._cancels else ():
+            for call in run.open.values():
+                if call.kind == ASK and run.status == "RUNNING":
+                    yield Move(Fate.DISMISSED, run, detail=call)
+
+    def _absences(self) -> Iterator[Move]:
+        """Yields absences during which the first deadline passes, or all deadlines."""
+        timers = (item for item in self.engine.agenda.items if isinstance(item, Timer) and item.due_ms < NEVER_MS)
+        deadlines = [timer for timer in timers if timer.call.kind == DEADLINE or len(timer.run.open) > 1]
+        if deadlines and self.workers_return_ms <= self.engine.now_ms:
+            for timer in dict.fromkeys((deadlines[0], deadlines[-1])):
+                delay = timedelta(milliseconds=timer.due_ms - self.engine.now_ms)
+                yield Move(Fate.UNSERVED, timer.run, detail=delay + _ABSENCE_AFTER_TIMER)
+
     def _delays(self) -> list[timedelta]:
         timers = (item for item in self.engine.agenda.items if isinstance(item, Timer))
         times = sorted({timer.due_ms for timer in timers} - {NEVER_MS})
@@ -182,6 +224,7 @@ class StoryDirector(Director):
     def _situation(self) -> int:
         """Returns a hash of all that decides the rest of the story, including what the test will see at its end."""
         parts: list[object] = [self._history, self.engine.now_ms, self._stop_fate, len(self._outlasting)]
+        parts += len(self.overrunning), max(self.workers_return_ms, self.engine.now_ms)
         for run in self.engine.runs.values():
             parts += run.history, run.status, run.is_cancelled, run.savepoint is None, len(run.retried_first)
             parts += map(summary_of, (*run.inbox, *run.postponed))
@@ -204,6 +247,17 @@ class StoryDirector(Director):
         match move.fate, move.subject, move.detail:
             case Fate.CANCELLED, ServedRun() as run, _:
                 self.engine.cancel(run)
+            case Fate.DISMISSED, ServedRun() as run, OpenCall() as form:
+                run.fail(form, _DISMISSAL)
+            case Fate.UNSERVED, _, timedelta() as absence:
+                self.send_workers_away(now_ms + absence // timedelta(milliseconds=1))
+            case Fate.OVERRUNS, Attempt() as attempt, _:
+                remainder = replace(attempt, rank=Rank.LAST, is_left=True)
+                self.overrunning.add(remainder)
+                self.engine.agenda.add(remainder)
+                self.report(attempt, _TIMEOUT)
+            case Fate.LANDS, Attempt() as attempt, _:
+                self.report(attempt, self.execute(attempt))
             case Fate.SUCCEEDS | Fate.EXPIRES, Attempt() | Timer() as due, _:
                 self.perform(due)
             case Fate.ARRIVES, Arrival() as arrival, _:
@@ -258,7 +312,7 @@ class StoryDirector(Director):
     def _record(self, move: Move) -> None:
         subject = move.subject
         if isinstance(subject, ServedRun):
-            line = Line(move, self.engine.now_ms, subject, None)
+            line = Line(move, self.engine.now_ms, subject, move.detail if isinstance(move.detail, OpenCall) else None)
         elif isinstance(subject, Arrival):
             receiver = cast(ServedRun, self.receiver_of(subject))
             line = Line(move, self.engine.now_ms, receiver, receiver.call_for(subject.event))
@@ -277,6 +331,11 @@ class StoryDirector(Director):
             self._rescued.add(identity)
             self._record(Move(Fate.RESCUED, run, False, failure.class_name))
             rescue(self.engine, run)
+
+
+def _may_overrun(attempt: Attempt) -> bool:
+    """Returns whether a task continues after its timeout. Our workers interrupt an `async` function."""
+    return attempt.task.is_external or not is_coroutine_function(attempt.task.function)
 
 
 def _is_among(failure: dict[str, object], names: set[str]) -> bool:

@@ -35,6 +35,8 @@ class Fate(enum.Enum):
     FAILS_BY_ITSELF = "fails with {}"
     FAILS = "fails before its effect, in all attempts"
     TIMES_OUT = "has its effect, but times out"
+    OVERRUNS = "times out before its effect, but keeps running"
+    LANDS = "has its effect after its timeout"
     REPEATS = "has its effect, but its reply is lost, so it is retried"
     RAISES = "raises {!r}"
     STOPS_BEFORE = "is cancelled before its effect"
@@ -48,6 +50,8 @@ class Fate(enum.Enum):
     EXPIRES = "ends"
     ARRIVES = "arrives"
     LOST = "never arrives"
+    DISMISSED = "is cancelled by an operator"
+    UNSERVED = "has no workers for {}"
     WAITS = "waits"
     CANCELLED = "is cancelled"
     RESCUED = "fails with {}, and an operator rescues it"
@@ -60,7 +64,7 @@ class Move(NamedTuple):
     subject: Timer | Attempt | Arrival | ServedRun
     is_fault: bool = True
     detail: object = None
-    """The exception or the delay in the text of its fate."""
+    """The exception or the delay in the text of its fate, or the form of its run that it concerns."""
 
 
 class Line(NamedTuple):
@@ -135,7 +139,7 @@ def _subject_of(line: Line) -> str:
         return "the time limit" if subject.call.kind == DEADLINE else "the sleep"
     if isinstance(subject, Arrival):
         return f"the {'answer' if subject.event.is_answer else 'event'} {subject.label}"
-    return f"the run {subject.id}"
+    return f"the run {subject.id}" if line.call is None else f"the form {line.call.target}"
 
 
 def _arguments_of(attempt: Attempt) -> str:

@@ -21,6 +21,7 @@ from littlehorse.testing.in_memory.execution import Execution
 from littlehorse.testing.in_memory.failures import Failure
 from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
+from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
 from littlehorse.text.run_ids import run_id_of
 
@@ -62,6 +63,8 @@ class Director:
         """Includes the events that have arrived or were lost."""
         self.arrived: list[str] = []
         self.effects: list[Effect] = []
+        self.workers_return_ms = 0
+        """The time before which no workflow is executed."""
         self._is_playing = False
 
     def adopt(self, prepared: Director) -> None:
@@ -86,7 +89,7 @@ class Director:
         try:
             with clock.stopped(), django_clock.following(self.now):
                 for _ in range(STEPS_MAX):
-                    if self.engine.due:
+                    if self.engine.due and self.workers_return_ms <= self.engine.now_ms:
                         self.engine.activate_next()
                     elif not self.take_turn() and (is_done() or not self._move_clock(until_ms)):
                         return
@@ -101,8 +104,18 @@ class Director:
         """Plays what is due now."""
         self.play(self.engine.now_ms)
 
+    def send_workers_away(self, return_ms: int) -> None:
+        """Lets only timers and clients act until a time. The attempts then wait for their workflows (03/E-4400)."""
+        self.workers_return_ms = return_ms
+        for item in self.engine.agenda.items[:]:
+            if isinstance(item, Attempt) and not item.is_cancelled and item.due_ms <= return_ms:
+                item.retry_ms = return_ms + 1
+                self.engine.agenda.move(item, item.retry_ms, item.rank)
+
     def _move_clock(self, until_ms: int) -> bool:
         due_ms = min((item.due_ms for item in (*self.engine.agenda.items[:1], *self._expected())), default=NEVER_MS)
+        if self.engine.due:
+            due_ms = min(due_ms, self.workers_return_ms)
         if due_ms > until_ms:
             return False
         self.engine.now_ms = due_ms
@@ -110,6 +123,8 @@ class Director:
 
     def _expected(self) -> list[Arrival]:
         """Returns the planned events for which a run waits. Those of one name and key keep their order."""
+        if self.engine.due:  # the workers are away, and what the runs wait for is not known yet
+            return []
         first: dict[tuple[str, str], Arrival] = {}
         for arrival in self.planned:
             arrival.due_ms = max(arrival.due_ms, self.engine.now_ms)
@@ -192,6 +207,8 @@ class Director:
         if attempt.is_left:
             return
         run = attempt.run
+        if isinstance(outcome, VariableValue):
+            outcome = failure_of_result(outcome) or outcome
         if isinstance(outcome, VariableValue):
             is_masked = self.engine.catalog.executor.task_def(attempt.task).return_type.return_type.masked
             note_masked_fields(outcome, attempt.task, "return")

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep, OperationOutcome
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationFailure,
+    ActivationVariable,
+    BranchStep,
+    OperationOutcome,
+)
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.definitions import AnyWorkflow
@@ -18,6 +23,7 @@ from littlehorse.testing.in_memory.events import Event, Mailboxes
 from littlehorse.testing.in_memory.failures import CANCELLATION, Failure
 from littlehorse.testing.in_memory.masks import mask_flags, note_masked_fields
 from littlehorse.testing.in_memory.runs import ServedRun
+from littlehorse.testing.in_memory.sizes import failure_of_step
 from littlehorse.text.run_ids import run_id_of, run_name
 
 _FINISHED = OperationOutcome.FINISHED
@@ -75,10 +81,14 @@ class Engine:
         del self.due[run]
         if run.status != "RUNNING" or run.retried_first:
             return
+        if run.failure is not None:
+            self._fail(run, run.failure)
+            return
         holdable = 0 if run.is_cancelled else _HELD_FAILURES_MAX - len(run.held)
         result = run.activate(
             self.now_ms,
             is_rescued=run.is_rescued,
+            cleans_up=run.is_abandoned,
             holdable=holdable,
             pausable=holdable,
             paused_branches=run.paused_branches,
@@ -90,19 +100,29 @@ class Engine:
             if failed.paused_branch:
                 run.paused_branches.append(failed.paused_branch)
             self.errors.append((run, Failure("TASK_FAILURE", failed.message, [name], text)))
+        if result.has_caught_children:
+            self._clean_up_caught(run)
         if run.failure is not None:
-            self._end(run, Failure.from_arguments(run.failure.arguments))
+            for cancellation in result.steps[:]:  # 03/E-4403
+                run.save()
+                run.take(cancellation)
+            self._fail(run, run.failure)
         elif run.last_step is not None:
             self._take_last_step(run, run.last_step)
         elif run.inbox:
             self.wake(run)
 
+    def _fail(self, run: ServedRun, failure: ActivationFailure) -> None:
+        """Ends a run in ERROR once the task of its workflow function has ended (03/E-1109)."""
+        if not any(call.kind == kinds.TASK and call.step.branch == MAIN_BRANCH for call in run.open.values()):
+            self._finish(run, Failure.from_arguments(failure.arguments))
+
     def _take_last_step(self, run: ServedRun, step: BranchStep) -> None:
         if step.node_name == RAISE:
-            self._end(run, Failure.from_arguments(step.arguments))
+            self._finish(run, Failure.from_arguments(step.arguments))
         elif step.node_name == RETURN_NODE or run.is_cancelled:
             run.is_cancelled &= not step.precedes_cancellation
-            self._end(run, None)
+            self._finish(run, None)
         else:
             self._continue_as_new(run, step)
 
@@ -112,6 +132,7 @@ class Engine:
             if outcome.event or outcome.key:
                 unread.append(Event(run.calls[outcome.operation].target, outcome.value, outcome.key))
         unread += run.unclaimed.values()
+        self._clean_up_caught(run)
         for collection in (run.inbox, run.unclaimed, run.calls, run.items, run.children):
             collection.clear()
         run.changes = ()
@@ -121,8 +142,17 @@ class Engine:
         for event in unread:
             self.mailboxes.post(run, event)
 
+    def _finish(self, run: ServedRun, failure: Failure | None) -> None:
+        """Ends a run whose workflow has ended, with the children that it leaves behind."""
+        self._end(run, failure)
+        if run.has_ended_for_good and not (run.is_listed_by_parent and run.savepoint is not None):
+            self._clean_up_caught(run)
+        if run.is_cancelled:
+            self.cancel(run)
+
     def _end(self, run: ServedRun, failure: Failure | None) -> None:
-        if failure is not None and failure.is_technical and (run.parent is None or run.is_cancelled):
+        is_uncaught = (run.parent is None or run.is_cancelled) and not run.is_abandoned
+        if failure is not None and failure.is_technical and is_uncaught:
             self.errors.append((run, failure))
         run.ending = CANCELLATION if run.is_cancelled else failure
         if run.ending is None:
@@ -151,6 +181,9 @@ class Engine:
 
     def begin(self, run: ServedRun, call: OpenCall) -> None:
         """Executes a step, or puts it on the agenda."""
+        if (refusal := failure_of_step(call.step.arguments)) is not None:
+            run.fail(call, refusal)
+            return
         match call.kind:
             case kinds.TASK:
                 self._schedule(run, call)
@@ -218,12 +251,14 @@ class Engine:
         run.finish(call, _FINISHED)
 
     def stop(self, run: ServedRun, call: OpenCall) -> None:
-        """Tells a task or a child run to stop."""
+        """Tells a task, a form or a child run to stop."""
         item = run.items.get(call.step.operation)
         if isinstance(item, Attempt):
             self.agenda.move(item, self.now_ms, item.rank)
+        elif call.kind == kinds.ASK:
+            run.finish(call, OperationOutcome.CANCELLED)
         else:
-            self.cancel(run.children[call.step.operation])
+            self.cancel(run.children[call.step.operation], cleans_up=run.is_abandoned)
 
     def leave(self, run: ServedRun, call: OpenCall) -> None:
         """Drops a call for which its run no longer waits."""
@@ -234,29 +269,35 @@ class Engine:
         elif item is not None:
             self.agenda.remove(item)
 
-    def cancel(self, run: ServedRun, is_forced: bool = False) -> None:
-        """Cancels a run and the runs below it (03/E-1110)."""
+    def cancel(self, run: ServedRun, is_forced: bool = False, cleans_up: bool = False) -> None:
+        """Cancels a run, and the runs below it that it does not cancel itself (03/E-4402).
+
+        With `cleans_up`, failed runs let their other branches clean up too.
+        """
+        if cleans_up and run.status == "ERROR" and run.failure and (run.failure.pending_cleanup or run.open):
+            run.repeat_failure()
         if not run.has_ended_for_good and (is_forced or not run.is_cancelled):
             self._cancel_alone(run, is_forced)
+        caught = run.caught_children()
         for number, child in run.children.items():
-            if number not in run.open or not run.open[number].step.is_shielded:
-                self.cancel(child, is_forced)
+            if run.status != "RUNNING" or not (number in run.open or child in caught):
+                self.cancel(child, is_forced, cleans_up)
+
+    def _clean_up_caught(self, run: ServedRun) -> None:
+        for child in run.caught_children():
+            self.cancel(child, cleans_up=True)
 
     def _cancel_alone(self, run: ServedRun, is_forced: bool) -> None:
         parent = run.parent
-        if parent is not None and parent.savepoint is not None and run in parent.savepoint.cancelled_children:
+        if run.is_listed_by_parent:
             open_children = [child for child in run.children.values() if not child.has_ended_for_good]
             run.save().cancelled_children += open_children  # the rescue of the parent continues them (03/E-1820)
         work = [call for call in run.open.values() if call.kind in (kinds.TASK, kinds.CHILD)]
         is_awaited = work and parent is not None and parent.status == "RUNNING"
         run.is_cancelled = True
         run.retried_first.clear()
-        if is_forced or run.status == "ERROR" or not (run.needs_cleanup or run.inbox or is_awaited):
+        if is_forced or run.failure is not None or not (run.needs_cleanup or run.inbox or is_awaited):
             self._end(run, None)
             return
         run.cancel()
         self.wake(run)
-        for call in work:
-            if call.step.branch == MAIN_BRANCH and not (call.step.is_shielded or call.is_stopping):
-                call.is_stopping = True
-                run.on_stopping(call)

@@ -16,6 +16,7 @@ from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import CANCELLATION
 from littlehorse.testing.in_memory.rescues import can_rescue, rescue
 from littlehorse.testing.in_memory.runs import ServedRun, Status
+from littlehorse.testing.in_memory.sizes import require_acceptable
 from littlehorse.text.definition_names import event_name
 from littlehorse.values.converter import json_text
 from littlehorse.values.passing.answers import with_real_secrets
@@ -130,6 +131,7 @@ class WorldRun(Generic[R]):
 
     def _post(self, event: Event) -> None:
         self._require_use(event.name)
+        require_acceptable(event.name, event.content)
         self._director.engine.mailboxes.post(self._run, event)
         self._director.settle()
 

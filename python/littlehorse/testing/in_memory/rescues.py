@@ -8,7 +8,6 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationFailu
 from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.format.nodes import TASK
 from littlehorse.durable.machine.failures import is_rescuable
-from littlehorse.testing.in_memory.agenda import Rank
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.runs import ServedRun
 
@@ -78,8 +77,7 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
             if outcome.kind == outcome.FINISHED and outcome.operation in failure.operations:
                 outcome.kind = outcome.OUTDATED  # a timeout begins again
             run.inbox.append(outcome)
-    while run.paused:
-        engine.agenda.move(run.paused.pop(), engine.now_ms, Rank.TASK)
+    run.resume_retries()
     if run.inbox or all(call.step.branch != MAIN_BRANCH for call in run.open.values()):
         engine.wake(run)
 

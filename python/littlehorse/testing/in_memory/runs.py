@@ -12,11 +12,11 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     OperationOutcome,
     StateChange,
 )
-from littlehorse.durable.format.nodes import CHILD, TASK
+from littlehorse.durable.format.nodes import CHILD, DEADLINE, TASK
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.memory.run import MemoryRun
 from littlehorse.model import Checkpoint, VariableValue, VarNameAndVal
-from littlehorse.testing.in_memory.agenda import Attempt, Timer
+from littlehorse.testing.in_memory.agenda import Attempt, Rank, Timer
 from littlehorse.testing.in_memory.catalog import Version
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import Failure
@@ -57,6 +57,8 @@ class ServedRun(MemoryRun):
         self.ending: Failure | None = None
         """The failure with which it has ended."""
         self.is_cancelled = False
+        self.is_abandoned = False
+        """Whether it was cancelled after its failure, and cleans up (03/E-2420)."""
         self.needs_cleanup = False
         self.allows_shortcuts = False
         self.generation = 0
@@ -93,9 +95,56 @@ class ServedRun(MemoryRun):
         """Whether no rescue can continue it."""
         return self.status in ("COMPLETED", "EXCEPTION")
 
+    @property
+    def is_listed_by_parent(self) -> bool:
+        """Whether a rescue of its parent would undo its cancellation."""
+        savepoint = self.parent.savepoint if self.parent else None
+        return savepoint is not None and self in savepoint.cancelled_children
+
+    @property
+    def has_pending_cleanup(self) -> bool:
+        """Whether it has failed while other branches, or those of a failed child, wait inside a `try` or a `with`."""
+        if self.status != "ERROR" or self.failure is None:
+            return False
+        return bool(self.failure.pending_cleanup) or any(child.has_pending_cleanup for child in self.children.values())
+
+    def caught_children(self) -> list[ServedRun]:
+        """Returns the children with pending cleanup whose errors the workflow has got for good (03/E-4405)."""
+        waiting = () if self.has_ended_for_good else {outcome.operation for outcome in (*self.inbox, *self.postponed)}
+        return [child for number, child in self.children.items() if child.has_pending_cleanup and number not in waiting]
+
+    def repeat_failure(self) -> None:
+        """Has the workflow fail again, after which its other branches clean up (03/E-2420)."""
+        savepoint = self.save()
+        self.changes = savepoint.changes
+        self.written = savepoint.written
+        self.inbox[:0] = savepoint.outcomes
+        self.savepoint = self.failure = self.ending = None
+        self.status = "RUNNING"
+        self.is_abandoned = self.is_rescued = self.needs_cleanup = True
+        self.resume_retries()
+
+    def resume_retries(self) -> None:
+        """Schedules the attempts that have waited while it was in ERROR."""
+        while self.paused:
+            self._engine.agenda.move(self.paused.pop(), self._engine.now_ms, Rank.TASK)
+
+    def is_past_deadline(self, call: OpenCall) -> bool:
+        """Returns whether a cancellation, or a timeout around a form or a child run, waits for a worker (03/E-4404)."""
+        for outcome in self.inbox if self.status == "RUNNING" else ():
+            if outcome.kind == outcome.RUN_CANCELLED:
+                return True
+            timer = self.calls.get(outcome.operation)
+            if timer is not None and timer.kind == DEADLINE and outcome.kind == outcome.FINISHED:
+                links = *call.step.linked_operations, *timer.step.linked_operations
+                if outcome.operation in links or call.step.operation in links:
+                    return True
+        return bool(self.parent and self.parent_call and self.parent.is_past_deadline(self.parent_call))
+
     def call_for(self, event: Event) -> OpenCall | None:
         """Returns the oldest open call that can take an event."""
-        return next(filter(event.is_for, self.open.values()), None)
+        calls = filter(event.is_for, self.open.values())
+        return next((call for call in calls if not (event.is_answer and self.is_past_deadline(call))), None)
 
     def inputs_of(self, attempt: Attempt) -> list[VarNameAndVal]:
         """Returns the inputs of one of its tasks, with their masks."""

@@ -19,6 +19,7 @@ from littlehorse.testing.in_memory.director import Director
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.handles import WorldRun, answer_of
+from littlehorse.testing.in_memory.sizes import require_acceptable
 from littlehorse.testing.in_memory.tasks import Effect
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.keys import Key, key_text
@@ -120,6 +121,8 @@ class World:
         if not isinstance(workflow, WorkflowDefinition):
             raise TypeError(f"{workflow!r} is not a workflow: give a function with @workflow, and then its arguments")
         inputs = inputs_of_call(workflow, args, kwargs)
+        for name, value in inputs.items():
+            require_acceptable(name, value)
         variables = [ActivationVariable(name=name, value=value) for name, value in inputs.items()]
         run = self._engine.start(workflow, variables, workflow.overrides.get("key") or "")
         if run.version.workflow.name != workflow.name:
@@ -165,6 +168,7 @@ class World:
         self._plan(answer_of(form, user), type(form).__name__, after)
 
     def _plan(self, event: Event, label: str, after: timedelta) -> None:
+        require_acceptable(label, event.content)
         arrival = Arrival(self._time_after(after), Rank.ARRIVAL, event, label, self._director.planned_count)
         self._director.planned_count += 1
         self._director.planned.append(arrival)

@@ -11,10 +11,14 @@ use crate::{
     key,
     limits::{self, Requester},
     misfits,
+    missing_records::ancestor_records,
     mutants::{self, Mutant},
     node::{task_expiry, task_heartbeats},
     pb::{self, TaskStatus},
-    run::{self, NodeRunRef, Run, TaskRunRef, control::withdrawal, deadline as run_deadline, inherited_variables},
+    run::{
+        self, NodeRunRef, Run, TaskRunRef, activation::held_tasks, control::withdrawal, deadline as run_deadline,
+        inherited_variables,
+    },
     state::{Context, metric_windows::record},
     step_queues, trace,
 };
@@ -28,11 +32,11 @@ impl CommandBehavior for internal::ClaimTask {
         let (queues, task_def) = (&state.queues, &self.task_def_name);
         if self.takes_oldest || !queues.has_order(tenant, task_def) {
             let head = queues.nth_oldest(tenant, task_def, claims_before);
-            return head.and_then(|entry| run_key(tenant, &entry)).into_iter().collect();
+            return head.map(|entry| run_keys(tenant, &entry)).unwrap_or_default();
         }
         // A preceding claim may have taken the oldest entry, whatever its place.
         let heads = queues.in_order(tenant, task_def, claims_before.saturating_sub(1));
-        heads.take(1 + claims_before.min(1)).filter_map(|entry| run_key(tenant, &entry)).collect()
+        heads.take(1 + claims_before.min(1)).flat_map(|entry| run_keys(tenant, &entry)).collect()
     }
 
     /// Claims the head of the queue for the poll. The poll is returned if the queue is empty or its head is stale, because
@@ -60,6 +64,7 @@ impl CommandBehavior for internal::ClaimTask {
                 move_to_workflow_queue(&mut run, (sequence, &entry), &mut state.context(stamp, effects));
             } else if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
                 && !leave_if_expired(&mut run, (sequence, &entry), stamp.now_ms)
+                && !held_tasks::hold(&mut run, (sequence, task_run_ref(&entry)), (state, stamp, effects))
                 && !move_aside(&mut run, (sequence, &entry), &fit, (state, stamp, effects))
                 && may_start(state, stamp, &mut run, task_def, (sequence, &entry), effects)
             {
@@ -97,8 +102,9 @@ impl CommandBehavior for internal::ClaimTask {
     }
 }
 
-fn run_key(tenant: &str, entry: &internal::QueueEntry) -> Option<Vec<u8>> {
-    Some(key::run(tenant, entry.wf_run_id.as_ref()?))
+/// Returns the keys of the run of an entry, and of its ancestors, which may hold the attempt.
+fn run_keys(tenant: &str, entry: &internal::QueueEntry) -> Vec<Vec<u8>> {
+    ancestor_records(tenant, entry.wf_run_id.as_ref())
 }
 
 fn task_run_ref(entry: &internal::QueueEntry) -> TaskRunRef {
@@ -149,7 +155,7 @@ fn move_aside(
 }
 
 /// Withdraws an attempt that a stop before machine version 9 has left in the queue. Returns whether it did. A message
-/// lets the thread finish halting, because a claim does not have the ancestors of the run in memory.
+/// lets the thread finish halting, because a claim advances no run.
 fn withdraw_if_stopped(
     state: &mut State,
     stamp: &Stamp,

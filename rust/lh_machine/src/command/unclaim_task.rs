@@ -138,7 +138,8 @@ pub(crate) fn revert(
     state.put_back(run, related_runs);
 }
 
-fn return_to_front(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+/// Puts the last attempt before the others in its queue.
+pub(crate) fn return_to_front(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let (id, tenant) = (run.id(), run.tenant.clone());
     let Some((task_run, state)) = run.task_mut(at) else { return };
     let queue = step_queues::of_attempt(task_run, state);

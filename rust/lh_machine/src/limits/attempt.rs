@@ -4,9 +4,10 @@
 use super::{Requester, permits};
 use crate::{
     Effects, Stamp, State,
+    command::unclaim_task::return_to_front,
     internal::{LimitState, PermitDecision},
     key,
-    node::task,
+    node::task::{self, QueueEnd},
     run::{Run, TaskRunRef},
     state::Context,
     step_queues,
@@ -14,13 +15,16 @@ use crate::{
 
 /// Schedules the last attempt of a TaskRun: it waits for its permits, then in the queue, in the order that the limits of
 /// its TaskDef and WfSpec define.
-pub fn schedule(run: &mut Run, at: TaskRunRef, task_def: &str, context: &mut Context<'_>) {
+pub fn schedule(run: &mut Run, at: TaskRunRef, task_def: &str, end: QueueEnd, context: &mut Context<'_>) {
     let requester = Requester::Attempt { at, task_def };
     let order = requester.order(run, context);
     let Some((_, state)) = run.task_mut(at) else { return };
     state.limits = order.map(|order| Box::new(LimitState { order: Some(order), ..Default::default() }));
     if permits::request_missing(run, requester, false, context) {
-        enqueue(run, at, context);
+        match end {
+            QueueEnd::Front => return_to_front(run, at, context),
+            QueueEnd::Back => enqueue(run, at, context),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     MachineVersion, calls,
+    command::unclaim_task,
     extensions::COMPUTING_TASK,
     internal::{self, deadline},
     limits, pb,
@@ -212,6 +213,20 @@ pub(crate) fn inputs(
 /// Appends a SCHEDULED attempt, or changes a PENDING one to that, and appends it to its task queue (04/TW-20). In a
 /// stopped thread, the attempt is PENDING instead (04/TW-15a).
 pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+    schedule_attempt_at(run, at, QueueEnd::Back, context);
+}
+
+/// Where an attempt enters its queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum QueueEnd {
+    /// Before the waiting attempts.
+    Front,
+    /// Behind them.
+    Back,
+}
+
+/// Does what [`schedule_attempt`] does, at either end of the queue.
+pub fn schedule_attempt_at(run: &mut Run, at: TaskRunRef, end: QueueEnd, context: &mut Context<'_>) {
     let Some((task_run, state)) = run.task_mut(at) else { return };
     let is_corrected = state.corrected.is_some();
     if task_run.status() != TaskStatus::TaskPending {
@@ -237,9 +252,12 @@ pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>
     state.has_workflow_queue = name == COMPUTING_TASK && context.machine_version.confines_steps();
     metric_events::record_scheduled(task_run, &tenant, context);
     if !context.definitions.limits().is_empty() {
-        return limits::attempt::schedule(run, at, &name, context);
+        return limits::attempt::schedule(run, at, &name, end, context);
     }
     state.limits = None;
+    if end == QueueEnd::Front {
+        return unclaim_task::return_to_front(run, at, context);
+    }
     let entry = queue_entry(id, at, &task_run.attempts, state);
     state.queue_sequence =
         context.queues.push(&tenant, &step_queues::of_attempt(task_run, state), entry, context.writes);

@@ -31,7 +31,9 @@ pub(super) fn history(
     } else if has_plan {
         (found.rescue, found.forced_rescue) = rescue_plan::plans(state, tenant, id, fetched)?;
     }
-    found.has_replays = MachineVersion::from_number(state.applied().machine_version).replays_fixes();
+    let version = MachineVersion::from_number(state.applied().machine_version);
+    found.has_replays = version.replays_fixes();
+    found.has_dry_reruns = version.guards_cleanups();
     Ok(found.encode_to_vec())
 }
 
@@ -122,6 +124,7 @@ fn public_history<'a>(
         trace_url: String::new(),
         replay: history.replayed_repair.as_ref().and_then(|repair| repair.status.clone()),
         has_replays: false,
+        has_dry_reruns: false,
         rescue: None,
         forced_rescue: None,
         pending_cleanup: failure.map(|failure| failure.pending_cleanup.clone()).unwrap_or_default(),

@@ -112,7 +112,11 @@ impl<'a> ReadView<'a> {
         let id = task_run.id.as_ref().filter(|_| task_run.status() == pb::TaskStatus::TaskPending);
         let at = id.and_then(|id| TaskRunRef::parse(&id.task_guid));
         let retry = at.and_then(|at| self.deadlines.iter().find(|deadline| task::is_retry_of(deadline, at)));
-        pb::TaskRun { next_attempt_ms: retry.map_or(0, |it| it.due_ms), ..task::masked_task_run(task_run.clone()) }
+        let thread = at.and_then(|at| self.thread(at.node_run.thread)).filter(|_| retry.is_none());
+        let is_held = self.history.is_some_and(|history| history.has_held_tasks)
+            && thread.is_some_and(|thread| thread.status() == pb::LhStatus::Running);
+        let next_attempt_ms = retry.map_or(0, |it| it.due_ms);
+        pb::TaskRun { next_attempt_ms, is_held, ..task::masked_task_run(task_run.clone()) }
     }
 
     /// Converts a ThreadRun to its public form.

@@ -143,7 +143,7 @@ fn resume(run: &mut Run, number: i32, context: &mut Context<'_>) {
             return;
         }
     }
-    withdrawal::reinstate(run, TaskRunRef::node(node_ref), context);
+    withdrawal::reinstate(run, TaskRunRef::node(node_ref), task::QueueEnd::Back, context);
     if let Some(thread) = run.thread_mut(number) {
         thread.set_status(LhStatus::Running);
     }

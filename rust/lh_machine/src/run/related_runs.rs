@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeRunRef, Run, inherited_variables, is_terminal};
+use super::{NodeRunRef, Run, activation::abandoned_children, inherited_variables, is_terminal};
 use crate::{
     internal, key,
     mutants::{self, Mutant},
@@ -47,6 +47,18 @@ impl RelatedRuns {
         self.started_runs
     }
 
+    /// Returns the run with this key, if it takes part in the command.
+    pub fn get(&self, key: &[u8]) -> Option<&Run> {
+        self.runs.get(key).map(|run| &**run)
+    }
+
+    /// Returns the same mutably. The run is not advanced for it.
+    pub fn get_mut(&mut self, key: Vec<u8>) -> Option<&mut Run> {
+        let run = self.runs.get_mut(&key)?;
+        self.changed_runs.insert(key);
+        Some(run)
+    }
+
     /// Returns the parent of the run with this id, if it exists.
     pub fn parent(&self, tenant: &str, id: &pb::WfRunId) -> Option<&Run> {
         if self.runs.is_empty() {
@@ -66,11 +78,9 @@ impl RelatedRuns {
     }
 
     /// Returns the parent's state of the run with this id, mutably. The parent is not advanced for it.
-    fn child_record_mut(&mut self, tenant: &str, id: &pb::WfRunId) -> Option<&mut internal::ChildRun> {
+    pub(super) fn child_record_mut(&mut self, tenant: &str, id: &pb::WfRunId) -> Option<&mut internal::ChildRun> {
         let parent = key::run(tenant, id.parent_wf_run_id.as_deref()?);
-        let run = self.runs.get_mut(&parent)?;
-        self.changed_runs.insert(parent);
-        run.children.get_mut(&id.id)
+        self.get_mut(parent)?.children.get_mut(&id.id)
     }
 
     /// Returns whether no other run has to be advanced.
@@ -177,6 +187,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     child.void_wait = void_wait.or(child.void_wait);
     child.id.clone_from(&id.id);
     child.set_status(status);
+    child.has_pending_cleanup = version.waits_for_workflows() && abandoned_children::has_pending_cleanup(run);
     child.output = output;
     child.has_masked_output = has_masked_output;
     child.failure = failure;

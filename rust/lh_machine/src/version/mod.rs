@@ -6,6 +6,7 @@
 
 mod applications;
 mod calls;
+mod deadlines;
 mod history;
 mod housekeeping;
 mod joins;

@@ -346,6 +346,34 @@ fn no_task_of_a_branch_begins_between_a_cancellation_and_its_activation() {
     assert_eq!((world.claim(TASK), world.status()), (None, LhStatus::Exception));
 }
 
+/// 03/E-4400: the claim precedes the timer that a server has missed during its outage.
+#[test]
+fn no_task_begins_while_a_timer_is_overdue() {
+    let mut world = ScriptWorld::start("race( task | task | sleep )");
+    world.now_ms += 1_000 * definitions::SLEEP_SECONDS;
+    assert!(world.claim(TASK).is_some(), "a healthy server has a second");
+    world.restart();
+    world.now_ms += 1_001;
+    assert_eq!(world.claim(TASK), None);
+}
+
+/// 03/E-4400: the other attempts stay in their queue, and the held one returns to its place.
+#[test]
+fn a_lagging_workflow_holds_only_the_attempts_that_are_claimed() {
+    let mut world = ScriptWorld::start("gather( task task | task | task | task )");
+    let first = world.claim(TASK).unwrap();
+    world.succeed(&first);
+    world.now_ms += 1_001;
+    let claim = internal::ClaimTask { task_def_name: TASK.to_owned(), ..Default::default() };
+    assert!(world.apply(Kind::ClaimTask(claim)).tasks.is_empty());
+    assert_eq!(world.replica.state.queue_length(TENANT, TASK), 2);
+    world.restart();
+    world.activate();
+    let places: Vec<i64> = std::iter::from_fn(|| world.claim(TASK)).map(|task| inputs_of(&task).place).collect();
+    assert_eq!(places.len(), 4);
+    assert!(places[..3].is_sorted(), "{places:?}");
+}
+
 /// 03/E-1120, E-1121: a repeated part is ignored, and only a running attempt gets rows.
 #[test]
 fn large_rows_are_staged_and_read_in_pages() {

@@ -39,7 +39,7 @@ from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.kept_values import kept_values
 from littlehorse.runs.story.repeated_steps import describe_repeats, repeated_steps
 from littlehorse.runs.story.rescue_target import rescue_plan
-from littlehorse.runs.story.run_data import fetch_program, list_node_runs
+from littlehorse.runs.story.run_data import fetch_history, fetch_program, list_node_runs
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
 from littlehorse.text.typed_text import quoted
@@ -83,9 +83,9 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         help="a new value to use from that step on; repeatable",
     )
     parser.add_argument(
-        "--force", action="store_true", help="even if that repeats an earlier rerun, or the work of other branches"
+        "--force", action="store_true", help="even if that repeats other work, or keeps work that was undone"
     )
-    parser.add_argument("--dry-run", action="store_true", help="only list the steps that would run again")
+    parser.add_argument("--dry-run", action="store_true", help="only check it, and list the steps that would run again")
     parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
 
 
@@ -101,11 +101,6 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     status = None if original is None else original.status
     version = "" if original is None or arguments.migrate else version_of_rerun(connection.call, original.wf_spec_id)
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
-    if arguments.dry_run:
-        names = repeated_steps(nodes, step.thread_run_number, step.position)
-        content = struct_of({"repeats": [node_title(name) for name in names]})
-        repeated = "\n".join(repeats) or "The rerun would repeat no task, form or event."
-        return CommandResult(content, [], f"{version}\n{repeated}".lstrip())
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
     request.avoids_repeats = not arguments.force
     request.uses_latest = arguments.migrate
@@ -117,6 +112,12 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         if not mark:
             raise CliError(f"--var {text} has no value: write --var {name}=VALUE.", exit_code=2)
         request.variables[name].CopyFrom(_parse(connection, wf_run_id, declared, name, value))
+    if arguments.dry_run:
+        names = repeated_steps(nodes, step.thread_run_number, step.position)
+        content = struct_of({"repeats": [node_title(name) for name in names]})
+        repeated = "\n".join(repeats) or "The rerun would repeat no task, form or event."
+        unchecked = if_permitted(lambda: _check_rerun(connection, request), otherwise="You may not start this rerun.")
+        return CommandResult(content, [], f"{version}\n{repeated}\n{unchecked}".strip())
     replays: list[ReplayStatus] = []
     try:
         wf_run = start_rerun(connection.call, request, replays.append)
@@ -134,6 +135,19 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
         wf_run,
         run_status(connection, wf_run, arguments.output, obstacle(connection, wf_run, arguments)),
         "\n".join([version, *kept, *repeats, note]).lstrip(),
+    )
+
+
+def _check_rerun(connection: Connection, request: RerunWfRunRequest) -> str:
+    """Raises the refusal that a rerun would get. Returns what could not be checked."""
+    if not fetch_history(connection.call, request.wf_run_id).has_dry_reruns:
+        return "The rerun may still be refused: a server of an earlier release cannot check that in advance."
+    request.is_dry = True
+    connection.call("RerunWfRun", request)
+    return (
+        "A worker checks the new code only when the rerun starts, and may still refuse it."
+        if request.uses_latest
+        else ""
     )
 
 

@@ -1,17 +1,19 @@
-//! Finds completed work that the rerun of a failed run may repeat, although its caller has not chosen it (03/E-1570).
+//! Finds completed work that a rerun may repeat or forget, although its caller has not chosen that (03/E-1570, E-4410).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rerun_wf_run::{all_node_refs, has_failed, is_rerun_of};
 use crate::{
     State,
+    admin::intervention::Action,
     command::rescue_thread_run::targets,
-    extensions::{COMPUTING_TASK, title_of},
+    extensions::{COMPUTING_TASK, GUARDED, has_mark, title_of},
     internal::NodeRecord,
     key,
     pb::{self, LhStatus, TaskStatus, ThreadType, node_run::NodeType},
     run::{
         NodeRunRef, Run,
+        activation::rerun::first_node,
         history::{self, moment::Moment},
         milliseconds,
     },
@@ -73,28 +75,93 @@ pub(super) fn of_steps(
     listed(&counts).map(|names| format!("It may repeat work that has completed beside it: {names}."))
 }
 
-/// Returns the reason against a rerun from the step that has `failed` a run, if the run has reacted with work that may
-/// have undone that of the steps which the rerun keeps (03/E-1743).
+/// Returns the reason against a rerun that keeps completed work, and drops a completed cleanup (03/E-4410).
+pub(super) fn of_cleanup(
+    run: &Run,
+    nodes: &BTreeMap<NodeRunRef, NodeRecord>,
+    step: NodeRunRef,
+    moment: &Moment,
+) -> Option<String> {
+    let interventions = run.history.interventions.iter().filter(|_| run.is_cancelled());
+    let cancelled_ms =
+        interventions.filter(|it| matches!(it.action, Some(Action::Cancellation(_)))).map(|it| it.time_ms).max();
+    let failed_at = arrival_of_failure(run, nodes, step);
+    // Shortcuts, graphs and earlier workers mark no steps, so whatever follows a failure or a cancellation counts too.
+    let is_reaction = |at: NodeRunRef, record: &NodeRecord| {
+        let began_ms = record.node_run.as_ref().and_then(|node_run| node_run.arrival_time.as_ref()).map(milliseconds);
+        failed_at.is_some_and(|failed_at| history::arrival(at, record) > failed_at)
+            || cancelled_ms.is_some() && began_ms >= cancelled_ms
+    };
+    let is_marked = |at: NodeRunRef, record: &NodeRecord| {
+        record.step.as_ref().is_some_and(|step| step.is_cleanup)
+            || may_be_in_finally(run, nodes, at)
+            || run.thread(at.thread).is_some_and(|thread| thread.r#type() == ThreadType::FailureHandler)
+    };
+    // The new run makes the chosen call again in any case. For a child run, that includes the wait.
+    let first = first_node(nodes, step);
+    let is_chosen = |at: NodeRunRef| {
+        at == step || at.thread == step.thread && at.position == first.position + 1 && first_node(nodes, at) == first
+    };
+    of_dropped_work(nodes, moment, |at, record| (is_marked(at, record) || is_reaction(at, record)) && !is_chosen(at))
+}
+
+/// Returns whether a task follows another step of a `try` statement in a standalone WfSpec, which does not say where
+/// the body ends and the `finally` block begins.
+fn may_be_in_finally(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, at: NodeRunRef) -> bool {
+    let is_guarded = |position: i32| {
+        let node_run = nodes.get(&NodeRunRef::new(at.thread, position)).and_then(|record| record.node_run.as_ref());
+        let node = node_run.and_then(|node_run| run.spec.node(&node_run.thread_spec_name, &node_run.node_name));
+        node.is_some_and(|node| has_mark(node, GUARDED))
+    };
+    let is_task = nodes.get(&at).is_some_and(|record| record.task_run.is_some());
+    run.spec.is_standalone && is_task && is_guarded(at.position) && is_guarded(at.position - 1)
+}
+
+/// Returns the place among the NodeRuns of a failed run after which it may have reacted to its failure.
+fn arrival_of_failure(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<u64> {
+    let failed = targets::failed_node(run, targets::failed_thread(run)).filter(|_| has_failed(run))?;
+    // As in `await refund(); raise Rejected`, a workflow may undo its work anywhere before its own exception.
+    let is_raised = matches!(nodes.get(&failed)?.node_run.as_ref()?.node_type, Some(NodeType::Exit(_)))
+        && run.wf_run.status() == LhStatus::Exception
+        && !run.is_cancelled();
+    let last_ordinary = if is_raised { step } else { failed };
+    Some(history::arrival(last_ordinary, nodes.get(&last_ordinary)?))
+}
+
+/// Stands for [`of_cleanup`] in old logs, which check only a rerun from the step that has `failed` its run.
 pub(super) fn of_compensation(
     run: &Run,
     nodes: &BTreeMap<NodeRunRef, NodeRecord>,
     failed: NodeRunRef,
     moment: &Moment,
 ) -> Option<String> {
-    let (kept, arrival) = (kept_nodes(moment), history::arrival(failed, nodes.get(&failed)?));
+    if targets::failed_node(run, targets::failed_thread(run)) != Some(failed) {
+        return None;
+    }
+    let arrival = history::arrival(failed, nodes.get(&failed)?);
+    of_dropped_work(nodes, moment, |at, record| history::arrival(at, record) > arrival)
+}
+
+/// Names the completed work that a rerun drops and that `may_undo` other work, unless the rerun keeps none.
+fn of_dropped_work(
+    nodes: &BTreeMap<NodeRunRef, NodeRecord>,
+    moment: &Moment,
+    may_undo: impl Fn(NodeRunRef, &NodeRecord) -> bool,
+) -> Option<String> {
+    let kept = kept_nodes(moment);
     let completed = nodes.iter().filter(|(_, record)| completion_ms(record).is_some());
     let (earlier, lost): (Vec<_>, Vec<_>) = completed.partition(|(at, _)| kept.contains(at));
-    if earlier.is_empty() || targets::failed_node(run, targets::failed_thread(run)) != Some(failed) {
+    if earlier.is_empty() {
         return None;
     }
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for (_, record) in lost.into_iter().filter(|(at, record)| history::arrival(**at, record) > arrival) {
+    for (_, record) in lost.into_iter().filter(|(at, record)| may_undo(**at, record)) {
         *counts.entry(title_of(&record.node_run.as_ref()?.node_name)).or_default() += 1;
     }
     listed(&counts).map(|names| {
         format!(
-            "After that failure it has completed {names}, which may have undone steps whose results the rerun would \
-             keep: start from the first of those."
+            "Since then it has completed {names}, which may have undone steps whose results the rerun would keep: \
+             start from the first of those."
         )
     })
 }

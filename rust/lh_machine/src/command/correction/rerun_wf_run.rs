@@ -67,7 +67,10 @@ impl CommandBehavior for internal::RerunWfRun {
         if !state.has_tree(&new_key) {
             return Err(tree_has_moved());
         }
-        require_unused(state, &new_key, &new_id)?;
+        let is_dry = self.is_dry && version.guards_cleanups();
+        if !is_dry {
+            require_unused(state, &new_key, &new_id)?;
+        }
         let (step, moment, kept_keys) = restore(state, old, self, version)?;
         let values = accept_variables(self, state, tenant, old, (step.thread, &moment), version)?;
         let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
@@ -82,6 +85,9 @@ impl CommandBehavior for internal::RerunWfRun {
         inherit_start(&mut run, old, version);
         if self.uses_latest && version.replays_fixes() {
             rescue_thread_run::replayed::begin_rerun(&mut run, old, !self.avoids_repeats, state, stamp)?;
+        }
+        if is_dry {
+            return Ok(Reply::WfRun(Box::new(public_wf_run(old, version))));
         }
         if has_failed(old) {
             scheduled_wf_run::report_rerun(state, old, &new_id, effects);
@@ -98,16 +104,7 @@ impl CommandBehavior for internal::RerunWfRun {
             position: step.position,
             node_name: moment.node_name.clone(),
         });
-        if version.takes_over_by_reruns() {
-            take_over(state, tenant, id, &new_id);
-        }
-        if version.passes_keys_to_reruns() && state.run(&old_key).is_some_and(has_failed) {
-            key_runs::on_rerun(state, &old_key, &mut run);
-        }
-        if let Some(mut old) = state.take_run(&old_key) {
-            old.history.reruns.push(new_id);
-            state.put_run(old);
-        }
+        link_to_origin(state, &mut run, id, version);
         let mut context = state.context(stamp, effects);
         for (variable, value) in values {
             let writer = VariableWriter::Client(self.principal.clone());
@@ -120,6 +117,21 @@ impl CommandBehavior for internal::RerunWfRun {
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         Ok(reply)
+    }
+}
+
+/// Tells the old run and its relatives of a rerun, which takes the place of a failed run.
+fn link_to_origin(state: &mut State, run: &mut Run, origin: &pb::WfRunId, version: MachineVersion) {
+    let old_key = key::run(&run.tenant, origin);
+    if version.takes_over_by_reruns() {
+        take_over(state, &run.tenant, origin, &run.id());
+    }
+    if version.passes_keys_to_reruns() && state.run(&old_key).is_some_and(has_failed) {
+        key_runs::on_rerun(state, &old_key, run);
+    }
+    if let Some(mut old) = state.take_run(&old_key) {
+        old.history.reruns.push(run.id());
+        state.put_run(old);
     }
 }
 
@@ -264,10 +276,17 @@ fn restore(
     };
     let moment = moment::restore(run, nodes.clone(), first, &state.definitions, rules);
     let mut moment = moment.map_err(|reason| refused(run, &reason))?;
-    if spares_work && command.avoids_repeats && has_failed(run) {
-        let reason = repeats::of_reruns(state, run).or_else(|| repeats::of_steps(state, run, &nodes, failed?, &moment));
-        let failed = failed.filter(|_| version.guards_compensated_reruns());
-        if let Some(reason) = reason.or_else(|| repeats::of_compensation(run, &nodes, failed?, &moment)) {
+    if spares_work && command.avoids_repeats {
+        let repeated = has_failed(run).then(|| repeats::of_reruns(state, run)).flatten();
+        let repeated = repeated.or_else(|| repeats::of_steps(state, run, &nodes, failed?, &moment));
+        let undone = || match version.guards_cleanups() {
+            true => repeats::of_cleanup(run, &nodes, step, &moment),
+            false => {
+                let failed = failed.filter(|_| version.guards_compensated_reruns())?;
+                repeats::of_compensation(run, &nodes, failed, &moment)
+            }
+        };
+        if let Some(reason) = repeated.or_else(undone) {
             let text = format!("{reason} If that does no harm, force the rerun.");
             return Err(refused(run, &text).because("REPEATS_WORK", &[]));
         }

@@ -9,7 +9,7 @@ use crate::{
     internal::UserTaskState,
     mutants::{self, Mutant},
     pb::{self, UserTaskRunStatus, user_task_event::Event, variable_value::Value},
-    run::{NodeRunRef, Run, scope::masking},
+    run::{NodeRunRef, Run, activation::held_tasks::late_answers, scope::masking},
     state::Context,
     value::{self, json, types},
 };
@@ -20,7 +20,7 @@ type Results = BTreeMap<String, pb::VariableValue>;
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` for a blank user or results that do not match the definition, `FAILED_PRECONDITION` if it was
-/// deleted.
+/// deleted, or after the deadline of the task.
 pub fn complete(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -31,6 +31,7 @@ pub fn complete(
     if is_blank(&request.user_id) {
         return Err(Rejection::invalid("UserId can't be empty"));
     }
+    late_answers::require_in_time(run, node_ref, context)?;
     let id = task.user_task_def_id.clone().unwrap_or_default();
     let definition = context.definitions.user_task_def(&run.tenant, &id.name, Some(id.version)).ok_or_else(|| {
         Rejection::new(

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::{
-    MAIN_BRANCH, SPARE_BRANCH, activations_mut, arguments, cancelled_children, failed_handlers,
+    MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, cancelled_children, failed_handlers,
     forced::passed_savepoints, has_timed_out, joins, migration, outcomes, position_of, request, rerun, rescue, retries,
     steps, unfinished_events,
 };
@@ -83,6 +83,10 @@ pub fn accept(
     if !version.postpones_cancellations() {
         result.steps.iter_mut().for_each(|step| (step.is_shielded, step.precedes_cancellation) = (false, false));
     }
+    if !version.guards_cleanups() {
+        result.steps.iter_mut().for_each(|step| step.is_cleanup = false);
+    }
+    result.has_caught_children &= version.waits_for_workflows();
     if !version.describes_runs() {
         (result.log, result.call_trace) = (String::new(), None);
     }
@@ -253,6 +257,10 @@ fn apply(
         let activations = activations_mut(run);
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);
         write_variables(run, node_ref, result.variables, context);
+        if context.machine_version.waits_for_workflows() {
+            result.steps.retain(|step| step.action() == Action::Cancel); // 03/E-4403
+            result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
+        }
         return false;
     }
     rescue::consume(run, activation.outcomes as usize, variables, &result, context);
@@ -262,6 +270,9 @@ fn apply(
     write_variables(run, node_ref, result.variables, context);
     retries::forget_moved(run, &result.steps);
     result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
+    if result.has_caught_children {
+        abandoned_children::clean_up_caught(run, context);
+    }
     passed_savepoints::trim(activations_mut(run));
     joins::open(run, result.joins);
     true

@@ -1,10 +1,11 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
 
 use super::{
-    MAIN_BRANCH, activations_mut, branch, has_mark, is_last, is_parked, node_ref_of, node_type, outcomes, shortcuts,
-    steps,
+    MAIN_BRANCH, abandoned_children, activations_mut, branch, has_mark, held_tasks::old_logs, is_last, is_parked,
+    node_ref_of, node_type, outcomes, shortcuts, steps,
 };
 use crate::{
+    MachineVersion,
     admin::{OperationOutcome, operation_outcome::Kind},
     extensions::GUARDED,
     internal::PendingOutcome,
@@ -39,18 +40,24 @@ pub(super) fn is_in_shortcut(run: &Run) -> bool {
     branch(run, 0).is_some_and(|main| main.follows_shortcuts)
 }
 
-/// Has the workflow function cancelled. Its own operation stops at once, without waiting for a worker.
+/// Has the workflow function cancelled. An operation that no step will cancel stops at once.
 pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     let Some(main) = run.current_node_ref(0).filter(|_| run.history.activations.is_some()) else { return };
     if outcomes::may_continue(run, main) {
         shortcuts::cancel(run, context);
     } else {
-        let outcome = OperationOutcome { kind: Kind::RunCancelled as i32, branch: MAIN_BRANCH, ..Default::default() };
+        let happened_ms = context.machine_version.waits_for_workflows().then_some(context.now_ms);
+        let outcome = OperationOutcome {
+            kind: Kind::RunCancelled as i32,
+            branch: MAIN_BRANCH,
+            happened_ms,
+            ..Default::default()
+        };
         activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
         discard_result(run);
     }
     if branch(run, 0).is_some_and(|it| it.step.is_some() || it.follows_shortcuts && !it.is_idle)
-        && !is_shielded(run, 0)
+        && !is_left_to_workflow(run, 0, context.machine_version)
         && !is_parked(run, main)
         && !is_last(run, main)
         && run.nodes.get(&main).is_some_and(|record| record.activation.is_none())
@@ -59,17 +66,30 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-pub(super) fn is_shielded(run: &Run, thread: i32) -> bool {
-    branch(run, thread).and_then(|it| it.step.as_ref()).is_some_and(|step| step.is_shielded)
+/// Returns whether the steps of activations decide what the cancellation of a run reaches (03/E-4402).
+pub(super) fn cancels_by_steps(run: &Run, version: MachineVersion) -> bool {
+    version.waits_for_workflows() && run.spec.is_resumable && !run.spec.is_standalone
 }
 
-/// Returns the child runs that only the workflow itself may cancel, while it cleans up (03/E-2903).
-pub fn shielded_children(run: &Run) -> impl Iterator<Item = &pb::WfRunId> {
-    let shielded = run.wf_run.thread_runs.iter().filter(|it| !run.is_terminal() && is_shielded(run, it.number));
-    shielded.filter_map(|thread| match node_type(run, NodeRunRef::current(thread))? {
-        NodeType::WaitForChildWf(waiting) => waiting.child_wf_run_id.as_ref(),
+/// Returns whether only a step cancels the operation of a thread. No worker knows where shortcuts have led.
+fn is_left_to_workflow(run: &Run, thread: i32, version: MachineVersion) -> bool {
+    match cancels_by_steps(run, version) {
+        true => branch(run, thread).is_some_and(|branch| !branch.follows_shortcuts),
+        false => old_logs::is_shielded(run, thread),
+    }
+}
+
+/// Returns the child runs that the cancellation of a run leaves to its workflow, or to the end of its cleanup.
+pub fn spared_children(run: &Run, version: MachineVersion) -> Vec<pb::WfRunId> {
+    if run.is_terminal() || !run.spec.is_resumable {
+        return Vec::new();
+    }
+    let threads = run.wf_run.thread_runs.iter().filter(|thread| is_left_to_workflow(run, thread.number, version));
+    let awaited = threads.filter_map(|thread| match node_type(run, NodeRunRef::current(thread))? {
+        NodeType::WaitForChildWf(waiting) if !branch(run, thread.number)?.is_idle => waiting.child_wf_run_id.clone(),
         _ => None,
-    })
+    });
+    awaited.chain(abandoned_children::caught(run)).collect()
 }
 
 /// Returns whether the cancellation of the run is still in the inbox.

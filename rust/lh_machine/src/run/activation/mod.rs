@@ -11,13 +11,14 @@
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `forced` rescues a run that has reacted to its failure ·
-//! `joins` waits for a whole `gather`, and feeds an `each` · `held_tasks` pauses tasks during a cancellation ·
+//! `joins` waits for a whole `gather`, and feeds an `each` · `held_tasks` pauses tasks while the workflow lags ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
 //! `replay` has a worker execute a fix against the recorded steps ·
-//! `supplied_result` lets a rescue give a task its result ·
+//! `supplied_result` lets a rescue give a task its result · `abandoned_children` lets child runs clean up ·
 //! `failed_handlers` holds the failed calls of handlers for a rescue.
 
+pub(super) mod abandoned_children;
 pub mod affinity;
 pub mod arguments;
 pub mod cancelled_children;
@@ -26,7 +27,7 @@ pub mod control;
 pub mod early;
 pub(crate) mod failed_handlers;
 pub mod forced;
-pub(super) mod held_tasks;
+pub(crate) mod held_tasks;
 pub(super) mod joins;
 pub(crate) mod later_nodes;
 pub mod migration;

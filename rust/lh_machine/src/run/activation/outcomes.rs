@@ -1,7 +1,9 @@
 //! Handles the end of an operation: takes a shortcut, or adds the outcome to the inbox (03/E-1103 to E-1106).
 
 use super::{
-    activations_mut, arguments, branch, branch_mut, has_mark, is_awaited, node_type, operation_mut, order,
+    activations_mut, arguments, branch, branch_mut, has_mark,
+    held_tasks::lag,
+    is_awaited, node_type, operation_mut, order,
     shortcuts::{self, Shortcut},
     unfinished_events,
 };
@@ -86,6 +88,9 @@ fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context
         if outcome.kind() == Kind::Finished {
             outcome.wait_end_ms = order::keys::wait_end_ms(run, node_ref);
         }
+    }
+    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.waits_for_workflows()) {
+        lag::record(run, node_ref, outcome, context.now_ms);
     }
     let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
     order::insert(run, node_ref, pending);

@@ -134,7 +134,13 @@ fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activati
         if outcome.kind() == Kind::Failed && follows_others || !fits(outcome.encoded_len()) {
             return;
         }
-        request.outcomes.push(OperationOutcome { earlier_event: 0, wait_end_ms: None, ..outcome.clone() });
+        request.outcomes.push(OperationOutcome {
+            earlier_event: 0,
+            wait_end_ms: None,
+            happened_ms: None,
+            linked_operations: Vec::new(),
+            ..outcome.clone()
+        });
     }
 }
 

@@ -42,7 +42,15 @@ pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
             let (node_name, key) = (it.node_name.clone(), it.key.clone());
             let event = it.event.clone();
             PendingOutcome {
-                outcome: Some(OperationOutcome { value: None, node_name, key, event, ..*it }),
+                outcome: Some(OperationOutcome {
+                    value: None,
+                    node_name,
+                    key,
+                    event,
+                    happened_ms: None,
+                    linked_operations: Vec::new(),
+                    ..*it
+                }),
                 retry: None,
             }
         };

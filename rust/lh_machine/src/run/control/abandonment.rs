@@ -115,11 +115,21 @@ pub(in crate::run) fn abandon(run: &mut Run, node_ref: NodeRunRef, handler: Opti
 }
 
 /// Has a child run cancelled by a later command, which has the runs below it in memory.
-fn cancel_child(run: &Run, child: Option<pb::WfRunId>, context: &mut Context<'_>) {
+pub(in crate::run) fn cancel_child(run: &Run, child: Option<pb::WfRunId>, context: &mut Context<'_>) {
     let Some(id) = child.filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref()) else { return };
-    let target_shard = context.slots.route(&run.tenant, key::root_id(&id));
     let reason = "its parent no longer waits for it".to_owned();
-    let message = Message::CancelWfRun(CancelWfRun { wf_run_id: Some(id), reason, ..Default::default() });
+    let mut command = CancelWfRun { wf_run_id: Some(id), reason, ..Default::default() };
+    if let Some(own) = run.history.cancellation.as_ref().filter(|_| context.machine_version.waits_for_workflows()) {
+        command.reason = format!("its parent was {}", own.failure_name);
+        command.cleanup = run.history.activations.as_ref().is_some_and(|it| it.abandoned_failure.is_some());
+    }
+    send_cancellation(run, command, context);
+}
+
+/// Sends the cancellation of a child to the shard of a run.
+pub(in crate::run) fn send_cancellation(run: &Run, command: CancelWfRun, context: &mut Context<'_>) {
+    let target_shard = context.slots.route(&run.tenant, key::root_id(&run.id()));
+    let message = Message::CancelWfRun(command);
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
 }
 

@@ -72,7 +72,8 @@ pub(crate) enum Cleanup {
 
 /// Ends a run with this failure, and cancels the runs below it. All of them must be in memory, with the ancestors.
 ///
-/// Parents end before their children, so that none of them starts a handler for the end of a child.
+/// Parents end before their children, so that none of them starts a handler for the end of a child. A workflow that
+/// cleans up cancels its children itself.
 pub(crate) fn cancel_tree(
     state: &mut State,
     stamp: &Stamp,
@@ -84,10 +85,10 @@ pub(crate) fn cancel_tree(
     let below = if mutants::is_on(Mutant::ChildOutlivesCancel) { Vec::new() } else { descendants(state, tenant, id) };
     let message = format!("{MESSAGE_START}, because WfRun {} was {}.", key::path(id).join("_"), failure.failure_name);
     let below = below.into_iter().map(|id| (id, failure::technical(CANCELLED, message.clone())));
-    let mut shielded = BTreeSet::new();
+    let mut spared = BTreeSet::new();
     for (id, failure) in std::iter::once((id.clone(), failure)).chain(below) {
         let mut lineage = std::iter::successors(Some(&id), |id| id.parent_wf_run_id.as_deref());
-        if !shielded.is_empty() && lineage.any(|id| shielded.contains(&key::run(tenant, id))) {
+        if !spared.is_empty() && lineage.any(|id| spared.contains(&key::run(tenant, id))) {
             continue;
         }
         let run_key = key::run(tenant, &id);
@@ -121,7 +122,8 @@ pub(crate) fn cancel_tree(
             start_cleanup(&mut run, failure, &mut context);
         }
         let run = advance::advance(run, &mut context);
-        shielded.extend(activation::control::shielded_children(&run).map(|child| key::run(tenant, child)));
+        let children = activation::control::spared_children(&run, context.machine_version);
+        spared.extend(children.iter().map(|child| key::run(tenant, child)));
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
     }
@@ -191,6 +193,7 @@ fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>)
 
 /// Ends a run whose thread 0 has finished its cleanup, possibly with a failure.
 pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>, context: &mut Context<'_>) {
+    activation::abandoned_children::cancel_remaining(run, context);
     let Some(mut failure) = run.history.cancellation.take() else { return };
     let abandoned = run.history.activations.as_ref().and_then(|activations| activations.abandoned_failure.as_ref());
     if let Some(ending) = ending.filter(|ending| ending.failure_name != CANCELLED && Some(&ending.message) != abandoned)

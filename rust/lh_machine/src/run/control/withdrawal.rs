@@ -8,7 +8,7 @@ use crate::{
     MachineVersion,
     limits::permits,
     mutants::{self, Mutant},
-    node::task,
+    node::task::{self, QueueEnd},
     pb::{self, LhStatus, TaskStatus},
     run::{Run, TaskRunRef, activation::held_tasks, halt, is_terminal},
     state::Context,
@@ -22,7 +22,7 @@ pub fn is_withheld(run: &Run, at: TaskRunRef, machine_version: MachineVersion) -
         && (run.is_cancelled()
             || is_stopped()
             || is_abandoned(run, at.node_run)
-            || held_tasks::is_held(run, at, machine_version))
+            || held_tasks::old_logs::is_held(run, at, machine_version))
 }
 
 /// Returns the thread with this number if it is stopped. In the place of one that has ended, the nearest thread above it
@@ -81,7 +81,7 @@ fn suspend_backoff(run: &mut Run, at: TaskRunRef) {
 }
 
 /// Schedules the last attempt if it was withdrawn, after the rest of its backoff.
-pub fn reinstate(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
+pub fn reinstate(run: &mut Run, at: TaskRunRef, end: QueueEnd, context: &mut Context<'_>) {
     if !task::is_suspended(run, at) {
         return;
     }
@@ -89,7 +89,7 @@ pub fn reinstate(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     if due_ms > context.now_ms {
         task::add_retry_deadline(run, at, due_ms, context);
     } else {
-        task::schedule_attempt(run, at, context);
+        task::schedule_attempt_at(run, at, end, context);
     }
 }
 
@@ -103,7 +103,7 @@ pub fn update_reminders(run: &mut Run, context: &mut Context<'_>) {
         if is_withheld(run, at, context.machine_version) {
             enforce(run, at, context);
         } else {
-            reinstate(run, at, context);
+            reinstate(run, at, QueueEnd::Back, context);
         }
     }
 }

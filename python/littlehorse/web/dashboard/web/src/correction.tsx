@@ -165,9 +165,7 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
     <div class="inline-form stacked" role="group" aria-label="Rerun from here">
       <p>A new run keeps the results of all earlier steps, and executes this step and the later ones again.</p>
       <RerunValues place={place} declared={declared} draft={draft} usesLatest={usesLatest} chooseLatest={chooseLatest} />
-      {["ERROR", "EXCEPTION"].includes(run.status) && (
-        <label><input type="checkbox" checked={isForced} onChange={(event) => force(event.currentTarget.checked)} /> Force it, even if it repeats an earlier rerun or the work of other branches</label>
-      )}
+      <label><input type="checkbox" checked={isForced} onChange={(event) => force(event.currentTarget.checked)} /> Force it, even if it repeats other work or keeps work that was undone</label>
       <p class="actions"><Action isMain act={act}>Start the rerun</Action><button type="button" onClick={close}>Cancel</button></p>
     </div>
   );

@@ -53,13 +53,13 @@ pub async fn cancel_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes)
 
 /// Handles `RerunWfRun`; returns the new WfRun. Errors: those of 03/E-755.
 pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let RerunWfRunRequest { wf_run_id, thread_run_number, position, variables, avoids_repeats, uses_latest } =
+    let RerunWfRunRequest { wf_run_id, thread_run_number, position, variables, avoids_repeats, uses_latest, is_dry } =
         decode("RerunWfRun", request)?;
     let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     // The new run is made of the data of the old one, and may take over its key.
     let generate = || generate_wf_run_id(frontend.parts.clock.as_ref(), frontend.parts.entropy.as_ref());
-    let id = id_in_slot_of(&caller.tenant, root, generate)?;
+    let id = if is_dry { root.to_owned() } else { id_in_slot_of(&caller.tenant, root, generate)? };
     let principal = client_name(caller);
     let (node_name, trace, unsampled_trace) = (String::new(), caller.trace.clone(), caller.unsampled_trace.clone());
     let command = RerunWfRun {
@@ -74,6 +74,7 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
         unsampled_trace,
         avoids_repeats,
         uses_latest,
+        is_dry,
     };
     match frontend.propose(&shard, caller, command::Kind::RerunWfRun(command)).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),

@@ -148,6 +148,10 @@ fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) 
         return Reaction::Activate;
     };
     join.operations.retain(|operation| *operation != result.operation);
+    // None of the user's code runs before the last result, so the others can cancel nothing.
+    if !join.operations.is_empty() {
+        result.happened_ms = None;
+    }
     let Some(call) = join.calls.pop() else {
         if join.has_more_calls || join.operations.is_empty() {
             return Reaction::Activate;

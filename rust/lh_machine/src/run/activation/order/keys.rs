@@ -25,7 +25,7 @@ pub(in crate::run::activation) fn wait_end_ms(run: &Run, node_ref: NodeRunRef) -
 }
 
 /// Returns when the event that a NodeRun has claimed was stored by its key, if it has one.
-pub(super) fn stored_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
+pub(in crate::run::activation) fn stored_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
     let NodeType::ExternalEvent(waiting) = node_type(run, node_ref)? else { return None };
     run.events.posted(waiting.external_event_id.as_ref()?)?.stored_at_key_ms
 }

@@ -1,19 +1,33 @@
-//! Holds the tasks of branches back until an activation has handled the cancellation of their run (03/E-2905).
-//!
-//! Only the workflow knows which branches a cancellation reaches. Workers could empty the queue of a large `gather`
-//! before the workflow has decided.
+//! Replays logs of machine version 19, in which a cancellation withdrew the attempts of all branches at once, and
+//! nothing else held any. Steps with `is_shielded` were spared.
 
-use super::{branch, control, is_ending};
 use crate::{
     MachineVersion,
-    node::task,
+    node::task::{self, QueueEnd},
     pb::LhStatus,
-    run::{NodeRunRef, Run, TaskRunRef, control::withdrawal},
+    run::{
+        NodeRunRef, Run, TaskRunRef,
+        activation::{branch, control, is_ending},
+        control::withdrawal,
+    },
     state::Context,
 };
 
 fn is_being_cancelled(run: &Run, version: MachineVersion) -> bool {
-    run.history.cancellation.is_some() && run.spec.is_resumable && version.postpones_cancellations()
+    run.history.cancellation.is_some()
+        && run.spec.is_resumable
+        && version.postpones_cancellations()
+        && !version.waits_for_workflows()
+}
+
+/// Returns whether a worker has asked the server not to cancel the operation of a thread.
+pub fn is_shielded(run: &Run, thread: i32) -> bool {
+    branch(run, thread).and_then(|it| it.step.as_ref()).is_some_and(|step| step.is_shielded)
+}
+
+/// Returns whether an upgrade may have come while this rule held attempts, so that the present rule must release them.
+pub(super) fn has_unmarked_holds(run: &Run) -> bool {
+    run.history.cancellation.is_some() && run.spec.is_resumable
 }
 
 /// Thread 0 is left out, because its operation is cancelled without an activation.
@@ -31,7 +45,7 @@ fn awaits_decision(run: &Run) -> bool {
 pub fn is_held(run: &Run, at: TaskRunRef, version: MachineVersion) -> bool {
     is_being_cancelled(run, version)
         && is_operation_of_branch(run, at.node_run)
-        && !control::is_shielded(run, at.node_run.thread)
+        && !is_shielded(run, at.node_run.thread)
         && awaits_decision(run)
 }
 
@@ -47,7 +61,7 @@ pub fn update(run: &mut Run, context: &mut Context<'_>) {
         if is_holding {
             withdrawal::enforce(run, at, context);
         } else if task::is_suspended(run, at) && !withdrawal::is_withheld(run, at, context.machine_version) {
-            withdrawal::reinstate(run, at, context);
+            withdrawal::reinstate(run, at, QueueEnd::Back, context);
         }
     }
 }
