@@ -89,7 +89,7 @@ async def test_idle_polls_stay_if_many_servers_have_some(monkeypatch: pytest.Mon
     of_many_slots = connect(Slots(8), 12)
     of_one_slot = connect(Slots(1), 12)
     async with asyncio.timeout(SECONDS):
-        while not any(stream.is_aborted for stream in of_one_slot):
+        while not any(stream.is_aborted for stream in of_one_slot):  # noqa: ASYNC110  # there is no event for it
             await asyncio.sleep(0.01)
     assert not any(stream.is_withdrawn for stream in of_many_slots)
 

@@ -121,7 +121,7 @@ pub fn decode_request(request: &[u8], sender: u64) -> Option<(ShardMessage, Pend
             let mut forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
             forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             forwarded_poll.origin = origin;
-            forwarded_poll.supplier = Some(sender);
+            forwarded_poll.supplier = std::num::NonZero::new(sender);
             Some((
                 ShardMessage::ForwardPoll { tenant, poll: poll?, forwarded_poll },
                 PendingResponse::ForwardedPoll(results),

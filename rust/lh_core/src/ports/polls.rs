@@ -1,5 +1,7 @@
 //! Defines how polls of workers wait for tasks: the frontend adds polls, and shards claim tasks for them.
 
+use std::num::NonZeroU64;
+
 use lh_machine::{admin::PollOrigin, internal, pb};
 use tokio::sync::mpsc;
 
@@ -94,7 +96,7 @@ pub struct ForwardedPoll {
     /// The stream of the poll, if its worker settles claims.
     pub origin: Option<PollOrigin>,
     /// The server that has sent the poll, until the leader has noted it.
-    pub supplier: Option<u64>,
+    pub supplier: Option<NonZeroU64>,
     shard: u32,
     number: u64,
     is_uncertain: bool,

@@ -235,7 +235,7 @@ impl Leader {
         mut forwarded_poll: ForwardedPoll,
     ) {
         let queue = (tenant, poll.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default());
-        self.remote_polls.on_poll_arrived(&queue, forwarded_poll.supplier.take());
+        self.remote_polls.on_poll_arrived(&queue, forwarded_poll.supplier.take().map(u64::from));
         if let Some(since_ms) = core.parts.state.queued_since_ms(&queue.0, &queue.1) {
             let queued = core.parts.state.queue_length(&queue.0, &queue.1);
             let (shard, tenant, task_def) = (core.parts.shard, queue.0.as_str(), queue.1.as_str());
