@@ -33,7 +33,7 @@ class Line:
 class Pair(NamedTuple):
     x: float
     y: bool
-class Rights(enum.Flag):
+class Rights(enum.Flag, boundary=enum.STRICT):  # the default, except in the first releases of 3.11
     READ = 1
     WRITE = 2
 class Choices(BaseModel):
