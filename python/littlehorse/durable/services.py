@@ -100,12 +100,12 @@ class ServiceCopies:
     def __init__(self) -> None:
         self.by_original: dict[int, object] = {}
         """The copies by the ids of the worker's objects."""
-        self._containers: list[tuple[object, list[object]]] = []
+        self.containers: list[tuple[object, list[object]]] = []
         """The worker's lists and dicts among those, each with what it contained."""
 
     def is_outdated(self) -> bool:
         """Returns whether the program has changed a container since it was copied, as a late registration does."""
-        for container, before in self._containers:
+        for container, before in self.containers:
             present = gc.get_referents(container)
             if len(present) != len(before) or not all(map(operator.is_, present, before)):
                 return True
@@ -116,7 +116,7 @@ class ServiceCopies:
         holders = _holders(service, lambda value: name_of_code(code_of(value)) in frozen)
         by_path = {}
         watched = [value for value in objects_in(service) if value is service or id(value) in holders]
-        self._containers += [(value, gc.get_referents(value)) for value in watched if type(value) in (dict, list)]
+        self.containers += [(value, gc.get_referents(value)) for value in watched if type(value) in (dict, list)]
 
         def copied(value: object, path: str) -> object:
             if id(value) not in holders:

@@ -164,8 +164,11 @@ class Dispatcher:
     def _start_task(self, attempt: RunningAttempt) -> None:
         attempt.is_extra = self.slots.unfinished >= self.slots.limit
         self.slots.unfinished += 1
-        if self.slots.prefetch is not None and not attempt.delivered.has_retry_left:
-            self.slots.prefetch.pause()
+        prefetch = self.slots.prefetch
+        if prefetch is not None and not attempt.delivered.has_retry_left:
+            prefetch.paused_until = attempt.received + settings.PREFETCH_PAUSE_SECONDS
+            if prefetch.extra_polls:
+                prefetch.stop()
             if attempt.is_extra:
                 attempt.cancel(Cancellation.BUSY)
         preview = None

@@ -263,7 +263,7 @@ class Slots:
         self.unfinished -= 1
         if attempt.turn_began is None:
             return
-        if self.prefetch is not None:
+        if self.prefetch is not None and attempt.turn_began >= self.prefetch.paused_until:
             self.prefetch.count(time.monotonic() - attempt.turn_began)
         self.turns -= 1
         if self.total is not None:

@@ -38,6 +38,7 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.state.instances import described, is_plain_instance
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
+from littlehorse.values.converter.json_values import is_pydantic_model
 
 PLACE = "live:"
 _CALL = "()"
@@ -155,6 +156,19 @@ def _cached_results(function: object) -> Iterator[object]:
     yield from (result for table in tables for result in _first(table.values()))
 
 
+def _class_data(cls: object) -> dict[str, object]:
+    """Returns the public attributes of a class that are neither methods nor other descriptors."""
+    public = ((name, member) for name, member in _first(vars(cls).items()) if not name.startswith("_"))
+    return {name: member for name, member in public if not hasattr(type(member), "__get__")}
+
+
+def _is_bare_model(value: object) -> bool:
+    """Returns whether a value is a model's class that has only fields. A model declares its class variables."""
+    if not issubclass(type(value), type) or not is_pydantic_model(cast(type, value)):
+        return False
+    return not vars(value).get("__class_vars__") and _class_data(value).keys() <= {"model_config"}
+
+
 def _has_parameters(function: functools._lru_cache_wrapper[object]) -> bool:
     signature = signature_of(function.__wrapped__)
     return signature is None or bool(signature.parameters)
@@ -225,6 +239,14 @@ class LiveVariables:
         bindings = filter(None, map(self._find, self._units))
         return any(name in namespace and issubclass(type(namespace[name]), cls) for namespace, name in bindings)
 
+    def may_hold_settings(self) -> bool:
+        """Returns whether any variable is more than a logger, or a model whose class has no data of its own."""
+        for entry, unit in self._units.items():
+            namespace, name = self._find(entry) or ({}, "")
+            if "is_logger" not in unit and not (name in namespace and _is_bare_model(namespace[name])):
+                return True
+        return False
+
     def _label(self, entry: str) -> str:
         return "{module}.{name}".format_map(self._units[entry])
 
@@ -258,8 +280,7 @@ class LiveVariables:
         """Yields the values of the variables, the data in the classes among them, and the results in caches."""
         for _, value in self.items():
             if issubclass(type(value), type):
-                attributes = (member for name, member in _first(vars(value).items()) if not name.startswith("_"))
-                yield from (member for member in attributes if not hasattr(type(member), "__get__"))
+                yield from _class_data(value).values()
             else:
                 yield value
         yield from (list(_cached_results(function)) for function in self._all_caches().values())

@@ -110,8 +110,8 @@ class Program(Entries):
 
     @functools.cached_property
     def has_worker_objects(self) -> bool:
-        """Whether a run can take an object from the worker's program, apart from a logger."""
-        has_variables = any(unit["kind"] == "live" and "is_logger" not in unit for unit in self.facts["units"])
+        """Whether a run can take an object from the worker's program that may have settings."""
+        has_variables = self._live.may_hold_settings()
         return has_variables or self.has_settings_class or bool(self._computed_objects or self._live.caches)
 
     @functools.cached_property

@@ -75,8 +75,12 @@ def frames_of(task: Task) -> list[Frame]:
 
 def call_path(task: Task | None, program: Program) -> list[int]:
     """Returns the places of the awaits of a task in the user's code."""
+    return [] if task is None else _await_places(frames_of(task), program)
+
+
+def _await_places(frames: list[Frame], program: Program) -> list[int]:
     path = []
-    for frame in frames_of(task) if task is not None else ():
+    for frame in frames:
         if (place := program.await_places.get((id(frame.step.__code__), frame.pc))) is not None:
             path.append(place)
     return path
@@ -108,16 +112,19 @@ def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterato
         seen.add(future)
 
 
-def _is_cleaning_up(task: Task, program: Program) -> bool:
+def _is_cleaning_up(frames: list[Frame], program: Program) -> bool:
     """Returns whether the user's code of a task waits in an `except` or `finally` block, or in the exit of a `with`."""
     handlers = 0
     is_called_by_user = False
-    for frame in frames_of(task):
+    for frame in frames:
         # A TaskGroup waits for its ordinary work in its exit.
         if is_called_by_user and frame.step.__code__.co_qualname == "TaskGroup.__aexit__":
             handlers -= 1
-        if is_called_by_user := bool(frame.blocks) and program.is_in_own_code(frame):
-            handlers += sum(kind == "interrupted" for kind, _ in frame.blocks)
+        open_handlers = 0
+        for kind, _ in frame.blocks:
+            open_handlers += kind == "interrupted"
+        if is_called_by_user := open_handlers > 0 and program.is_in_own_code(frame):
+            handlers += open_handlers
     return handlers > 0
 
 
@@ -179,7 +186,7 @@ class Steps:
 
     def _park(self, task: Task, is_idle: bool) -> None:
         """Moves a thread to the node of the `await` at which its branch waits for other branches."""
-        path = call_path(task, self._program)
+        path = [] if task is None else _await_places(frames_of(task), self._program)
         node = self._program.plan.node_of("wait", None, path[-1] if path else None)
         if is_idle or node != task.node:
             touch(task).node = node
@@ -253,18 +260,16 @@ class Steps:
     @functools.cached_property
     def _first_cleaning_branch(self) -> float:
         """The oldest branch that is known to clean up. Its cleanup may have started any younger branch."""
-        tasks = (task for task in (self._loop.main, *scope.moved.values()) if isinstance(task, Task))
-        return min((task.branch for task in tasks if _is_cleaning_up(task, self._program)), default=math.inf)
+        first = math.inf
+        for task in {self._loop.main, *scope.moved.values()}:
+            if isinstance(task, Task) and (frames := frames_of(task)) and _is_cleaning_up(frames, self._program):
+                first = min(first, task.branch)
+        return first
 
     @functools.cached_property
     def _has_shields(self) -> bool:
         """Whether any branch is inside `shielded()`, and so may wait for a child run that another branch starts."""
         return self._program.mentions(Shield.__module__) and any(map(shields_of, self._loop.tasks.values()))
-
-    def _is_cleanup(self, task: Task) -> bool:
-        if task.branch == MAIN_BRANCH:
-            return _is_cleaning_up(task, self._program)
-        return task.branch >= self._first_cleaning_branch
 
     def _enter(self, operation: Operation) -> None:
         task = self._loop.tasks.get(operation.branch)
@@ -273,12 +278,15 @@ class Steps:
         step.operation = operation.number
         step.node_name = operation.node
         step.arguments = operation.arguments or b""
-        if path := call_path(task, self._program):
+        frames = [] if task is None else frames_of(task)
+        if path := _await_places(frames, self._program):
             step.call_path.extend(path)
         if operation.kind in (ASK, CHILD, DEADLINE):
             step.linked_operations.extend(self._linked(operation))
-        if task is not None and self._is_cleanup(task):
-            step.is_cleanup = True
+        if operation.branch == MAIN_BRANCH:
+            step.is_cleanup = _is_cleaning_up(frames, self._program)
+        elif task is not None:
+            step.is_cleanup = task.branch >= self._first_cleaning_branch
         # Only servers before machine version 20 read `is_shielded`.
         if operation.kind == CHILD:
             step.is_shielded = self._has_shields

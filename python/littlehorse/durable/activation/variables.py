@@ -87,7 +87,8 @@ class Variables:
         """Adds the variables whose data the latest write of the heap has changed."""
         state = self._state
         notes = state.notes
-        self._find_worker_objects()
+        if state.program.has_worker_objects or "taken" in notes:
+            self._worker_objects = WorkerObjects(state)
         variables, cells = state.shown_variables or state.find_shown_variables()
         watched: tuple[CellType | None, ...] = cells
         if "withheld" in notes:
@@ -119,16 +120,12 @@ class Variables:
     def add_all(self, result: ActivationResult) -> None:
         """Adds all variables, because the server may show those of another state."""
         self._state.notes.pop("withheld", None)
-        self._find_worker_objects()
+        self._worker_objects = WorkerObjects(self._state)
         variables, cells = self._state.find_shown_variables()
         for variable, cell in zip(variables, cells, strict=True):
             self._state.heap.measure(cell, None)  # so that the heap knows the rows of its present data
             value = next(iter(gc.get_referents(cell)), None)
             self._add(result, variable, value, self.serialized(variable, value), is_forced=True)
-
-    def _find_worker_objects(self) -> None:
-        if self._state.program.has_worker_objects or "taken" in self._state.notes:
-            self._worker_objects = WorkerObjects(self._state)
 
     def without_settings(self, value: object) -> object:
         """Returns a value itself, unless people must not see the objects of the worker in it."""

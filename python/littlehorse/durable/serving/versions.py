@@ -68,7 +68,8 @@ class Versions:
         """Returns a version. Raises CannotExecute if it cannot be loaded, or must not be."""
         key = call.host.tenant, call.host.code_keys, id.name, header
         version = self._versions.get(key) or self._load(call, id, key)
-        if version.program.services.is_outdated():
+        services = version.program.services
+        if services.containers and services.is_outdated():
             self.forget(version)
             version = self._load(call, id, key)
         version.last_used = time.monotonic()

@@ -21,6 +21,7 @@ class Prefetch:
 
     Attributes:
         is_possible: Whether all servers can take polls back.
+        paused_until: Time of the monotonic clock until which it adds no polls, and needs no counts.
         timeouts: Return the shortest timeout among the latest attempts of each connection.
     """
 
@@ -29,7 +30,7 @@ class Prefetch:
         self.extra_polls = 0
         self.is_possible = False
         self.timeouts: list[Callable[[], float]] = []
-        self._paused_until = -math.inf
+        self.paused_until = -math.inf
         self._begin_period()
 
     def _begin_period(self) -> None:
@@ -44,12 +45,10 @@ class Prefetch:
         if self.extra_polls == 0 and self._finished >= settings.PREFETCH_TASKS:
             self.review()
 
-    def pause(self) -> None:
-        """Must be called when an attempt arrives that no retry would follow."""
-        self._paused_until = time.monotonic() + settings.PREFETCH_PAUSE_SECONDS
-        if self.extra_polls:
-            self.extra_polls = 0
-            self._on_change()
+    def stop(self) -> None:
+        """Withdraws the additional polls at once."""
+        self.extra_polls = 0
+        self._on_change()
 
     def review(self) -> None:
         """Decides by the attempts since the last review whether to poll in advance."""
@@ -57,7 +56,7 @@ class Prefetch:
         is_short = self._busy_seconds < self._finished * settings.PREFETCH_TASK_SECONDS
         timeout = min((shortest() for shortest in self.timeouts), default=math.inf)
         is_useful = is_short and rate >= settings.PREFETCH_RATE_MIN and timeout >= settings.PREFETCH_TIMEOUT_MIN
-        is_safe = time.monotonic() >= self._paused_until
+        is_safe = time.monotonic() >= self.paused_until
         extra_polls = settings.PREFETCH_TASKS if is_useful and is_safe and self.is_possible else 0
         self._begin_period()
         if extra_polls != self.extra_polls:
