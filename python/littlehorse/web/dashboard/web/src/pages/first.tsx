@@ -8,7 +8,9 @@ import { useView } from "../server";
 /** The first program of docs/guide.md. */
 const PROGRAM = `"""A café."""
 
-from littlehorse.durable import task, workflow
+from littlehorse.durable import application, task, workflow
+
+application("cafe")
 
 
 @task
