@@ -31,6 +31,7 @@ from littlehorse.server.engine import stored_run_shards
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.job_thread import JobThread
 from littlehorse.server.monitoring.log_format import LineFormatter
+from littlehorse.server.monitoring.memory_watch import MemoryWatch
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.server.monitoring.problem_log import ProblemLog
 from littlehorse.server.monitoring.server_status import ServerLifecycle
@@ -572,6 +573,7 @@ def test_an_engine_failure_is_detected_despite_other_errors(monkeypatch: pytest.
     server.lifecycle = ServerLifecycle(MetricSamples)
     server._stopping, server._events = threading.Event(), queue.SimpleQueue()
     server._engine = SimpleNamespace(wait_failed=lambda _timeout_ms: reasons.pop(0))
+    server._memory_watch = MemoryWatch(1 << 30, lambda: 0)
     server._monitor()
     assert str(server.wait()) == "the disk is gone"
     assert not server.lifecycle.status().state.is_alive

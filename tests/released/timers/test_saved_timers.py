@@ -118,6 +118,8 @@ def test_waiting_jobs_are_executed_once_within_their_limits(saved: Saved) -> Non
     """Jobs wait for a worker, in a paused queue, for a permit by their priority, and for the timer of a rate."""
     client = saved.client
     client.run("heartbeat-check").delete()  # otherwise the clock would stop at each of its reminders
+    assert "2 wait before it" in client.run("limited-1").explain()
+    assert "1 waits before it" in client.run("limited-3").explain()
     with serving({name: function for job in program.JOBS for name, function in job.task_functions().items()}):
         unhindered = [*scenes.QUEUED, *scenes.URGENCIES]
         assert {client.run(key).wait(SECONDS) for key in unhindered} == {"COMPLETED"}
@@ -129,8 +131,9 @@ def test_waiting_jobs_are_executed_once_within_their_limits(saved: Saved) -> Non
             clock.skip(saved.address, scenes.RATE_PERIOD + MARGIN, patience=0)
             assert client.run(key).wait(SECONDS) == "COMPLETED"
     assert program.EXECUTED[len(unhindered) :] == ["paused", "rated-1", "rated-2"]
-    # The first job already had the permit.
-    assert [scenes.URGENCIES[key] for key in program.EXECUTED if key in scenes.URGENCIES] == [0, 3, 2, 1]
+    # The first job already had the permit. One grant in nine goes at random to the oldest request, whose urgency is 1.
+    urgencies = [scenes.URGENCIES[key] for key in program.EXECUTED if key in scenes.URGENCIES]
+    assert urgencies in ([0, 3, 2, 1], [0, 3, 1, 2], [0, 1, 3, 2])
 
 
 def test_runs_get_their_turns_and_their_correlated_events(saved: Saved) -> None:
