@@ -74,7 +74,7 @@ def main(is_strict: bool) -> int:
     flags = ["--format", "json", "--desc", "off", "--progress-spinner", "off", "--no-deps", "--disable-pip"]
     failed = False
     for name, commands, read in (
-        ("Cargo.lock", [["cargo", "audit", "--json", "--no-yanked"]], cargo_findings),
+        ("Cargo.lock", [["cargo", "audit", "--json"]], cargo_findings),
         # One file per call: it refuses duplicate packages, and these files are for separate environments.
         ("requirements", [["pip-audit", *flags, "--requirement", str(file)] for file in python], pip_findings),
     ):
