@@ -485,7 +485,7 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
             The task fails as after its last retry, so its run can be rescued.
         timeout: Maximum time for each attempt, in seconds or as a timedelta; 60 seconds by default.
         heartbeat_timeout: Time after which the attempt of a silent worker fails, or 0 for none. By default, silence
-            ends only `async` attempts with retries, after a minute; a closed connection ends all after 15 seconds.
+            counts after a minute, except in a thread or without retries, and a closed connection after 15 seconds.
         masked: Parameters whose values only workers may read, and "return" for the result. A path such
             as "order.card" masks only that field.
         limits: Limits on this task, such as `Limit("bank", running=20)`. A deployment stores them, or else its worker.
