@@ -73,6 +73,7 @@ class Company:
             "LHC_API_HOST": host,
             "LHC_API_PORT": port,
         }
+        self.reuses_processes = False
         self._forker = forker
         self._commands: list[Command] = []
 
@@ -86,7 +87,7 @@ class Company:
     def start(self, words: str, folder: Path, settings: dict[str, str]) -> Command:
         log = self.folder / f"{len(self._commands)}.log"
         log.touch()
-        request = [str(folder), self.environment | settings, shlex.split(words), str(log)]
+        request = [str(folder), self.environment | settings, shlex.split(words), str(log), self.reuses_processes]
         print(json.dumps(request), file=self._forker.stdin, flush=True)
         self._commands.append(Command(int(self._forker.stdout.readline()), log))
         return self._commands[-1]
@@ -95,6 +96,12 @@ class Company:
         command = self.start(words, folder or self.folder, settings)
         assert command.wait() == exit_code, command.text
         return command.text
+
+    def stop_all(self) -> None:
+        for command in self._commands:
+            command.send(signal.SIGTERM)
+        for command in self._commands:
+            command.wait()
 
     def close(self) -> None:
         for command in self._commands:

@@ -1,7 +1,6 @@
-"""Runs each command of `lh` in a fork of this process, which has imported the compiler but no program.
+"""Runs the commands of `lh` in forks of this process, which has imported the compiler but no program.
 
-A line of its input has the folder, the environment, the words and the log of a command. It answers with the id of the
-process, which writes its exit code beside the log.
+A line of its input is a `Request`. It answers with the id of the process, which writes its exit code beside the log.
 """
 
 import gc
@@ -11,28 +10,86 @@ import os
 import signal
 import sys
 import traceback
+from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
+from typing import NamedTuple
+from unittest import mock
 
 from littlehorse.cli.main import main
 
-PRELOADED = ("cli.commands.tasks.work", "cli.program", "durable.deploying.check.comparison", "durable.serving.worker")
+PRELOADED = (
+    "cli.commands.tasks.work",
+    "cli.execution",
+    "cli.program",
+    "durable.deploying.check.comparison",
+    "durable.deploying.deployment",
+    "durable.serving.worker",
+)
+COMMANDS_MAX = 100
+"""Most commands of one fork, because each leaves its classes and connections behind."""
 
 
-def execute(folder: str, environment: dict[str, str], words: list[str], log: str) -> None:
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    output = os.open(log, os.O_WRONLY | os.O_APPEND)
-    os.dup2(output, 1)
-    os.dup2(output, 2)
-    os.chdir(folder)
-    os.environ.update(environment)
+class Request(NamedTuple):
+    folder: str
+    environment: dict[str, str]
+    words: list[str]
+    log: str
+    reuses_process: bool
+    """Whether a fork whose command has ended may execute it. The first command of a fork costs about twice as much."""
+
+
+def execute(request: Request) -> int:
+    with open(request.log, "a") as output:
+        os.dup2(output.fileno(), 1)
+        os.dup2(output.fileno(), 2)
+    os.chdir(request.folder)
     try:
-        code = main(words)
+        with mock.patch.dict(os.environ, request.environment), mock.patch.object(sys, "path", list(sys.path)):
+            return main(request.words)
     except BaseException:
         traceback.print_exc()
-        code = 70
-    sys.stdout.flush()
-    Path(log).with_suffix(".exit").write_text(str(code))
-    os._exit(code)
+        return 70
+    finally:
+        sys.stdout.flush()
+        for file in Path(request.folder).glob("*.py"):
+            sys.modules.pop(file.stem, None)
+
+
+def serve(request: Request, parent: Connection) -> None:
+    """Executes a request, and then those that the parent sends."""
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    for count in range(1, COMMANDS_MAX + 1):
+        code = execute(request)
+        is_last = count == COMMANDS_MAX or not request.reuses_process
+        if not is_last:
+            parent.send(os.getpid())
+        Path(request.log).with_suffix(".exit").write_text(str(code))
+        if is_last:
+            return
+        request = parent.recv()
+
+
+def start(request: Request, forks: list[Connection]) -> int:
+    """Gives a request to an idle fork or to a new one, and returns its id."""
+    for fork in filter(Connection.poll, list(forks)) if request.reuses_process else ():
+        try:
+            pid = fork.recv()
+        except EOFError:
+            forks.remove(fork)
+        else:
+            fork.send(request)
+            return pid
+    fork, parent = Pipe()
+    if (pid := os.fork()) == 0:
+        try:
+            for inherited in (fork, *forks):
+                inherited.close()
+            serve(request, parent)
+        finally:
+            os._exit(0)
+    if request.reuses_process:
+        forks.append(fork)
+    return pid
 
 
 if __name__ == "__main__":
@@ -40,7 +97,6 @@ if __name__ == "__main__":
         importlib.import_module(f"littlehorse.{module}")
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    reusable: list[Connection] = []
     for line in sys.stdin:
-        if (pid := os.fork()) == 0:
-            execute(*json.loads(line))
-        print(pid, flush=True)
+        print(start(Request(*json.loads(line)), reusable), flush=True)

@@ -1,6 +1,6 @@
 """Edits, deploys and rolls back three applications in any order, with open runs and old workers.
 
-`LH_TEAMS_SEEDS=1000 pytest tests/teams/test_generated.py` tries more seeds.
+`LH_TEAMS_SEEDS=1000 pytest tests/teams/test_generated.py` tries the seeds 0 to 999, and `500:1000` the second half.
 """
 
 import os
@@ -24,7 +24,7 @@ from tests.support.driver import eventually
 from tests.teams.company import Command, Company
 from tests.teams.generated import CALLEES, COMPATIBLE_EDITS, EDITS, Field, Program
 
-SEEDS = int(os.environ.get("LH_TEAMS_SEEDS", "4"))
+SEEDS = range(*map(int, os.environ.get("LH_TEAMS_SEEDS", "4").split(":")))
 STEPS = 8
 
 
@@ -117,11 +117,13 @@ class History:
         return any("needs a worker that fits" in task.attempts[-1].error.message for task in own)
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_values_arrive_as_meant(company: Company, client: Client, call: Call, seed: int) -> None:
     """02/E-4204, E-4205, E-4208."""
+    company.reuses_processes = True
     history = History(seed, company, client, call)
     for number in range(STEPS):
         history.step(number)
     history.start_run()
     history.finish(STEPS + 1)
+    company.stop_all()
