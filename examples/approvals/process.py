@@ -1,12 +1,13 @@
-"""An invoice needs three approvals at once; an approver that misses the deadline is replaced by a deputy."""
+"""An invoice needs three approvers or their deputies. A payout needs two people from two departments."""
 
 import asyncio
 from dataclasses import dataclass
 
-from littlehorse.durable import ask, task, workflow
+from littlehorse.durable import ask, ask_signed, task, workflow
 from littlehorse.exceptions import LHTaskException
 
 APPROVERS = ("legal", "finance", "boss")
+DEPARTMENTS = ("finance", "legal")
 DAY_SECONDS = 24 * 60 * 60
 
 
@@ -48,3 +49,20 @@ async def invoice(number: str, deadline: int = DAY_SECONDS) -> str:
         await send_back(number)
         raise LHTaskException("rejected", "not everybody approved") from None
     return await pay(number)
+
+
+async def require_sign_off(number: str, department: str, requester: str) -> str:
+    """Asks a department, and returns who has approved."""
+    notes = f"Payout {number}, for approval by {department}"
+    signed = await ask_signed(Approval, group=department, notes=notes, exclude=requester, distinct="approvers")
+    if not signed.answer.approved:
+        raise LHTaskException("rejected", f"{signed.user} rejected it")
+    return signed.user
+
+
+@workflow(searchable=["number"])
+async def payout(number: str, requester: str) -> str:
+    """Asks both departments at once. The requester cannot approve, and nobody can approve twice."""
+    signers = await asyncio.gather(*(require_sign_off(number, department, requester) for department in DEPARTMENTS))
+    receipt = await pay(number)
+    return f"{receipt}, approved by {' and '.join(signers)}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -11,9 +12,10 @@ from pathlib import Path
 
 import grpc
 import pytest
+import requests
 
 from littlehorse import create_workflow_spec
-from littlehorse.model import LHStatus, SearchWfRunRequest, WfRunId
+from littlehorse.model import LHStatus, PutUserTaskDefRequest, SearchWfRunRequest, WfRunId
 from littlehorse.worker import LHTaskWorker
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.docs.pages import all_blocks
@@ -33,12 +35,34 @@ def order(thread: WorkflowThread) -> None:
     thread.execute("pack")
 
 
+def approval(thread: WorkflowThread) -> None:
+    """A form for Bob's group."""
+    thread.assign_user_task("approve", user_group="finance")
+
+
+def answer_in_the_inbox(command: str, environment: dict[str, str]) -> None:
+    """Starts a dashboard, and sends the requests with which its page logs in and completes the only task."""
+    words = ["env", *shlex.split(command), "--listen", "127.0.0.1:0"]
+    with ExitStack() as stack:
+        dashboard = stack.enter_context(subprocess.Popen(words, env=environment, stdout=subprocess.PIPE, text=True))
+        stack.callback(dashboard.terminate)
+        assert dashboard.stdout is not None
+        [(url, code)] = re.findall(r"is at (\S+) and asks for the code (\w+)", dashboard.stdout.readline())
+        page = stack.enter_context(requests.Session())
+        page.trust_env = False
+        page.headers.update({"Origin": url.rstrip("/"), "X-Littlehorse-Dashboard": "1"})
+        page.post(f"{url}api/login", json={"place": url, "token": code}).raise_for_status()
+        [task] = page.get(f"{url}api/view/inbox").json()["free"]
+        request = {"userTaskRunId": {"wfRunId": {"id": task["run"]}, "userTaskGuid": task["task"]}, "userId": "bob"}
+        page.post(f"{url}api/form/CompleteUserTaskRun", json={"request": request, "texts": {}}).raise_for_status()
+
+
 def test_a_server_is_secured(repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Only the address of the server differs. The workers of a shop have just the rights of the example."""
-    start, commands = (block.text for block in all_blocks(repository / "docs/security/secure-a-server.md"))
+    start, commands, dashboard = (block.text for block in all_blocks(repository / "docs/security/secure-a-server.md"))
     monkeypatch.chdir(tmp_path)
     authority = Authority(tmp_path)
-    for name in ("server", *PRINCIPALS):
+    for name in ("server", "bob", *PRINCIPALS):
         authority.issue(name, name)
     program, address = shlex.split(start)[:3], shlex.split(start)[3:5]
     assert (program, address) == (["lh", "server", "start"], ["--listen", "0.0.0.0:2023"])
@@ -72,3 +96,8 @@ def test_a_server_is_secured(repository: Path, tmp_path: Path, monkeypatch: pyte
             with pytest.raises(grpc.RpcError) as refused:
                 caller.start(name)
             assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
+        ann.stub.PutUserTaskDef(PutUserTaskDefRequest(name="approve"))
+        create_workflow_spec(Workflow("approval", approval), ann.config)
+        run = ann.start("approval")
+        answer_in_the_inbox(dashboard, environment | {"LHC_API_PROTOCOL": "TLS", "LHC_CA_CERT": "ca.pem"})
+        assert ann.wait(run).status == LHStatus.COMPLETED

@@ -16,6 +16,7 @@ from littlehorse.model import (
     SaveUserTaskRunProgressRequest,
     UserTaskRun,
     UserTaskRunId,
+    VariableValue,
 )
 from tests.security.callers import ADMIN, Callers, acls
 from tests.security.provider import Provider
@@ -60,16 +61,21 @@ def test_callers_act_in_their_own_name(callers: Callers) -> None:
     assert done.user_id == "bob"
 
 
-def test_acting_for_others_is_logged(callers: Callers, tmp_path: Path) -> None:
-    """The line names both. A caller's own tasks are everyday calls, which are not logged."""
+def test_every_answer_is_logged(callers: Callers, tmp_path: Path) -> None:
+    """06/E-4707: the line names the caller and the user, however many results precede the user in the request."""
     own, other = approval(callers), approval(callers)
     callers.call("bob", "CompleteUserTaskRun", CompleteUserTaskRunRequest(user_task_run_id=own, user_id="bob"))
     callers.call("bridge", "CompleteUserTaskRun", CompleteUserTaskRunRequest(user_task_run_id=other, user_id="ann"))
     done: UserTaskRun = callers.call(ADMIN, "GetUserTaskRun", other)
     assert done.user_id == "ann"
 
+    results = {f"{number:05}": VariableValue() for number in range(10_000)}
+    crowded = CompleteUserTaskRunRequest(user_task_run_id=approval(callers), results=results, user_id="ann@example.com")
+    assert callers.code("bridge", "CompleteUserTaskRun", request=crowded) == "INVALID_ARGUMENT"
+
     def completions() -> list[tuple[str, str]]:
         found = map(json.loads, (tmp_path / "audit.log").read_text().splitlines())
         return [(it["principal"], it["request"]["user_id"]) for it in found if it["rpc"] == "CompleteUserTaskRun"]
 
-    assert eventually(completions, "the completion is logged") == [("bridge", "ann")]
+    eventually(lambda: len(completions()) == 3, "the answers are logged")
+    assert completions() == [("bob", "bob"), ("bridge", "ann"), ("bridge", "ann@example.com")]

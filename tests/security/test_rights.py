@@ -201,13 +201,13 @@ def test_introspected_tokens_are_cached(callers: Callers, provider: Provider) ->
 
 
 def test_the_name_in_a_certificate_is_the_principal(tmp_path: Path) -> None:
-    """08/N-2, P-3: the most general of several names, `anonymous` without a name, and never a group."""
+    """08/N-2, P-3: `anonymous` without a name, and never a group or one of several names."""
     authority = Authority(tmp_path / "certificates")
     certificate, key = authority.issue("server", "server")
     tls = ["--tls-cert", str(certificate), "--tls-key", str(key), "--client-ca", str(authority.certificate)]
     server = ServerProcess(tmp_path / "data", *tls)
     server.start()
-    for names, principal in ((["ann"], "ann"), (["dept", "bob"], "dept"), ([], "anonymous")):
+    for names, principal in ((["ann"], "ann"), ([], "anonymous")):
         config = LHConfig()
         config.load(settings(server, authority, authority.issue("client", *names)))
         with config:
@@ -216,11 +216,12 @@ def test_the_name_in_a_certificate_is_the_principal(tmp_path: Path) -> None:
                 stub.PutPrincipal(Callers.request(principal, ALL_PERMISSIONS), timeout=30)
             found: Principal = stub.Whoami(Empty(), timeout=30)
         assert found.id.id == principal
-    config = LHConfig()
-    config.load(settings(server, authority, authority.issue("client", "group:admins")))
-    with config, pytest.raises(grpc.RpcError, match="reserved for groups") as refused:
-        config.stub().Whoami(Empty(), timeout=30)
-    assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
+    for names, reason in ((["group:admins"], "reserved for groups"), (["Users", "bob"], "several common names")):
+        config = LHConfig()
+        config.load(settings(server, authority, authority.issue("client", *names)))
+        with config, pytest.raises(grpc.RpcError, match=reason) as refused:
+            config.stub().Whoami(Empty(), timeout=30)
+        assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
     server.kill()
 
 

@@ -52,6 +52,7 @@ from littlehorse.durable.options import Backoff
 from littlehorse.durable.primitives import (
     UserTaskCancelled,
     ask,
+    ask_signed,
     current_run,
     each,
     emit,
@@ -65,6 +66,7 @@ from littlehorse.durable.primitives import (
 )
 from littlehorse.durable.schedule import Schedule
 from littlehorse.durable.task_defaults import set_task_defaults
+from littlehorse.durable.values.signed import Signed
 from littlehorse.exceptions import RetryAfter
 from littlehorse.values.registry import register_context_variable, register_type
 
@@ -82,12 +84,14 @@ __all__ = [
     "RetryAfter",
     "RunIdentity",
     "Schedule",
+    "Signed",
     "TaskDefinition",
     "TaskMethod",
     "UserTaskCancelled",
     "WorkflowDefinition",
     "application",
     "ask",
+    "ask_signed",
     "current_run",
     "deploy",
     "each",

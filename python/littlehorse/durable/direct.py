@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import Any, Generic, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
 from littlehorse.connection.admin.scheduled_time import local_time
@@ -24,6 +24,9 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.text.keys import Key, id_of_key
 from littlehorse.values.passing.contents import as_sent, read_data
 from littlehorse.worker.context import CheckpointContext, WorkerContext
+
+if TYPE_CHECKING:
+    from littlehorse.definitions.signers import SignedForm
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -109,6 +112,14 @@ class Continued(SystemExit):
     """Leaves a direct call that continues as new. A TaskGroup passes on this base class without wrapping it."""
 
 
+class DirectAnswer(NamedTuple):
+    """A filled-in form, with the names of its user and actor if the test has given them."""
+
+    form: object
+    user: str
+    actor: str
+
+
 class Mailbox:
     """What has been sent to a direct run and its children, and what they have emitted and started."""
 
@@ -121,6 +132,8 @@ class Mailbox:
         """The asyncio tasks that are in the call of a task."""
         self.busy_handlers: Counter[str] = Counter()
         """Number of the running handlers of each run, by its id."""
+        self.signed_forms: defaultdict[str, list[SignedForm]] = defaultdict(list)
+        """By the ids of their runs."""
         self.has_ended = False
         self._running: set[asyncio.Task[Any]] = set()
         self._items: defaultdict[object, deque[Any]] = defaultdict(deque)
@@ -230,6 +243,8 @@ async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[
             except Continued as continued:
                 call = continued.args[0]
             finally:
+                if mailbox is not None:
+                    mailbox.signed_forms.pop(id, None)
                 if mailbox is not None and "_" not in id:
                     await mailbox.end_handlers()
             require_uncancelled()
@@ -312,9 +327,9 @@ class DirectRun(Generic[R]):
             raise LookupError(f"Run {self.id} ended without replying to the request {name}")
         return read_data(as_sent(answer.result()), reply, f"The reply to {name}")
 
-    def answer(self, form: object) -> None:
-        """Completes the next user task that asks for the class of `form`."""
-        self._mailbox.put(type(form), form)
+    def answer(self, form: object, *, user: str | None = None, actor: str | None = None) -> None:
+        """Completes the next user task that asks for the class of `form`. `ask_signed` needs a `user`."""
+        self._mailbox.put(type(form), DirectAnswer(form, user or "", actor or ""))
 
     def cancel(self) -> None:
         """Cancels the run: its `finally` blocks run, and `result` raises CancelledError."""

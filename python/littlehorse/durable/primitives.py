@@ -9,12 +9,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextvars import Context, ContextVar, copy_context
+from datetime import timedelta
 from typing import Any, TypeVar, cast, overload
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
-from littlehorse.durable.direct import POLL_SECONDS, Mailbox, RunIdentity, current_call, current_mailbox, mailboxes
+from littlehorse.durable.direct import (
+    POLL_SECONDS,
+    DirectAnswer,
+    Mailbox,
+    RunIdentity,
+    current_call,
+    current_mailbox,
+    id_of_call,
+    mailboxes,
+)
+from littlehorse.durable.values.signed import Signed, checked_rules, signed_answer
 from littlehorse.text.keys import Key
 from littlehorse.values.passing.contents import NotedContent, as_sent, read_data, recipient
 from littlehorse.worker.task_definition import resolved_signature
@@ -187,11 +199,11 @@ async def ask(
     user: str | None = None,
     group: str | None = None,
     notes: str | None = None,
-    reassign_after: int | None = None,
+    reassign_after: int | timedelta | None = None,
     reassign_to: str | None = None,
     prefill: T | Mapping[str, object] | None = None,
     remind: Callable[[], object] | None = None,
-    remind_after: float | Iterable[float] | None = None,
+    remind_after: float | timedelta | Iterable[float | timedelta] | None = None,
 ) -> T:
     """Assigns a user task to a user or a group, and returns their answers.
 
@@ -205,30 +217,91 @@ async def ask(
         user: Id of the user.
         group: Id of the group, any of whose members can take the task.
         notes: Text that is shown with the form.
-        reassign_after: Seconds after which an open task goes to `reassign_to`, with its draft and comments. Without
-            that user, it returns to its group this long after each assignment to a user.
+        reassign_after: Seconds or a timedelta after which an open task goes to `reassign_to`, with its draft and
+            comments. Without that user, it returns to its group this long after each assignment to a user.
         reassign_to: Id of the user that gets the task then.
         prefill: Values that the user finds in the form: an instance of it, or some of its fields by name.
         remind: A function that is called while the task is open, such as `lambda: send_mail(user)`. Its result is
             awaited. An exception is logged, and the task stays open.
-        remind_after: Seconds from now after which `remind` is called; several for several reminders.
+        remind_after: Seconds or a timedelta after which `remind` is called; several for several reminders.
     """
     if user is None and group is None:
         raise ValueError("ask() needs a user or a group")
+    given = await _take_answer(form, prefill, remind, remind_after)
+    return cast(T, given.form)
+
+
+async def ask_signed(
+    form: type[T],
+    /,
+    *,
+    user: str | None = None,
+    group: str | None = None,
+    exclude: str | Signed[object] | Iterable[str | Signed[object]] = (),
+    distinct: str | None = None,
+    notes: str | None = None,
+    reassign_after: int | timedelta | None = None,
+    reassign_to: str | None = None,
+    prefill: T | Mapping[str, object] | None = None,
+    remind: Callable[[], object] | None = None,
+    remind_after: float | timedelta | Iterable[float | timedelta] | None = None,
+) -> Signed[T]:
+    """Works like `ask`, but also returns who answered and when, and can restrict who may answer.
+
+        signed = await ask_signed(Approval, group="finance", exclude=requester, distinct="approvers")
+
+    The server applies the restrictions to the user, and to anybody who acts on that user's behalf. If `user` may not
+    answer, the task goes to `group`, and fails without a group. In a DirectRun, a refusal raises PermissionError.
+
+    Args:
+        form: As in `ask`.
+        user: As in `ask`.
+        group: As in `ask`.
+        exclude: The people who may not answer: names, or earlier results, which stand for their user and actor.
+        distinct: Any name. The forms of a run that have the same name need different people.
+        notes: As in `ask`.
+        reassign_after: As in `ask`.
+        reassign_to: As in `ask`.
+        prefill: As in `ask`.
+        remind: As in `ask`.
+        remind_after: As in `ask`.
+    """
+    if user is None and group is None:
+        raise ValueError("ask_signed() needs a user or a group")
+    from littlehorse.definitions.signers import SignedForm  # these are slow to import
+    from littlehorse.durable.values.user_tasks import signing_rules
+
+    opened = SignedForm(signing_rules(*checked_rules(exclude, distinct)))
+    forms = _mailbox(f"the form {form.__name__}").signed_forms[id_of_call(current_call.get())]
+    if refusal := opened.assign(user or "", group or "", forms):
+        raise PermissionError(refusal)
+    forms.append(opened)
+    try:
+        given = await _take_answer(form, prefill, remind, remind_after)
+    finally:
+        opened.holder = ""
+    if refusal := opened.restriction(forms).refusal(given.user, given.actor):
+        raise PermissionError(refusal)
+    opened.sign(given.user, given.actor, time.time_ns() // 1_000_000)
+    return signed_answer(cast(T, given.form), given.user, opened.signature.actor, opened.signature.time_ms)
+
+
+async def _take_answer(form: type, prefill: object, remind: object, remind_after: object) -> DirectAnswer:
     from littlehorse.durable.library.primitives import _remind, reminder_delays  # these are slow to import
     from littlehorse.durable.values.prefill import prefilled_results
+    from littlehorse.durable.values.user_tasks import accepting_timedeltas
 
     prefilled_results(form, prefill)
-    mailbox, delays = _mailbox(f"the form {form.__name__}"), reminder_delays(remind, remind_after)
+    mailbox = _mailbox(f"the form {form.__name__}")
+    delays = accepting_timedeltas(reminder_delays)(remind, remind_after)
     now = asyncio.get_running_loop().time()
     reminding = asyncio.create_task(_remind(remind, [now + each for each in delays])) if delays else None
     try:
-        given = await mailbox.take(form)
+        given: DirectAnswer = await mailbox.take(form)
     finally:
         if reminding is not None:
             reminding.cancel()
-    answer: T = read_data(as_sent(given), form, f"The form {form.__name__}")
-    return answer
+    return given._replace(form=read_data(as_sent(given.form), form, f"The form {form.__name__}"))
 
 
 async def emit(name: str, content: object = None, /) -> None:

@@ -57,6 +57,7 @@ from littlehorse.durable.services import ServiceCopies
 from littlehorse.durable.state.heap import Heap
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.table import Table
+from littlehorse.durable.values.user_tasks import accepting_timedeltas
 from littlehorse.integrations import LATER_EXCEPTIONS
 from littlehorse.values.errors import stand_in_class
 from littlehorse.worker.calling.activations import CannotExecute
@@ -158,6 +159,7 @@ class Entries(Table):
         self._build_units()
         self._complete_definitions(shared_classes)
         self._name_objects()
+        self._let_reminders_take_timedeltas()
         self.main: Any = self.entry(self.facts["main"])
         self.signature: Definition = self._value(self.facts["signature"], "signature")
         self.types = {name: self._value(rows, f"type.{name}") for name, rows in self.facts["types"].items()}
@@ -218,6 +220,12 @@ class Entries(Table):
                 self.names[id(copy)] = name
                 self._entries[name] = copy
                 self._service_members |= dict.fromkeys(keys_of(name), copy)
+
+    def _let_reminders_take_timedeltas(self) -> None:
+        """Converts them outside of the frozen `ask`, because a change in it would change every version that asks."""
+        for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
+            if "reminder_delays" in stored["names"] and stored["module"].startswith("littlehorse.durable.library."):
+                vars(module)["reminder_delays"] = accepting_timedeltas(module.reminder_delays)
 
     def _share_defaults(self) -> None:
         """Watches the containers that are defaults of coroutine functions, such as the list of `seen=[]`."""

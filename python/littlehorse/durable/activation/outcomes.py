@@ -33,6 +33,7 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import unprotected
 from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.machine.tracking import touch
+from littlehorse.durable.values.user_tasks import signed_result, signing_rules
 from littlehorse.model import VariableValue
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.messages import data_of_message
@@ -280,7 +281,10 @@ class Delivery:
                 self._expire_until(operation)
         elif operation.kind == kinds.ASK:
             answers = data_of_message(outcome.value)
-            operation.set_result(answers)
+            if operation.detail:
+                operation.set_result(signed_result(answers, outcome.signature, signing_rules(*operation.detail)))
+            else:
+                operation.set_result(answers)
             if outcome.is_masked:
                 scope.host.masked_answers.append(answers)
         else:

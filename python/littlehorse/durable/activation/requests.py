@@ -25,7 +25,7 @@ from littlehorse.durable.values.assignments import argument, literal, spelling
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.prefill import prefilled_results
-from littlehorse.durable.values.user_tasks import user_task_node
+from littlehorse.durable.values.user_tasks import signing_rules, user_task_node
 from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.text.keys import id_of_key
@@ -187,7 +187,7 @@ def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableV
 
 def _ask(call: Call, context: RequestContext) -> Request:
     name = context.plan.node_of(call.kind, form_name(call.target), call.place)
-    user, group, notes, reassign_after, reassign_to, answers = _given(call)
+    user, group, notes, reassign_after, reassign_to, answers, *rules = _given(call)
     if any(answers is masked for masked in context.masked_answers):  # another user may get the new task
         prefill = UserTaskPrefill(is_masked=True)
     else:
@@ -199,6 +199,10 @@ def _ask(call: Call, context: RequestContext) -> Request:
         for option, text in options.items()
         if text is not None
     }
+    if rules:
+        prefill.signing.CopyFrom(signing_rules(*rules))
+        # A server that would ignore the rules lacks this function, and fails the step (06/E-4706).
+        texts["notes"] = server_call("ask_signed", texts.get("notes", literal(VariableValue())))
     return name, user_task_node(texts, reassign_after).SerializeToString() + prefill.SerializeToString()
 
 

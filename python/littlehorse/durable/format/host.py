@@ -39,12 +39,14 @@ IMPORTED: Final = {
         "policy_of_loop",
         "tenacity_options",
     ),
+    "littlehorse.durable.values.signed": ("checked_rules", "signed_answer"),
     "littlehorse.exceptions": ("SerdeException",),
 }
 """What the parts of `library/` in a bundle import by path."""
 
 LIBRARY_NAMES: Final = {
     "_pool_": "the variable of `each` with its busy tasks and its postponed operations",
+    "reminder_delays": "the function that reads `remind_after`, for which a worker converts timedeltas",
     "_Acquirable": "the base class of locks, whose `with` statements catch no exception",
     "_task": "the attribute of a timeout with the task that it limits",
     "_parent": "the attribute of a TaskGroup with the task that has entered it",

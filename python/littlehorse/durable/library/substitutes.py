@@ -12,7 +12,17 @@ import time
 from typing import Any
 
 from littlehorse.durable import primitives as direct
-from littlehorse.durable.library import contexts, iterators, locks, predicates, primitives, shielding, tasks, timeouts
+from littlehorse.durable.library import (
+    contexts,
+    iterators,
+    locks,
+    predicates,
+    primitives,
+    shielding,
+    signed_forms,
+    tasks,
+    timeouts,
+)
 from littlehorse.durable.machine import runtime
 
 
@@ -28,7 +38,7 @@ _PAIRS = [
     *_by_name(inspect, predicates),
     *_by_name(contextlib, contexts),
     *_by_name(itertools, iterators),
-    *_by_name(direct, primitives, shielding),
+    *_by_name(direct, primitives, shielding, signed_forms),
     (asyncio.Future, runtime.Future),
     (asyncio.Task, runtime.Task),
     (asyncio.get_running_loop, tasks.get_loop),

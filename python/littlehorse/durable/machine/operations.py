@@ -189,7 +189,8 @@ def placed(call: T, place: int | None) -> T:
 class Operation(Future):
     """An operation that has begun. `arguments` are set until the server has them, and `detail` depends on the kind.
 
-    It is the end and the start of a timer, the key and the annotation of an event, and the `sent_changes` of a task.
+    It is the end and the start of a timer, the key and the annotation of an event, the `sent_changes` of a task, and
+    the rules of a signed form.
     """
 
     __slots__ = ("arguments", "branch", "detail", "is_late", "is_stopping", "kind", "node", "number", "target")
@@ -208,6 +209,8 @@ class Operation(Future):
             self.detail = (*(call.args or ()), scope.now)
         elif kind in (RECEIVE, HANDLE):
             self.detail = call.args
+        elif kind == ASK and call.args:
+            self.detail = call.args[6:] or None  # the rules follow the options of `ask`
         self.is_stopping = self.is_late = False
         loop = touch(scope.loop)
         self.number = loop.count = loop.count + 1

@@ -6,14 +6,16 @@ the code of the plain functions and the values of the constants that it names. T
 
 from __future__ import annotations
 
+import ast
 import re
 from collections import defaultdict
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from typing import NamedTuple
 
 from littlehorse.durable.format.bundle import LIBRARY_FILE
-from littlehorse.durable.format.nodes import RECEIVE
-from littlehorse.durable.migration.versions import TEMPORARY, Site, Version
+from littlehorse.durable.format.nodes import ASK, RECEIVE
+from littlehorse.durable.format.units import Entry
+from littlehorse.durable.migration.versions import ENTRY, TEMPORARY, Site, Version
 
 _KEY = re.compile(r"\bkey=(.*)", re.DOTALL)
 _VARIABLE = re.compile(r"""'[^'{]*'|"[^"{]*"|\.?\w+""")
@@ -35,7 +37,7 @@ def origin_of_arguments(version: Version, node: str) -> Origin | None:
     if site is None:
         return None
     arguments = site.text.partition("(")[2] if site.is_operation else site.text
-    return _origin(version, site, arguments)
+    return _origin(version, site.function.unit, arguments)
 
 
 def origin_of_key(version: Version, site: Site) -> Origin | None:
@@ -44,7 +46,39 @@ def origin_of_key(version: Version, site: Site) -> Origin | None:
     key = _KEY.search(site.text) if is_event else None
     if key is None:
         return None
-    return _origin(version, site, _expanded(key[1], _sources_of_variables(version, site), ()))
+    return _origin(version, site.function.unit, _expanded(key[1], _sources_of_variables(version, site), ()))
+
+
+def forms_with_other_signers(old: Version, new: Version) -> list[str]:
+    """Returns the forms that both versions ask for, but under different rules for who may answer (06/E-4705)."""
+    old_rules = _origins_of_signing_rules(old)
+    new_rules = _origins_of_signing_rules(new)
+    return sorted(form for form in old_rules.keys() & new_rules.keys() if old_rules[form] != new_rules[form])
+
+
+def _origins_of_signing_rules(version: Version) -> dict[str, list[Origin]]:
+    """Returns for each form the origins of the rules in its calls of `ask_signed`."""
+    nodes = [node for node in version.nodes.values() if node["kind"] == ASK]
+    rules: dict[str, list[Origin]] = {str(node["target"]): [] for node in nodes}
+    for unit, call in _signed_calls(version) if nodes else ():
+        options = {keyword.arg or "**": ast.unparse(keyword.value) for keyword in call.keywords}
+        text = ", ".join(options.get(name, "") for name in ("exclude", "distinct", "**"))
+        origin = _origin(version, unit, ENTRY.sub("", TEMPORARY.sub("", text)))
+        for node in nodes:
+            if str(node["place"]) == options.get("_place_"):
+                rules[str(node["target"])].append(origin)
+    return rules
+
+
+def _signed_calls(version: Version) -> Iterator[tuple[Entry, ast.Call]]:
+    """Yields the calls of `ask_signed`, under whatever name it was imported, each after its unit."""
+    outermost = [function for function in version.functions.values() if function.parent is None]
+    entries = {function.unit for function in outermost if function.name == "ask_signed"}
+    for function in outermost if entries else ():
+        names = version.names_of(function.unit)
+        for node in ast.walk(function.tree):
+            if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and names.get(node.func.id) in entries:
+                yield function.unit, node
 
 
 def _sources_of_variables(version: Version, site: Site) -> dict[str, set[str]]:
@@ -72,13 +106,13 @@ def _expanded(text: str, sources: Mapping[str, set[str]], outer_names: tuple[str
     return _VARIABLE.sub(replaced, TEMPORARY.sub("", text))
 
 
-def _origin(version: Version, site: Site, text: str) -> Origin:
+def _origin(version: Version, unit: Entry, text: str) -> Origin:
     files = version.bundle.lines["units"]
     own = [function for function in version.functions.values() if files[function.unit]["file"] != LIBRARY_FILE]
     steps = [function for function in own if function.sites]
     coroutines = {*steps, *(step.parent for step in steps)}
     definitions: dict[str, Hashable] = {}
-    pending = [(site.function.unit, text)]
+    pending = [(unit, text)]
     while pending:
         user, code = pending.pop()
         global_names = version.names_of(user)

@@ -13,6 +13,7 @@ from below.
 from __future__ import annotations
 
 import ast
+import functools
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from enum import IntEnum
@@ -22,7 +23,7 @@ from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.migration.new_handlers import NO_ADDITIONS, Additions, additions_before
-from littlehorse.durable.migration.origins import origin_of_key
+from littlehorse.durable.migration.origins import forms_with_other_signers, origin_of_key
 from littlehorse.durable.migration.versions import LAMBDA, Binding, Function, Site, Version
 
 T = TypeVar("T")
@@ -110,6 +111,10 @@ class Pairs:
                 return candidate
         return None
 
+    @functools.cached_property
+    def _forms_with_other_signers(self) -> list[str]:
+        return forms_with_other_signers(self.old, self.new)
+
     def obstacle(self, site: Site) -> str:
         """Returns why no run can move while it is at an await; nothing if it may."""
         new = self.sites.get(site)
@@ -123,6 +128,8 @@ class Pairs:
             return f"it would lack the handler of {min(events)}, which is registered on an earlier line"
         if origin_of_key(self.old, site) != origin_of_key(self.new, new):  # 03/E-1544
             return "it would keep waiting with its old key, which the new version computes in another way"
+        if forms := self._forms_with_other_signers:  # a state does not show whether a form has been answered
+            return f"it might keep an answer to {forms[0]}, for which the new version has other rules on who may sign"
         if rebound := self._rebound(site, new):
             return f"the variable {min(rebound)} would keep a value that now has another name"
         return self._reordered(site, new) if site.is_own else ""

@@ -11,6 +11,8 @@ from littlehorse.definitions.calls import SPELLING, WORKER_DEFAULT, is_omitted, 
 from littlehorse.durable.format import nodes
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.memory.calls import is_masked, value_of
+from littlehorse.durable.values import assignments
+from littlehorse.durable.values.user_tasks import signing_rules_in
 from littlehorse.model import Node, VariableAssignment, VariableValue
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.format import notes_of
@@ -45,6 +47,11 @@ def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
         given = dict(sorted(node.run_child_wf.inputs.items())) | {"(key)": node.run_child_wf.child_id}
     elif node.HasField("user_task"):
         given = {"user": node.user_task.user_id, "group": node.user_task.user_group, "notes": node.user_task.notes}
+        if (rules := signing_rules_in(node)) is not None:
+            given["notes"] = node.user_task.notes.format_string.args[0]
+            # Its step does not say whether the rules derive from masked values.
+            given["exclude"] = assignments.argument(VariableValue(json_arr=json.dumps(rules.excluded[:])), True)
+            given["distinct"] = assignments.argument(VariableValue(str=rules.distinct), True)
     elif node.HasField("external_event"):
         given = {"key": node.external_event.correlation_key}
     elif len(addressed := node.throw_event.content.format_string.args) == 2:

@@ -125,10 +125,11 @@ class Director:
         """Returns the planned events for which a run waits. Those of one name and key keep their order."""
         if self.engine.due:  # the workers are away, and what the runs wait for is not known yet
             return []
-        first: dict[tuple[str, str], Arrival] = {}
+        first: dict[tuple[str, ...], Arrival] = {}
         for arrival in self.planned:
             arrival.due_ms = max(arrival.due_ms, self.engine.now_ms)
-            first.setdefault((arrival.event.name, arrival.event.key), arrival)
+            event = arrival.event
+            first.setdefault((event.name, event.key, event.group, event.actor), arrival)
         return [arrival for arrival in first.values() if self.receiver_of(arrival) is not None]
 
     def receiver_of(self, arrival: Arrival) -> ServedRun | None:

@@ -138,6 +138,7 @@ class Engine:
         run.changes = ()
         run.last_step = run.savepoint = None
         run.generation += 1
+        run.signed_forms.clear()
         self._call_workflow(run, inputs_of(Node.FromString(step.arguments)))
         for event in unread:
             self.mailboxes.post(run, event)
@@ -190,7 +191,12 @@ class Engine:
             case kinds.SLEEP | kinds.DEADLINE:
                 timer = run.items[call.step.operation] = Timer(call.due_ms, Rank.TIMER, run, call)
                 self.agenda.add(timer)
-            case kinds.RECEIVE | kinds.HANDLE | kinds.ASK:
+            case kinds.ASK:
+                if reason := run.signed_forms.open(call):
+                    run.fail(call, Failure.of_server("VAR_ERROR", reason, None))
+                else:
+                    self.mailboxes.claim(run, call)
+            case kinds.RECEIVE | kinds.HANDLE:
                 self.mailboxes.claim(run, call)
             case kinds.CHILD:
                 self._start_child(run, call)

@@ -25,11 +25,26 @@ class Event:
     content: VariableValue
     key: str = ""
     is_answer: bool = False
+    group: str = ""
+    """Limits an answer to the forms of this group."""
+    actor: str = ""
 
-    def is_for(self, call: OpenCall) -> bool:
+    def is_for(self, run: ServedRun, call: OpenCall) -> bool:
         """Returns whether a call can take it."""
+        return self.is_addressed_to(run, call) and not self.refusal(run, call)
+
+    def refusal(self, run: ServedRun, call: OpenCall) -> str:
+        """Returns why a signed form refuses it; otherwise nothing."""
+        return run.signed_forms.refusal(call, self.key, self.actor) if call in run.signed_forms else ""
+
+    def is_addressed_to(self, run: ServedRun, call: OpenCall) -> bool:
+        """Returns whether its name, its group and its key fit a call."""
         if call.target != self.name or call.kind not in ((ASK,) if self.is_answer else (RECEIVE, HANDLE)):
             return False
+        if self.group and self.group != value_of(call.node.user_task.user_group).str:
+            return False
+        if call in run.signed_forms:
+            return not self.key or run.signed_forms.holder_of(call) in ("", self.key)
         return not self.key or self.key == _key_of(call)
 
 
@@ -69,11 +84,12 @@ class Mailboxes:
     def claim(self, run: ServedRun, call: OpenCall) -> None:
         """Gives a call the oldest event that it can take. The listener of a handler takes all of them."""
         key = "" if call.kind == ASK else _key_of(call)
-        while found := next((item for item in run.unclaimed.items() if item[1].is_for(call)), None):
+        while found := next((item for item in run.unclaimed.items() if item[1].is_for(run, call)), None):
             sequence, event = found
             del run.unclaimed[sequence]
             label = "" if key or event.is_answer else f"{event.name}/{sequence}"
-            run.finish(call, OperationOutcome.FINISHED, event.content, key=key, event=label)
+            signature = run.signed_forms.sign(call, event.key, event.actor) if call in run.signed_forms else None
+            run.finish(call, OperationOutcome.FINISHED, event.content, key=key, event=label, signature=signature)
             run.put_in_order(sequence)
             if call.kind != HANDLE:
                 return

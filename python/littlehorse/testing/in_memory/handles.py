@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import Any, Generic, TypeVar, cast
 
-from littlehorse.client.errors import Conflict, InvalidRequest, NotFound, RunFailed, TimedOut
+from littlehorse.client.errors import Conflict, InvalidRequest, NotAllowed, NotFound, RunFailed, TimedOut
 from littlehorse.client.events import read_reply
 from littlehorse.client.values import read, to_request_value
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX, REQUEST_PREFIX
@@ -27,12 +27,12 @@ R = TypeVar("R")
 _request_numbers = itertools.count(1)
 
 
-def answer_of(form: object, user: str | None) -> Event:
+def answer_of(form: object, user: str | None, group: str | None = None, actor: str | None = None) -> Event:
     """Returns a filled-in form as a run gets it. Raises TypeError."""
     if isinstance(form, (type, dict)):
         raise TypeError(f"An answer is an instance of its form, such as Approval(approved=True), not {form!r}")
     content = VariableValue(json_obj=json_text(with_real_secrets(form)))
-    return Event(form_name(type(form)), content, user or "", is_answer=True)
+    return Event(form_name(type(form)), content, user or "", is_answer=True, group=group or "", actor=actor or "")
 
 
 class WorldRun(Generic[R]):
@@ -108,9 +108,20 @@ class WorldRun(Generic[R]):
         """Sends an event now. Raises InvalidRequest if the workflow has no such event."""
         self._post(Event(event_name(name), to_request_value(content, name)))
 
-    def answer(self, form: object, *, user: str | None = None) -> None:
-        """Completes the oldest or the next user task that asks for the class of `form`, and perhaps of this user."""
-        self._post(answer_of(form, user))
+    def answer(
+        self, form: object, *, user: str | None = None, group: str | None = None, actor: str | None = None
+    ) -> None:
+        """Completes the oldest or the next user task that asks for the class of `form`, of this user or group if given.
+
+        For `ask_signed`, `user` is the person who answers, and `actor` does so on that person's behalf. Raises
+        NotAllowed if the open forms refuse them.
+        """
+        event = answer_of(form, user, group, actor)
+        run = self._run
+        refusals = [event.refusal(run, call) for call in run.open.values() if event.is_addressed_to(run, call)]
+        if refusals and all(refusals):
+            raise NotAllowed(refusals[0])
+        self._post(event)
 
     def request(self, name: str, content: object = None, *, reply: Any = Any) -> Any:
         """Returns what the handler of a request returns. Raises RequestFailed, Conflict and TimedOut."""

@@ -21,6 +21,7 @@ from littlehorse.testing.in_memory.catalog import Version
 from littlehorse.testing.in_memory.events import Event
 from littlehorse.testing.in_memory.failures import Failure
 from littlehorse.testing.in_memory.results import watching_log
+from littlehorse.testing.in_memory.signed_forms import SignedForms
 
 if TYPE_CHECKING:
     from littlehorse.testing.in_memory.engine import Engine
@@ -69,6 +70,7 @@ class ServedRun(MemoryRun):
         self.variables: dict[str, VariableValue] = {}
         self.unclaimed: dict[int, Event] = {}
         """Events and answers, by their sequence numbers."""
+        self.signed_forms = SignedForms(lambda: engine.now_ms)
         self.emitted: list[Event] = []
         self.replies: dict[str, VariableValue] = {}
         self.calls: dict[int, OpenCall] = {}
@@ -143,7 +145,7 @@ class ServedRun(MemoryRun):
 
     def call_for(self, event: Event) -> OpenCall | None:
         """Returns the oldest open call that can take an event."""
-        calls = filter(event.is_for, self.open.values())
+        calls = (call for call in self.open.values() if event.is_for(self, call))
         return next((call for call in calls if not (event.is_answer and self.is_past_deadline(call))), None)
 
     def inputs_of(self, attempt: Attempt) -> list[VarNameAndVal]:
@@ -160,6 +162,7 @@ class ServedRun(MemoryRun):
         self, call: OpenCall, kind: OperationOutcome.Kind, value: VariableValue | None = None, **fields: Any
     ) -> None:
         """Ends a call, and makes an activation due."""
+        self.signed_forms.close(call)
         number = call.step.operation
         if number in self.uncancelled and kind == _CANCELLED:
             self.retry(number)
@@ -249,6 +252,7 @@ class ServedRun(MemoryRun):
 
     def on_left(self, call: OpenCall) -> None:
         """Drops a wait. A task may have its effect all the same, which no rescue can undo."""
+        self.signed_forms.close(call)
         number = call.step.operation
         if call.kind == TASK:
             self.savepoint = None

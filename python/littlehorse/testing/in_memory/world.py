@@ -163,9 +163,17 @@ class World:
         event = Event(event_name(name), to_request_value(content, name), "" if key is None else key_text(key))
         self._plan(event, name, after)
 
-    def answer(self, form: object, *, user: str | None = None, after: timedelta = timedelta(0)) -> None:
-        """Does the same for the answer to a user task that asks for the class of `form`, and perhaps of this user."""
-        self._plan(answer_of(form, user), type(form).__name__, after)
+    def answer(
+        self,
+        form: object,
+        *,
+        user: str | None = None,
+        group: str | None = None,
+        actor: str | None = None,
+        after: timedelta = timedelta(0),
+    ) -> None:
+        """Does the same for the answer to a user task (see `WorldRun.answer`). It waits for a form that accepts it."""
+        self._plan(answer_of(form, user, group, actor), type(form).__name__, after)
 
     def _plan(self, event: Event, label: str, after: timedelta) -> None:
         require_acceptable(label, event.content)

@@ -112,7 +112,7 @@ pub enum RouteClass {
     Read,
     /// A change that workers, applications and users make all the time.
     DataWrite,
-    /// An administrative change of definitions, identities or runs. The audit log records it.
+    /// An administrative change of definitions, identities or runs, or the answer to a form. The audit log records it.
     AdminWrite,
 }
 
@@ -209,7 +209,7 @@ pub const ROUTES: [Route; 108] = [
     row("AssignUserTaskRun", ADMIN_WRITE, Hot(AssignUserTaskRun), grant(AclUserTask, WriteMetadata)),
     row("AwaitWorkflowEvent", READ, Hot(AwaitWorkflowEvent), grant(AclWorkflow, Read)),
     row("CancelUserTaskRun", ADMIN_WRITE, Hot(CancelUserTaskRun), grant(AclUserTask, Run)),
-    row("CompleteUserTaskRun", DATA_WRITE, Hot(CompleteUserTaskRun), grant(AclUserTask, Run)),
+    row("CompleteUserTaskRun", ADMIN_WRITE, Hot(CompleteUserTaskRun), grant(AclUserTask, Run)),
     row("CountNodeRun", READ, Cold, grant(AclWorkflow, Read)),
     row("CountTaskRun", READ, Hot(CountTaskRun), grant(AclTask, Read)),
     row("CreateBulkJob", ADMIN_WRITE, Cold, grant(AclWorkflow, WriteMetadata)),

@@ -105,6 +105,11 @@ pub fn certificate_of_group() -> Status {
     Status::unauthenticated("Invalid certificate: names that begin with group: are reserved for groups")
 }
 
+/// Returns the status for a subject such as `CN=bob,CN=Users`, in which one name may be that of many people (08/N-2).
+pub fn certificate_with_several_names() -> Status {
+    Status::unauthenticated("Invalid certificate: its subject has several common names; issue one with a single name")
+}
+
 /// Returns the status for a token that is not cached while the identity provider does not answer (08/N-5).
 pub fn identity_provider_unavailable() -> Status {
     Status::unavailable("The identity provider does not answer, so the server cannot check this token; try again")

@@ -326,6 +326,7 @@ fn spill(
         .filter(|(node_ref, record)| !current.contains(node_ref) && is_closed(record.node_run.as_ref()))
         .filter(|(_, record)| !task_run_ref::has_open_reminder(record) && !task_run_ref::is_left_running(record))
         .filter(|(node_ref, _)| !timed_out.contains(node_ref))
+        .filter(|(_, record)| !crate::node::user_task::signers::restricts_other_forms(record))
         .filter(|(_, record)| has_many || record.encoded_len() >= LARGE_VALUE_BYTES)
         .map(|(node_ref, _)| *node_ref)
         .collect();

@@ -243,7 +243,7 @@ impl CommandGenerator {
                 Request::PutComment(pb::PutUserTaskRunCommentRequest { user_task_run_id, user_id, comment })
             }
         };
-        Kind::UserTask(internal::UserTaskCommand { request: Some(request) })
+        Kind::UserTask(internal::UserTaskCommand { request: Some(request), ..Default::default() })
     }
 
     fn define(&mut self, key: Vec<u8>, value: Vec<u8>) -> Kind {

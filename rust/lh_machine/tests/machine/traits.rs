@@ -40,7 +40,7 @@ fn user_task_commands_advance_runs() {
         let wf_run_id = Some(pb::WfRunId { id: id.to_owned(), parent_wf_run_id: None });
         let user_task_run_id = Some(pb::UserTaskRunId { wf_run_id, user_task_guid: "0-1".to_owned() });
         let request = Request::Complete(pb::CompleteUserTaskRunRequest { user_task_run_id, ..Default::default() });
-        command(Kind::UserTask(internal::UserTaskCommand { request: Some(request) }))
+        command(Kind::UserTask(internal::UserTaskCommand { request: Some(request), ..Default::default() }))
     };
     assert_eq!(advanced_wf_spec(&replica.state, &complete_user_task("a")), Some("ask"));
     assert_eq!(advanced_wf_spec(&replica.state, &complete_user_task("unknown")), None);

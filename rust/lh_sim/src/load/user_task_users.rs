@@ -82,5 +82,12 @@ pub async fn act(simulation: &Simulation, random: &mut Random, task: &str, actio
         _ => Request::Complete(pb::CompleteUserTaskRunRequest { user_task_run_id, results, user_id }),
     };
     let event = |call| HistoryEvent::Handle { call, task: task.to_owned(), action, token: token.clone() };
-    call_until_known(simulation, random, run, event, &Kind::UserTask(UserTaskCommand { request: Some(request) })).await;
+    call_until_known(
+        simulation,
+        random,
+        run,
+        event,
+        &Kind::UserTask(UserTaskCommand { request: Some(request), ..Default::default() }),
+    )
+    .await;
 }

@@ -48,6 +48,7 @@ _EVERYTHING = "*"
 """The source of a masked value whose place is unknown."""
 
 _READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
+_UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct")
 
 _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
@@ -360,7 +361,7 @@ def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) 
     showing = {child.name for child in children if RESULT not in child.options.masked}
     for name, node in bundle.code["nodes"].items():
         calls = bundle.lines["flows"]["arguments"].get(f"#{node['place']}", {}) if node["kind"] in _READ else {}
-        shown = (sources for call in calls.values() for key, sources in call.items() if key != "prefill")
+        shown = (sources for call in calls.values() for key, sources in call.items() if key not in _UNSHOWN_OPTIONS)
         for source in sorted({source for sources in shown for source in sources}):
             task, is_result, _ = source.partition("#")
             if task in results if is_result else source in bundle.code["masked"]:

@@ -46,6 +46,7 @@ from littlehorse.durable.compiler.spec.graph import Graph, Step, is_void
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
+from littlehorse.durable.primitives import ask_signed
 from littlehorse.durable.values.assignments import spelling
 from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
@@ -80,6 +81,8 @@ def is_plain(step: Step) -> bool:
         return False
     keywords = {keyword.arg for keyword in call.keywords}
     if step.kind == ASK:
+        if static_value(call.func) is ask_signed:
+            return False
         is_assigned = len(call.args) == 1 and bool(keywords & {"user", "group"})
         return is_assigned and keywords <= _OPTIONS_OF_ASK and _is_always_readable(step.target)
     if step.kind == SLEEP:

@@ -59,6 +59,7 @@ _KINDS_OF_FUNCTIONS: dict[object, NodeKind] = {
     primitives.on: HANDLE,
     primitives.on_request: HANDLE,
     primitives.ask: ASK,
+    primitives.ask_signed: ASK,
     primitives.emit: EMIT,
     primitives.send_event: SEND,
 }

@@ -49,7 +49,8 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
         text = TextFilter(reader, request.text)
 
         def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
-            return list(listing.summaries(reader, services.inbox_summaries, found))
+            summaries = listing.summaries(reader, services.inbox_summaries, found)
+            return [(entry, summary) for entry, summary in summaries if summary.is_offered_to(user)]
 
         def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
             return [it for it in tasks if text.matches(it[1], with_title=_may_see_title(profile, owner, it[1].group))]
@@ -90,7 +91,9 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
             stored = views[shard].get(reader.run_key(id)) if shard in views else None
             row = None if stored is None else reader.read(shard, id, stored, with_schema=True)
         if row is not None:
-            return _for_caller(row, reader, call.profile)
+            if row.restriction is not None and call.profile.user_id:
+                row.task.refusal = row.restriction.refusal(call.profile.user_id)
+            return _for_caller(row.task, reader, call.profile)
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
 
 

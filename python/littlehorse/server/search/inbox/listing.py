@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.definitions.signers import Restriction
 from littlehorse.model import UserTaskDefId, UserTaskRunId, VariableValue
 from littlehorse.server.cluster.transfer.remote_views import get_many
 from littlehorse.server.search.inbox.rows import TaskReader
@@ -38,6 +39,11 @@ class Summary(NamedTuple):
     form: tuple[str, int]
     text: str
     title_text: str
+    restriction: Restriction | None
+
+    def is_offered_to(self, user: str) -> bool:
+        """Returns whether the list of this user has the task. A list without a user has all tasks (06/E-4704)."""
+        return not user or self.restriction is None or not self.restriction.refusal(user)
 
 
 class SummaryCache:
@@ -86,10 +92,10 @@ def summaries(
             task_key = key + id.user_task_guid.encode()
             summary = cache.get(task_key, hash(stored))
             if summary is None:
-                task = reader.read(shard, id, stored)
-                if task is None:
+                row = reader.read(shard, id, stored)
+                if row is None:
                     continue
-                summary = _summarize(task, entry.position.id.decode())
+                summary = _summarize(row.task, row.restriction, entry.position.id.decode())
                 cache.put(task_key, hash(stored), summary)
             yield entry, summary
 
@@ -98,7 +104,8 @@ def task_at(reader: TaskReader, entry: FoundEntry) -> InboxTask | None:
     """Returns the task of an index entry; None if its run is being deleted."""
     id = UserTaskRunId.FromString(read(entry).id)
     stored = reader.views[entry.shard].get(reader.run_key(id))
-    return None if stored is None else reader.read(entry.shard, id, stored)
+    row = None if stored is None else reader.read(entry.shard, id, stored)
+    return None if row is None else row.task
 
 
 class TextFilter:
@@ -120,7 +127,7 @@ class TextFilter:
         return all(word in text for word in self.words)
 
 
-def _summarize(row: InboxTask, id_text: str) -> Summary:
+def _summarize(row: InboxTask, restriction: Restriction | None, id_text: str) -> Summary:
     task, form = row.task, row.task.user_task_def_id
     run_id = id_text.rpartition("/")[0]
     title_text = " ".join(_text_of(title.value)[:TEXT_CHARS_MAX] for title in row.title_values)
@@ -130,6 +137,7 @@ def _summarize(row: InboxTask, id_text: str) -> Summary:
         (form.name, form.version),
         folded(f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}"),
         folded(title_text),
+        restriction,
     )
 
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue, WfSpecSource
 from littlehorse.connection.admin.run_title_pb2 import TitlePart
+from littlehorse.definitions.signers import Restriction, SignedForm
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     ASSIGNED,
@@ -39,6 +41,13 @@ _MASK = VariableValue(str="*****")
 Variables = Mapping[str, VariableValue]
 
 
+class TaskRow(NamedTuple):
+    """A user task, and who may not answer it if it is an open signed form."""
+
+    task: InboxTask
+    restriction: Restriction | None
+
+
 class TaskReader:
     """Reads user tasks of one tenant from open stores."""
 
@@ -63,7 +72,7 @@ class TaskReader:
             self._forms[id.name, id.version] = UserTaskDef.FromString(stored.value) if stored else None
         return self._forms[id.name, id.version]
 
-    def read(self, shard: int, id: UserTaskRunId, stored: bytes, with_schema: bool = False) -> InboxTask | None:
+    def read(self, shard: int, id: UserTaskRunId, stored: bytes, with_schema: bool = False) -> TaskRow | None:
         """Returns a task without its form, given the stored record of its run; None if the run has no such task."""
         keys, key = self._services.keys, self.run_key(id)
         stored = whole_record(keys, self.views[shard], key, stored)
@@ -94,14 +103,16 @@ class TaskReader:
         if any(part.field for part in run.history.title.parts):
             titles = [_title_value(part) for part in run.history.title.parts]
         form = node.user_task_run.user_task_def_id.name
-        return InboxTask(
+        task = InboxTask(
             form=UserTaskDef(description=self._form_descriptions(wf_spec).get(form)),
             task=_masked(node.user_task_run) if node.has_masked_answer else node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
             title_values=titles[:TITLE_VALUES_MAX],
             wf_spec_name=run.wf_run.wf_spec_id.name,
             form_schema="" if schema is None else json.dumps(schema),
+            signature=node.signing.signature if node.signing.HasField("signature") else None,
         )
+        return TaskRow(task, _restriction(run, node))
 
     def _form_descriptions(self, wf_spec: WfSpec) -> Mapping[str, str]:
         """Returns the docstrings of the forms of a Python workflow, which are in its source (06/E-2620)."""
@@ -140,6 +151,19 @@ class TaskReader:
             records = (SpecRecord.FromString(value.removeprefix(FORMAT)) for value in stored)
             self._specs[shard, uid] = WfSpec.FromString(next((it.wf_spec for it in records if it.uid == uid), b""))
         return self._specs[shard, uid]
+
+
+def _restriction(run: RunRecord, node: NodeRecord) -> Restriction | None:
+    if not node.HasField("signing") or node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
+        return None
+    own_id = node.user_task_run.id
+    others = (other for other in run.nodes if other.HasField("signing") and other.user_task_run.id != own_id)
+    return _signed_form(node).restriction(map(_signed_form, others))
+
+
+def _signed_form(node: NodeRecord) -> SignedForm:
+    holder = node.user_task_run.user_id if node.user_task_run.status == ASSIGNED else ""
+    return SignedForm(node.signing.rules, holder, node.signing.signature)
 
 
 def _masked(task: UserTaskRun) -> UserTaskRun:

@@ -81,6 +81,8 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
         "notes": to_json_value(task.notes),
         "fields": describe_fields(answer_form(found), task.results),
         "comments": _comments(task),
+        "refusal": found.refusal,
+        "actor": found.signature.actor,
         "history": _history(task),
     }
 

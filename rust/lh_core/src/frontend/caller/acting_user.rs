@@ -6,7 +6,7 @@ use tonic::Status;
 
 use crate::frontend::{
     Caller,
-    caller::{audit::CallAudit, authorization},
+    caller::{audit::CallAudit, authorization, identity::ANONYMOUS},
 };
 
 /// An authenticated caller of an RPC whose requests name the acting user.
@@ -31,5 +31,16 @@ impl Caller {
             audit.record_always();
         }
         Ok(requested)
+    }
+
+    /// Returns the caller's name if it acts on behalf of this user, and otherwise an empty text (06/E-4700).
+    pub fn actor_for(&self, user_id: &str) -> String {
+        match &self.authenticated_user {
+            Some(caller) if *caller.name == *user_id => String::new(),
+            Some(caller) => caller.name.to_string(),
+            // Without authentication, a name counts only as long as `anonymous` may act for everybody.
+            None if self.profile().may_act_for_others => String::new(),
+            None => ANONYMOUS.to_owned(),
+        }
     }
 }

@@ -26,6 +26,9 @@ use crate::{
     ports::Clock,
 };
 
+/// Number of the field `results` in the requests that complete and save a user task.
+const RESULTS_FIELD: u32 = 2;
+
 /// A call, or several identical refusals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRecord {
@@ -167,7 +170,9 @@ impl CallAudit {
 
     /// Stores the request; only the first one counts.
     pub fn set_request(&self, request: &Bytes) {
-        self.request.get_or_init(|| without_large_fields(request));
+        // The results of a form precede its user, for whom they could leave no space.
+        let has_results = matches!(self.route.name, "CompleteUserTaskRun" | "SaveUserTaskRunProgress");
+        self.request.get_or_init(|| without_large_fields(request, has_results.then_some(RESULTS_FIELD)));
     }
 
     /// Stores the error of the call as its outcome.
@@ -204,18 +209,19 @@ fn is_refusal(code: Code) -> bool {
 
 /// Copies a serialized message without the fields that exceed [`limits::MAX_AUDIT_REQUEST_BYTES`]. Ids, names and ACLs
 /// fit; definitions and values are not logged anyway, and need not stay in memory.
-fn without_large_fields(message: &Bytes) -> Bytes {
+fn without_large_fields(message: &Bytes, omitted_field: Option<u32>) -> Bytes {
     let (mut remaining, mut small) = (message.clone(), BytesMut::new());
     while remaining.has_remaining() {
         let field = remaining.clone();
-        let skipped = decode_key(&mut remaining)
-            .and_then(|(tag, wire_type)| skip_field(wire_type, tag, &mut remaining, DecodeContext::default()));
-        if skipped.is_err() {
+        let skipped = decode_key(&mut remaining).and_then(|(tag, wire_type)| {
+            skip_field(wire_type, tag, &mut remaining, DecodeContext::default()).map(|()| tag)
+        });
+        let Ok(tag) = skipped else {
             // The handler reports the malformed message.
             break;
-        }
+        };
         let length = field.len() - remaining.len();
-        if small.len() + length <= limits::MAX_AUDIT_REQUEST_BYTES {
+        if Some(tag) != omitted_field && small.len() + length <= limits::MAX_AUDIT_REQUEST_BYTES {
             small.extend_from_slice(&field[..length]);
         }
     }
@@ -298,8 +304,8 @@ mod tests {
             entrypoint_thread_name: "main".into(),
             ..Default::default()
         };
-        let found = pb::PutWfSpecRequest::decode(without_large_fields(&request.encode_to_vec().into())).unwrap();
+        let found = pb::PutWfSpecRequest::decode(without_large_fields(&request.encode_to_vec().into(), None)).unwrap();
         assert_eq!(found, pb::PutWfSpecRequest { thread_specs: [].into(), ..request });
-        assert!(without_large_fields(&Bytes::from_static(b"\xff")).is_empty());
+        assert!(without_large_fields(&Bytes::from_static(b"\xff"), None).is_empty());
     }
 }

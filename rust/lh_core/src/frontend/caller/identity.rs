@@ -27,7 +27,7 @@ use crate::{
             token_cache::TokenCache,
         },
         cold_handler::{AuthenticatedIdentity, TokenClaims},
-        connection::{listener::ListenerContext, tls::common_name},
+        connection::{listener::ListenerContext, tls::common_names},
         limits,
         routes::Route,
         status,
@@ -67,6 +67,7 @@ pub struct ConnectionInfo {
 enum CertificateIdentity {
     Name(Arc<str>),
     NoName,
+    SeveralNames,
     Unreadable,
 }
 
@@ -83,9 +84,12 @@ pub enum AuthOutcome {
 impl ConnectionInfo {
     /// Describes a connection from this address, whose client has presented this certificate (DER).
     pub fn new(listener: Arc<ListenerContext>, address: IpAddr, certificate: Option<&[u8]>) -> Self {
-        let certificate = match certificate.map(common_name) {
-            Some(Ok(Some(name))) => CertificateIdentity::Name(name.into()),
-            Some(Ok(None)) => CertificateIdentity::NoName,
+        let certificate = match certificate.map(common_names) {
+            Some(Ok(names)) => match names.as_slice() {
+                [_, _, ..] => CertificateIdentity::SeveralNames,
+                [name] if !name.is_empty() => CertificateIdentity::Name(name.as_str().into()),
+                _ => CertificateIdentity::NoName,
+            },
             // A missing certificate gets this far only where the listener requires none.
             Some(Err(_)) | None => CertificateIdentity::Unreadable,
         };
@@ -103,6 +107,9 @@ impl ConnectionInfo {
             }
             (Authentication::Certificate, CertificateIdentity::Name(name)) => {
                 AuthOutcome::Identified(Some(AuthenticatedIdentity { name: name.clone(), claims: None }))
+            }
+            (Authentication::Certificate, CertificateIdentity::SeveralNames) => {
+                AuthOutcome::Rejected(status::certificate_with_several_names())
             }
             (Authentication::Certificate, CertificateIdentity::Unreadable) => {
                 AuthOutcome::Rejected(status::invalid_certificate())

@@ -350,17 +350,11 @@ pub fn is_client_certificate_error(error: &io::Error) -> bool {
     matches!(cause, Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_)))
 }
 
-/// Returns the Common Name in the subject of a certificate, the most general one of several (08/N-2); `None` if it is
-/// missing or empty. Errors: the certificate cannot be read.
-pub fn common_name(certificate: &[u8]) -> Result<Option<String>, x509_cert::der::Error> {
+/// Returns the Common Names in the subject of a certificate (08/N-2). Errors: the certificate cannot be read.
+pub fn common_names(certificate: &[u8]) -> Result<Vec<String>, x509_cert::der::Error> {
     let subject = Certificate::from_der(certificate)?.tbs_certificate.subject;
-    for names in &subject.0 {
-        let mut found = names.0.iter().filter(|name| name.oid == COMMON_NAME);
-        if let Some(name) = found.next_back() {
-            return decode_text(&name.value).map(|text| (!text.is_empty()).then_some(text));
-        }
-    }
-    Ok(None)
+    let attributes = subject.0.iter().flat_map(|names| names.0.iter());
+    attributes.filter(|name| name.oid == COMMON_NAME).map(|name| decode_text(&name.value)).collect()
 }
 
 /// Decodes a text in any of the encodings that certificates use.

@@ -88,7 +88,8 @@ pub async fn change_in_inbox(frontend: &Frontend, caller: &Caller, request: Byte
     let root = placement::root_id(required_wf_run_id(wf_run_id, "id.wf_run_id")?);
     required_text(id.as_ref().map_or("", |id| &id.user_task_guid), "id.user_task_guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
-    let command = InboxCommand { id, action, user_id, results, comment, may_change_all_tasks, groups };
+    let actor = caller.actor_for(&user_id);
+    let command = InboxCommand { id, action, user_id, results, comment, may_change_all_tasks, groups, actor };
     match frontend.propose(&shard, caller, command::Kind::Inbox(command)).await {
         Ok(_) => Ok(EncodedFrames::EMPTY),
         // Older servers and machine versions do not know the command. Clients keep the answers and send them again.
@@ -128,7 +129,12 @@ async fn propose(
     let root = placement::root_id(required_wf_run_id(wf_run_id, "user_task_run_id.wf_run_id")?);
     required_text(id.as_ref().map_or("", |id| &id.user_task_guid), "user_task_run_id.user_task_guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
-    let command = command::Kind::UserTask(UserTaskCommand { request: Some(request) });
+    let actor = match &request {
+        Request::Complete(request) => caller.actor_for(&request.user_id),
+        Request::Save(request) => caller.actor_for(&request.user_id),
+        _ => String::new(),
+    };
+    let command = command::Kind::UserTask(UserTaskCommand { request: Some(request), actor });
     match frontend.propose(&shard, caller, command).await? {
         Reply::Done => Ok(EncodedFrames::EMPTY),
         Reply::UserTaskRun(task) => Ok(EncodedFrames::encode(task.as_ref())),

@@ -392,7 +392,7 @@ mod tests {
         )]
         .into();
         let request = CompleteUserTaskRunRequest { results, ..CompleteUserTaskRunRequest::default() };
-        let request = internal::UserTaskCommand { request: Some(Request::Complete(request)) };
+        let request = internal::UserTaskCommand { request: Some(Request::Complete(request)), ..Default::default() };
         let command = Command { tenant: "default".to_owned(), kind: Some(Kind::UserTask(request)) };
         assert!(
             heavy.enqueue(PendingCommand::new(Box::new(command), Some(oneshot::channel().0.into())), &state).is_none()

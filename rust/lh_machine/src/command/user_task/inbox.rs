@@ -1,7 +1,9 @@
 //! Executes the work of one user in an inbox. Ownership is checked in the command that changes the task, so a task that
 //! is reassigned or claimed at the same moment is never changed by the wrong user (06/U-90 to U-93).
 
-use super::{check_request, check_size, failed_precondition, perform, records_of, with_task};
+use super::{
+    check_request, check_signer, check_size, failed_precondition, perform, records_of, unavailable, with_task,
+};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
@@ -47,12 +49,14 @@ fn work(
     for request in &requests {
         check_request(request)?;
         check_size(run, node_ref, request)?;
+        check_signer(run, node_ref, request, &command.actor)?;
     }
     // The form shows the draft, so a field that the user has emptied must not get its saved value back.
     let task = user_task::user_task_mut(run, node_ref).filter(|_| matches!(requests[..], [Request::Complete(_)]));
     let draft = task.map(|task| std::mem::take(&mut task.results));
     // Only the first request can be rejected: a claim has passed its checks, and nothing prevents saving after it.
-    let outcome = requests.iter().try_for_each(|request| perform(run, node_ref, request, context).map(drop));
+    let outcome =
+        requests.iter().try_for_each(|request| perform(run, node_ref, request, &command.actor, context).map(drop));
     if let (Err(_), Some(draft), Some(task)) = (&outcome, draft, user_task::user_task_mut(run, node_ref)) {
         task.results = draft;
     }
@@ -98,13 +102,4 @@ fn requests(command: &InboxCommand, task: &pb::UserTaskRun) -> Result<Vec<Reques
             Ok(vec![Request::Complete(pb::CompleteUserTaskRunRequest { user_task_run_id, results, user_id })])
         }
     }
-}
-
-/// Returns the rejection for a task that has ended, or that another user has.
-fn unavailable(task: &pb::UserTaskRun) -> Rejection {
-    failed_precondition(match task.status() {
-        UserTaskRunStatus::Cancelled => "The user task was cancelled.".to_owned(),
-        UserTaskRunStatus::Done => format!("The user task was already completed by {}.", task.user_id()),
-        _ => format!("The user task is claimed by {}.", task.user_id()),
-    })
 }

@@ -9,7 +9,7 @@ use crate::{
     internal::{UserTaskCommand, user_task_command::Request},
     key,
     missing_records::{ancestor_records, spilled_node_record},
-    node::user_task::{self, assign, complete, is_blank, is_open, trigger},
+    node::user_task::{self, assign, complete, is_blank, is_open, signers, trigger},
     pb::{self, save_user_task_run_progress_request::SaveUserTaskRunAssignmentPolicy, user_task_event::Event},
     request_size,
     run::{NodeRunRef, Run, advance, edge},
@@ -40,7 +40,9 @@ impl CommandBehavior for UserTaskCommand {
         check_request(request)?;
         let id = id_of(request).ok_or_else(|| Rejection::invalid("Missing required field user_task_run_id."))?;
         with_task(state, stamp, (tenant, id), effects, |run, node_ref, context| {
-            check_size(run, node_ref, request).and_then(|()| perform(run, node_ref, request, context))
+            check_size(run, node_ref, request)?;
+            check_signer(run, node_ref, request, &self.actor)?;
+            perform(run, node_ref, request, &self.actor, context)
         })
     }
 }
@@ -184,16 +186,38 @@ fn check_results(task: &pb::UserTaskRun, request: &Request) -> Result<(), Reject
     request_size::check("UserTaskRun", bytes + user_task::bytes_without_results(task), values)
 }
 
+/// Checks that a signed form is for the person who would hold it, fill it in or answer it (06/E-4701).
+fn check_signer(run: &Run, node_ref: NodeRunRef, request: &Request, actor: &str) -> Result<(), Rejection> {
+    let is_signed = signers::signing(run, node_ref).is_some();
+    let Some(task) = user_task::user_task(run, node_ref).filter(|_| is_signed) else { return Ok(()) };
+    match request {
+        // The contract drops a late answer with OK, which the audit log would show as a signature.
+        Request::Complete(answer) if !is_open(task) => {
+            let is_repeated = task.status() == pb::UserTaskRunStatus::Done
+                && task.user_id() == answer.user_id
+                && answer.results.iter().all(|(name, value)| task.results.get(name) == Some(value));
+            if is_repeated { Ok(()) } else { Err(unavailable(task)) }
+        }
+        Request::Complete(pb::CompleteUserTaskRunRequest { user_id, .. })
+        | Request::Save(pb::SaveUserTaskRunProgressRequest { user_id, .. })
+        | Request::Assign(pb::AssignUserTaskRunRequest { user_id: Some(user_id), .. }) => {
+            signers::require_eligible(run, node_ref, user_id, actor)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Applies the request. Returns `Reply::Done` if it can advance the run; the other requests only affect the task.
 fn perform(
     run: &mut Run,
     node_ref: NodeRunRef,
     request: &Request,
+    actor: &str,
     context: &mut Context<'_>,
 ) -> Result<Reply, Rejection> {
     match request {
         Request::Assign(request) => assign(run, node_ref, request, context)?,
-        Request::Complete(request) => complete::complete(run, node_ref, request, context)?,
+        Request::Complete(request) => complete::complete(run, node_ref, request, actor, context)?,
         Request::Cancel(_) => cancel(run, node_ref, context)?,
         Request::Save(request) => return save(run, node_ref, request, context.now_ms),
         Request::PutComment(request) => return comment::put(run, node_ref, request, context.now_ms),
@@ -205,6 +229,15 @@ fn perform(
 
 fn failed_precondition(message: impl Into<String>) -> Rejection {
     Rejection::new(RejectionCode::FailedPrecondition, message)
+}
+
+/// Returns the rejection for a task that has ended, or that another user has.
+fn unavailable(task: &pb::UserTaskRun) -> Rejection {
+    failed_precondition(match task.status() {
+        pb::UserTaskRunStatus::Cancelled => "The user task was cancelled.".to_owned(),
+        pb::UserTaskRunStatus::Done => format!("The user task was already completed by {}.", task.user_id()),
+        _ => format!("The user task is claimed by {}.", task.user_id()),
+    })
 }
 
 /// Assigns the task (06/U-25..27).

@@ -2,10 +2,12 @@
 //!
 //! The UserTaskRun of a halted thread stays open and usable; the thread evaluates the outcome when it resumes
 //! (03/E-471).
-//! `assign` = user and group · `complete` = result · `trigger` = reminders, reassignment and cancellation by time.
+//! `assign` = user and group · `complete` = result · `trigger` = reminders, reassignment and cancellation by time ·
+//! `signers` = who may answer.
 
 pub mod assign;
 pub mod complete;
+pub mod signers;
 pub mod trigger;
 
 use prost::Message;
@@ -15,7 +17,7 @@ use std::borrow::Cow;
 use super::NodeProgress;
 use crate::run::activation::{arguments, rescue};
 use crate::{
-    internal::UserTaskState,
+    internal::{Signing, UserTaskState},
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
     run::{
         NodeRunRef, Run, failure, halt, is_terminal, milliseconds,
@@ -53,6 +55,14 @@ pub(super) fn arrive(
     let node_run_id = run.node_run_id(node_ref);
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let prefill = arguments::prefill(run, node_ref);
+    if let Some(rules) = prefill.signing.filter(|_| context.machine_version.has_signed_forms())
+        && let Some(record) = run.nodes.get_mut(&node_ref)
+    {
+        record.signing = Some(Box::new(Signing { rules: Some(rules), signature: None }));
+    }
+    let owner = signers::eligible_owner(run, node_ref, &owner).map_err(|refusal| {
+        failure::technical("VAR_ERROR", format!("{} It has no group that could answer instead.", refusal.message))
+    })?;
     let user_task_run = pb::UserTaskRun {
         id: Some(id.clone()),
         user_task_def_id: Some(pb::UserTaskDefId { name: name.clone(), version: user_task_def.version }),
@@ -230,6 +240,13 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
 /// Gives a UserTaskRun the owner and the draft of a cancelled one (03/E-1575).
 pub fn resume(run: &mut Run, node_ref: NodeRunRef, cancelled: pb::UserTaskRun, context: &Context<'_>) {
     let pb::UserTaskRun { user_id, user_group, results, .. } = cancelled;
+    let earlier = assign::Assignee { user_id, user_group };
+    let assign::Assignee { user_id, user_group } = match signers::eligible_owner(run, node_ref, &earlier) {
+        Ok(owner) => owner,
+        // The new form keeps the owner with which it has opened.
+        Err(_) if user_task(run, node_ref).is_some_and(is_open) => return,
+        Err(_) => earlier,
+    };
     let Some(task) = user_task_mut(run, node_ref) else { return };
     task.results = results;
     if !is_open(task) || (&task.user_id, &task.user_group) != (&user_id, &user_group) {

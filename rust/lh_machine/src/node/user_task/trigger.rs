@@ -1,7 +1,9 @@
 //! Executes the triggers of a user task: reminders, reassignment and cancellation, as durable deadlines of the run
 //! (06 section 8).
 
-use super::{VarSubError, assign, cancel, cancellation, definition, is_open, log, text, user_task, user_task_mut};
+use super::{
+    VarSubError, assign, cancel, cancellation, definition, is_open, log, signers, text, user_task, user_task_mut,
+};
 use crate::{
     internal::{
         Reminder,
@@ -137,6 +139,8 @@ fn reassign_to(run: &mut Run, node_ref: NodeRunRef, reassign: &UtaReassign, due_
             return;
         }
     };
+    // If the next user may not answer and has no group, the present user keeps the form (06/E-4702).
+    let Ok(owner) = signers::eligible_owner(run, node_ref, &owner) else { return };
     if owner != assign::Assignee::default() && assign::assign(run, node_ref, owner, due_ms) {
         on_assigned(run, node_ref, context);
     }

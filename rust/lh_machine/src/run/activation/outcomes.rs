@@ -11,6 +11,7 @@ use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{self, GUARDED, RENEWING, REPEATED},
     internal::PendingOutcome,
+    node::user_task::signers,
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, advance, cause,
@@ -68,8 +69,14 @@ pub(super) fn finished(
     let is_wholly_masked = run.nodes.get(&node_ref).is_some_and(|it| masking::has_masked_output(run, it, definitions));
     let is_masked = is_wholly_masked || output.as_ref().is_some_and(mask::has_masked_fields);
     let is_partly_masked = !is_wholly_masked && output.as_ref().is_some_and(mask::has_noted_secrets);
-    let outcome =
-        OperationOutcome { value: output, is_masked, is_partly_masked, ..outcome(run, node_ref, Kind::Finished) };
+    let signature = signers::signing(run, node_ref).and_then(|signing| signing.signature.clone()).map(Box::new);
+    let outcome = OperationOutcome {
+        value: output,
+        is_masked,
+        is_partly_masked,
+        signature,
+        ..outcome(run, node_ref, Kind::Finished)
+    };
     PendingOutcome { outcome: Some(outcome), retry: None }
 }
 

@@ -47,6 +47,7 @@ pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
                     node_name,
                     key,
                     event,
+                    signature: it.signature.clone(),
                     happened_ms: None,
                     linked_operations: Vec::new(),
                     ..*it

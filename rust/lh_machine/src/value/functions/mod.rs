@@ -54,6 +54,8 @@ pub(super) fn call<'s>(
     match (name, arguments) {
         (b"same", [value]) => return resolve(value),
         (crate::calls::SPELLING_FUNCTION, [value]) if type_notes::keeps_calls() => return resolve(value),
+        // It encloses the notes of a signed form, so that a server that would ignore the rules fails (06/E-4706).
+        (b"ask_signed", [notes]) if scope.machine_version().has_signed_forms() => return resolve(notes),
         (b"masked", [value]) => {
             scope.on_masked_read();
             return resolve(value);

@@ -208,7 +208,7 @@ impl Scenario<'_> {
             false => vec![Request::Complete(pb::CompleteUserTaskRunRequest { user_task_run_id, results, user_id })],
         };
         requests.into_iter().all(|request| {
-            let command = Kind::UserTask(internal::UserTaskCommand { request: Some(request) });
+            let command = Kind::UserTask(internal::UserTaskCommand { request: Some(request), ..Default::default() });
             self.command("form", id.wf_run_id.as_ref().unwrap(), command).is_ok()
         })
     }

@@ -129,7 +129,7 @@ impl InputGenerator {
                 comment: "why".to_owned(),
             }),
         };
-        Some(Kind::UserTask(internal::UserTaskCommand { request: Some(request) }))
+        Some(Kind::UserTask(internal::UserTaskCommand { request: Some(request), ..Default::default() }))
     }
 
     /// Returns the commands that let runs continue: tasks succeed, awaited events arrive, user tasks are completed,
@@ -165,7 +165,7 @@ impl InputGenerator {
                             user_id: "ada".to_owned(),
                         };
                         let request = Some(Request::Complete(request));
-                        kinds.push(Kind::UserTask(internal::UserTaskCommand { request }));
+                        kinds.push(Kind::UserTask(internal::UserTaskCommand { request, ..Default::default() }));
                     }
                     _ => {}
                 }

@@ -220,7 +220,10 @@ impl World {
                         user_id: "ada".to_owned(),
                         ..Default::default()
                     };
-                    self.apply(Kind::UserTask(UserTaskCommand { request: Some(Request::Complete(request)) }));
+                    self.apply(Kind::UserTask(UserTaskCommand {
+                        request: Some(Request::Complete(request)),
+                        ..Default::default()
+                    }));
                     return true;
                 }
                 _ => {}

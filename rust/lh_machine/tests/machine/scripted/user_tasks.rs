@@ -87,7 +87,7 @@ pub fn command(words: &[&str]) -> Option<Kind> {
         }
         _ => return None,
     };
-    Some(Kind::UserTask(UserTaskCommand { request: Some(request) }))
+    Some(Kind::UserTask(UserTaskCommand { request: Some(request), ..Default::default() }))
 }
 
 fn results(words: &[&str]) -> BTreeMap<String, pb::VariableValue> {

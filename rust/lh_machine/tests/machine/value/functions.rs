@@ -12,29 +12,42 @@ fn call<const N: usize>(name: &str, args: [VariableAssignment; N]) -> VariableAs
     format(lit(bytes(name.as_bytes())), args)
 }
 
+/// A world with the number of an earlier machine version.
+struct Earlier(World, u32);
+
+impl StructDefs for Earlier {
+    fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef> {
+        self.0.struct_def(id)
+    }
+}
+
+impl Scope for Earlier {
+    fn variable(&self, name: &str) -> Result<&VariableValue, VarSubError> {
+        self.0.variable(name)
+    }
+    fn node_output(&self, name: &str) -> Result<&VariableValue, VarSubError> {
+        self.0.node_output(name)
+    }
+    fn machine_version(&self) -> MachineVersion {
+        MachineVersion::from_number(self.1)
+    }
+}
+
+/// 06/E-4706
+#[test]
+fn the_notes_of_a_signed_form_are_an_error_before_version_20() {
+    let notes = call("ask_signed", [lit(text("notes"))]);
+    assert_eq!(World::new().value(&notes), text("notes"));
+    let error = resolve::resolve(&notes, &Earlier(World::new(), 19)).unwrap_err();
+    assert_eq!(error.message, "the server has no function ask_signed with 1 arguments");
+}
+
 /// 01/FUN-1
 #[test]
 fn a_call_is_a_malformed_format_before_version_9() {
-    struct Earlier(World);
-    impl StructDefs for Earlier {
-        fn struct_def(&self, id: &pb::StructDefId) -> Option<&pb::StructDef> {
-            self.0.struct_def(id)
-        }
-    }
-    impl Scope for Earlier {
-        fn variable(&self, name: &str) -> Result<&VariableValue, VarSubError> {
-            self.0.variable(name)
-        }
-        fn node_output(&self, name: &str) -> Result<&VariableValue, VarSubError> {
-            self.0.node_output(name)
-        }
-        fn machine_version(&self) -> MachineVersion {
-            MachineVersion::from_number(8)
-        }
-    }
     let remainder = call("mod", [lit(int(-7)), lit(int(3))]);
     assert_eq!(World::new().value(&remainder), int(2));
-    let error = resolve::resolve(&remainder, &Earlier(World::new())).unwrap_err();
+    let error = resolve::resolve(&remainder, &Earlier(World::new(), 8)).unwrap_err();
     assert_eq!(error.message, "the format must be a STR, not BYTES");
 }
 

@@ -16,6 +16,8 @@ export interface Task extends TaskId {
 }
 export interface TaskDetails extends Task {
   notes: string; fields: FieldSpec[];
+  /** Why the user may not answer, and who has answered on behalf of `user`. Both are usually empty. */
+  refusal: string; actor: string;
   comments: { by: string; text: string; time: number; isEdited: boolean }[];
   history: { time: number; text: string }[];
 }

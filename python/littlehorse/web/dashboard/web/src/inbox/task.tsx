@@ -47,7 +47,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
   if (lost) return <article>{back}<h1 ref={heading} tabIndex={-1}>{lost[0]}</h1><p>{lost[1]}</p><UnsentInput fields={data?.fields ?? []} draft={draft} /></article>;
   if (!data) return <article>{back}<Unloaded error={error} /></article>;
   const isQueued = answer !== undefined && !isRefused(answer);
-  const isAvailable = data.status === "UNASSIGNED" || (data.status === "ASSIGNED" && data.user === user);
+  const isAvailable = !data.refusal && (data.status === "UNASSIGNED" || (data.status === "ASSIGNED" && data.user === user));
   return (
     <article>
       {back}
@@ -61,7 +61,7 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
       {isAvailable && !isQueued ? <TaskForm task={data} user={user} draft={draft} openNext={openNext} /> : (
         <>
           <UnsentInput fields={data.fields} draft={draft} isKept={isQueued} />
-          {!isQueued && <form><Fields fields={data.fields} draft={draft} isLocked /></form>}
+          {!isQueued && !data.refusal && <form><Fields fields={data.fields} draft={draft} isLocked /></form>}
         </>
       )}
       <Comments task={data} user={user} />
@@ -81,7 +81,11 @@ function Unloaded({ error }: { error: ApiError | undefined }) {
 
 /** Says who has a task, or how it has ended, unless it is the user's. */
 function State({ task, user, profile }: { task: TaskDetails; user: string; profile: Profile }) {
-  if (task.status === "DONE") return <p class="status good">Done by <bdi>{task.user === user ? "you" : task.user}</bdi></p>;
+  if (task.status === "DONE") {
+    const signer = <p class="status good">Done by <bdi>{task.user === user ? "you" : task.user}</bdi></p>;
+    return <>{signer}{task.actor && <p class="soft">Entered by <bdi>{task.actor}</bdi> on behalf of <bdi>{task.user}</bdi>.</p>}</>;
+  }
+  if (task.refusal) return <p role="status"><strong>A colleague must do this task.</strong> <bdi>{task.refusal}</bdi></p>;
   if (task.status === "CANCELLED") return <p class="notes">This task was cancelled. It needs no answer.</p>;
   if (task.status !== "ASSIGNED" || task.user === user) return null;
   const takeOver = () => write("AssignUserTaskRun", { userTaskRunId: messageOf(task), userId: user, overrideClaim: true, ...(task.group && { userGroup: task.group }) });

@@ -1,0 +1,88 @@
+"""Decides who may answer a signed form (06/E-4701, E-4703), for inboxes and for tests without a server.
+
+The server enforces the same rules in `rust/lh_machine/src/node/user_task/signers.rs`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from littlehorse.connection.admin.signed_forms_pb2 import FormSignature, SigningRules
+
+_EXCLUDED = "is excluded from this form."
+_HAS_SIGNED = "has answered a related form, so this form needs another person."
+_IS_ASSIGNED = "is assigned to a related form, so this form needs another person."
+
+
+class Person(NamedTuple):
+    """A name without the differences between its spellings."""
+
+    account: str
+    mail_domain: str | None
+
+    @classmethod
+    def from_name(cls, name: str) -> Person:
+        """Drops the case, surrounding space and a Windows domain."""
+        # The round trip unites letters with several lower cases, such as ß and ss.
+        folded = name.strip().lower().upper().lower().replace("i\u0307", "i")
+        address = folded.rpartition("\\")[2].lstrip("@")
+        account, separator, domain = address.partition("@")
+        return cls(account, domain if separator else None)
+
+    def may_be(self, other: Person) -> bool:
+        """Returns whether both have the same account, and not in two different domains."""
+        domains = {self.mail_domain, other.mail_domain} - {None}
+        return self.account == other.account and len(domains) < 2
+
+
+class Restriction(NamedTuple):
+    """The people who may not answer a form at present, each with the reason."""
+
+    barred: tuple[tuple[Person, str], ...]
+
+    def refusal(self, user: str, actor: str = "") -> str:
+        """Returns why a user, or a caller on that user's behalf, may not answer; empty if both may."""
+        for name in (user, actor) if actor else (user,):
+            person = Person.from_name(name)
+            if person.account in ("", "anonymous"):
+                return "This form needs an answer from a known person."
+            for other, reason in self.barred:
+                if person.may_be(other):
+                    return f"{name} {reason}"
+        return ""
+
+
+@dataclass(eq=False)
+class SignedForm:
+    """What the rules need to know about a form."""
+
+    rules: SigningRules
+    holder: str = ""
+    """The user to whom it is assigned, while it is open."""
+    signature: FormSignature = field(default_factory=FormSignature)
+
+    def restriction(self, forms: Iterable[SignedForm] = ()) -> Restriction:
+        """Returns who may not answer it, given the signed forms of its run."""
+        barred = [(name, _EXCLUDED) for name in self.rules.excluded]
+        for other in forms if self.rules.distinct else ():
+            if other is not self and other.rules.distinct == self.rules.distinct:
+                signers = other.signature.user, other.signature.actor
+                barred += [(name, _HAS_SIGNED) for name in signers if name not in self.rules.earlier_signers]
+                barred.append((other.holder, _IS_ASSIGNED))
+        return Restriction(tuple((Person.from_name(name), reason) for name, reason in barred if name))
+
+    def assign(self, user: str, group: str, forms: Iterable[SignedForm]) -> str:
+        """Gives it to a user, or else to the group. Returns the reason if neither is possible (06/E-4702)."""
+        refusal = self.restriction(forms).refusal(user) if user else ""
+        if refusal and not group:
+            return f"{refusal} It has no group that could answer instead."
+        self.holder = "" if refusal else user
+        return ""
+
+    def sign(self, user: str, actor: str, time_ms: int) -> None:
+        """Records an accepted answer."""
+        self.holder = ""
+        actor = "" if actor == user else actor
+        self.signature = FormSignature(user=user, actor=actor, time_ms=time_ms, distinct=self.rules.distinct)

@@ -1,0 +1,59 @@
+"""Defines the result of `ask_signed`, and checks its options. Frozen code imports these names by path."""
+
+from __future__ import annotations
+
+import unicodedata
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+EXCLUDED_MAX = 1000
+"""Number of the people that a form can exclude. Each inbox of its group compares them all."""
+NAME_CHARS_MAX = 320
+"""Length of the longest mail address."""
+
+
+@dataclass(frozen=True)
+class Signed(Generic[T_co]):
+    """The answer to a form, with who gave it and when."""
+
+    answer: T_co
+    user: str
+    """The person in whose name the form was answered."""
+    time: datetime
+    """When the server accepted the answer, in UTC."""
+    actor: str | None = None
+    """The person or program that answered on behalf of `user`, if any."""
+
+
+def signed_answer(answer: T, user: str, actor: str, time_ms: int) -> Signed[T]:
+    """Returns an answer with the fields of its `FormSignature`."""
+    time = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms)
+    return Signed(answer, user, time, actor or None)
+
+
+def checked_rules(exclude: object, distinct: object) -> tuple[tuple[str, ...], str]:
+    """Returns these options as `SigningRules` has them. Raises TypeError and ValueError, which quote no value."""
+    people = exclude if isinstance(exclude, Iterable) and not isinstance(exclude, str) else [exclude]
+    names: set[str] = set()
+    for person in people:
+        given = (person.user, person.actor or person.user) if isinstance(person, Signed) else (person,)
+        names.update(_checked_name(name, "A person in exclude") for name in given)
+        if len(names) > EXCLUDED_MAX:
+            raise ValueError(f"A form can exclude at most {EXCLUDED_MAX} people")
+    # The server cannot compose accents, so it gets both encodings.
+    names.update([unicodedata.normalize("NFC", name) for name in names])
+    names.update([unicodedata.normalize("NFD", name) for name in names])
+    return tuple(sorted(names)), "" if distinct is None else _checked_name(distinct, "distinct")
+
+
+def _checked_name(name: object, what: str) -> str:
+    if not isinstance(name, str):
+        raise TypeError(f"{what} must be a name, not {type(name).__name__}")
+    if not name.strip() or len(name) > NAME_CHARS_MAX:
+        raise ValueError(f"{what} must be a name of 1 to {NAME_CHARS_MAX} characters")
+    return str.__str__(name)
