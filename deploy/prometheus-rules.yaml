@@ -113,6 +113,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Runs of {{ $labels.workflow }} have failed in the last 15 minutes: the dashboard's page Now has the causes"
+      - alert: LittleHorseTaskKeepsFailing
+        expr: sum by (lh_cluster_id, tenant_id, task_name) (lh_task_failing_calls) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.task_name }} keeps failing in {{ $value }} calls: the dashboard's page Now has the error and the runs"
       - alert: LittleHorseNoWorker
         expr: >-
           sum by (lh_cluster_id, tenant_id, task_name) (lh_in_memory_task_queue_size) > 0

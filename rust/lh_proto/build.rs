@@ -12,7 +12,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 31] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 32] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -37,6 +37,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 31] = [
     ("ReportTaskRun", "retry_after_ms", 1146, Type::Int64),
     ("ExponentialBackoffRetryPolicy", "jitter", 1145, Type::Double),
     ("ExponentialBackoffRetryPolicy", "deadline_ms", 1146, Type::Int64),
+    ("WorkflowRetentionPolicy", "failed_seconds", 1110, Type::Int64), // 03/E-4820
     ("TaskRun", "next_attempt_ms", 1145, Type::Int64),
     ("TaskRun", "is_held", 1070, Type::Bool),
     ("RescueThreadRunRequest", "supplied_result", 1220, Type::Bytes), // 03/E-2230

@@ -19,7 +19,7 @@ Lh = Callable[[str], Result]
 # What is typed -> what the Tab key completes.
 CASES = {
     "lh s": ["schedules", "server", "steps", "structs"],
-    "lh runs re": ["rerun", "rescue", "result", "resume"],
+    "lh runs re": ["rerun", "rescue", "result", "resume", "retry-now"],
     "lh runs list --status sto": ["stopped", "stopping"],
     "lh server ": ["start"],
     "lh get wf-s": ["wf-spec"],

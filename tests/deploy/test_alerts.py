@@ -62,6 +62,8 @@ CASES: list[tuple[dict[str, str], set[str]]] = [
     ({f'lh_runs_ended_total{{{ORDERS},status="ERROR"}}': "0x10 1x9"}, {"RunsFail"}),
     ({f'lh_runs_ended_total{{{ORDERS},status="ERROR"}}': "7x10 0x9"}, set()),  # a restart
     ({f'lh_runs_ended_total{{{ORDERS},status="EXCEPTION"}}': "0+5x20"}, set()),
+    ({f"lh_task_failing_calls{{{CHARGE}}}": "0x15 200x4"}, {"TaskKeepsFailing"}),
+    ({f"lh_task_failing_calls{{{CHARGE}}}": "0x19 1"}, set()),
     (WAITING, {"NoWorker"}),
     (WAITING | {f"lh_in_memory_task_queue_size{{{CHARGE}}}": "0x20"}, set()),
     # Another server leads the shard that has the workers.

@@ -9,7 +9,7 @@ ROW = re.compile(r"\| (none|ACL_\w+)(?: \(global\))? \| (none|[A-Z_]+) \| (.+) \
 BETTER = {"CountNodeRun": ("ACL_WORKFLOW", "READ"), "CountTaskRun": ("ACL_TASK", "READ")}
 
 # 08/A-10: another permission that is sufficient.
-ALTERNATIVES = {"RegisterTaskWorker": ("ACL_TASK", "RUN")}
+ALTERNATIVES = {"RegisterTaskWorker": ("ACL_TASK", "RUN"), "RetryTaskNow": ("ACL_TASK", "WRITE_METADATA")}
 
 
 def grants() -> "dict[str, tuple[str, str] | None]":

@@ -47,7 +47,8 @@ WATCH_RPCS: dict[str, tuple[str, str] | None] = {
     **dict.fromkeys(("PauseTask", "ResumeTask"), ("ACL_TASK", "WRITE_METADATA")),
     **dict.fromkeys(("ClaimDefinitions", "TransferDefinition"), ("ACL_TASK", "WRITE_METADATA")),
     **dict.fromkeys(("ListOwners", "ListWorkflowCalls"), ("ACL_WORKFLOW", "READ")),
-    "PurgeTask": ("ACL_WORKFLOW", "RUN"),
+    **dict.fromkeys(("PurgeTask", "RetryTaskNow", "RetryWfRunNow"), ("ACL_WORKFLOW", "RUN")),
+    "ListFailingTasks": ("ACL_WORKFLOW", "READ"),
     "GetSchedule": ("ACL_WORKFLOW", "READ"),
     "ChangeSchedule": ("ACL_WORKFLOW", "RUN"),
     **dict.fromkeys(("GetInboxTask", "SearchInbox"), ("ACL_USER_TASK", "READ")),
@@ -166,7 +167,7 @@ def test_admin_rpcs_need_their_permissions(callers: Callers, service: str) -> No
         opened = [grant for grant in SINGLE_PERMISSIONS if callers.code(principal_with(grant), path) != REFUSED]
         found = (
             []
-            if opened == [grant for grant in SINGLE_PERMISSIONS if grant == needed]
+            if opened == [grant for grant in SINGLE_PERMISSIONS if grant in (needed, ALTERNATIVES.get(rpc))]
             else [f"{rpc} is open to {opened}"]
         )
         may_read = needed is not None and needed[1] == "READ"

@@ -131,6 +131,7 @@ def test_teams_need_only_the_rights_of_their_applications(
         refusal = company.release(payments=PAYMENTS.replace("number: str", "code: str")).refusal("--check", **payments)
         assert "of checkout in the application orders, used by its future runs: task charge: result.number" in refusal
         check_what_is_forbidden(company, payments)
+        company.lh("tasks retry-now charge", **payments)
         changed = PAYMENTS.replace("def settle", "def reconcile").replace("settlement", "nightly")
         assert company.release(payments=changed).deploy("--prune", **payments).count("was deleted") == 2
         company.lh("applications transfer task reconcile --to orders", **payments)
@@ -151,6 +152,8 @@ def check_what_is_forbidden(company: Company, payments: dict[str, str]) -> None:
         "runs get o-1",
         "schedules delete probe",
         "tasks pause print-label",
+        "tasks retry-now print-label",
+        "runs retry-now o-1",
         "applications transfer workflow ship --to payments",
     ):
         assert "permission" in company.lh(words, 1, **payments).lower()

@@ -42,6 +42,8 @@ COMMANDS = (
     Command("pause-task", "tasks.queues", function="pause"),
     Command("resume-task", "tasks.queues", function="resume"),
     Command("purge-task", "tasks.queues", "add_purge_arguments", "purge"),
+    Command("retry-task-now", "tasks.retries", "add_task_arguments", "retry_task"),
+    Command("retry-run-now", "tasks.retries", "add_run_arguments", "retry_run"),
     Command("work", "tasks.work", function="work"),
     Command("workers", "tasks.workers", function="workers"),
     Command("wait", "runs.waiting", function="wait"),

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from littlehorse.connection.admin.retry_extensions_pb2 import BackoffExtension
+from littlehorse.connection.admin.retry_extensions_pb2 import BackoffExtension, NextAttempt
 from littlehorse.definitions.spec_extensions import EXPIRES
-from littlehorse.model import ExponentialBackoffRetryPolicy, PutWfSpecRequest, TaskNode, WfSpec
+from littlehorse.model import ExponentialBackoffRetryPolicy, PutWfSpecRequest, TaskNode, TaskRun, WfSpec
 
 NEEDS_UPGRADE = "the server runs an earlier release, which has no jitter and no deadline for retries"
 
@@ -16,6 +16,11 @@ def extension_of(policy: ExponentialBackoffRetryPolicy) -> BackoffExtension:
     extension = BackoffExtension.FromString(policy.SerializeToString())
     extension.DiscardUnknownFields()
     return extension
+
+
+def is_in_backoff(task_run: TaskRun) -> bool:
+    """Returns whether the next attempt of a task waits for the end of a backoff (04/E-1634)."""
+    return bool(NextAttempt.FromString(task_run.SerializeToString()).next_attempt_ms)
 
 
 def has_extended_policy(spec: WfSpec | PutWfSpecRequest) -> bool:

@@ -34,7 +34,7 @@ from littlehorse.worker import WorkerContext
 _DEFAULT_OPTIONS = {"retries": 0, "timeout": 86_400, "heartbeat_timeout": 60}
 """Django's tasks have no time limit and are not repeated. Heartbeats still reveal a dead worker soon."""
 
-_OPTIONS = (*_DEFAULT_OPTIONS, "backoff", "no_retry", "retention")
+_OPTIONS = (*_DEFAULT_OPTIONS, "backoff", "no_retry", "retention", "failed_retention")
 
 _queue_tasks: dict[str, tuple[Mapping[str, Any], TaskDefinition[..., str]]] = {}
 """The task of each queue with its options, by its name. Django creates a backend for each thread."""

@@ -34,6 +34,7 @@ class WorkflowArguments(TypedDict, total=False):
     masked: str | Iterable[str]
     searchable: str | Iterable[str]
     retention: Duration | Literal["parent"] | None
+    failed_retention: Duration | None
     schedules: Schedule | Iterable[Schedule]
     limits: Limit | Iterable[Limit]
     release: int | None

@@ -126,6 +126,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
             masked=masked,
             limits=own_limits(options.get("limits", ()), "task", self.name),
             retention_seconds=optional_seconds(options.get("retention"), "retention"),
+            failed_retention_seconds=optional_seconds(options.get("failed_retention"), "failed_retention"),
             schedules=own_schedules(options.get("schedules", ())),
         )
         self.declared_options = self.options
@@ -133,7 +134,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         self.given_options = frozenset(name for name, it in options.items() if it is not None)
         if is_external and "no_retry" in options:
             raise ValueError(f"{self.name} is an external task: only its own worker can tell its errors apart")
-        if is_external and self.options.retention_seconds is not None:
+        if is_external and self.given_options & {"retention", "failed_retention"}:
             raise ValueError(f"{self.name} is an external task: only its own program can give its jobs a retention")
         self._is_final = final_error_test(options.get("no_retry", ()))
         self.is_used_by_workflow = False
@@ -337,6 +338,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
             searchable=name_set(options.get("searchable", ())),
             retention_seconds=None if retention == "parent" else optional_seconds(retention, "retention"),
             inherits_retention=retention == "parent",
+            failed_retention_seconds=optional_seconds(options.get("failed_retention"), "failed_retention"),
             schedules=own_schedules(options.get("schedules", ())),
             limits=own_limits(options.get("limits", ()), "workflow", self.name),
             release=None if release is None else checked_release(release, "release"),
@@ -490,6 +492,7 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
             as "order.card" masks only that field.
         limits: Limits on this task, such as `Limit("bank", running=20)`. A deployment stores them, or else its worker.
         retention: How long a job is kept after it ends, in seconds or as a timedelta; forever by default.
+        failed_retention: How long a failed job is kept, if that is longer than `retention`.
         schedules: When it starts as a job, such as `Schedule("nightly", "0 3 * * *")`. A deployment stores them.
     """
     define = partial(_define_task, options=options, is_external=False)
@@ -546,6 +549,7 @@ def workflow(function: Any = None, /, **options: Unpack[WorkflowArguments]) -> A
         searchable: Parameters and variables that runs can be searched by, or their fields: "order.customer.email".
         retention: How long a run is kept after it ends, in seconds or as a timedelta; forever by default.
             With "parent", a child run has the retention of its parent.
+        failed_retention: How long a failed run is kept, if that is longer than `retention`.
         schedules: When its runs start, such as `Schedule("nightly", "0 3 * * *")`. A deployment stores them.
         limits: Limits on its runs, such as `Limit("one-each", by="customer", running=1)`.
         release: A number that increases with each release of the program, so that an older one cannot redeploy its

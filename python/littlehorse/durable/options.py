@@ -138,6 +138,7 @@ class TaskOptions:
     schedules: tuple[Schedule, ...] = ()
     call_rules: CallRules = PLAIN_CALLS
     """Set only in the options of jobs, because a signature is read late."""
+    failed_retention_seconds: int | None = None
 
     def __post_init__(self) -> None:
         check_attempts(self.retries, self.timeout_seconds)
@@ -158,6 +159,7 @@ class WorkflowOptions:
     packages: frozenset[str] = frozenset()
     inherits_retention: bool = False
     schedules: tuple[Schedule, ...] = ()
+    failed_retention_seconds: int | None = None
 
 
 def task_overrides(

@@ -21,6 +21,7 @@ class TaskDefaults(TypedDict, total=False):
     no_retry: NoRetry
     timeout: Duration | None
     retention: Duration | None
+    failed_retention: Duration | None
 
 
 _NAMES_MAX = 5
@@ -48,6 +49,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
         no_retry: Classes of exceptions that are not retried, or a function that returns True for such an exception.
         timeout: Maximum time for each attempt, in seconds or as a timedelta.
         retention: How long a job is kept after it ends.
+        failed_retention: How long a failed job is kept, if that is longer than `retention`.
     """
     if unknown := sorted(options.keys() - TaskDefaults.__annotations__.keys()):
         known = ", ".join(TaskDefaults.__annotations__)
@@ -55,6 +57,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
     task_overrides(retries=options.get("retries"), backoff=options.get("backoff"), timeout=options.get("timeout"))
     final_error_test(options.get("no_retry", ()))
     optional_seconds(options.get("retention"), "retention")
+    optional_seconds(options.get("failed_retention"), "failed_retention")
     module = sys._getframe(1).f_globals.get("__name__", "")
     application = application_of(module)
     missed = [name for name, defining in _defined_tasks.items() if application in ("", application_of(defining))]

@@ -9,7 +9,7 @@ import os
 import queue
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from littlehorse.connection.admin.admin_pb2 import ClusterStatusRequest
@@ -61,6 +61,7 @@ from littlehorse.server.notifications.notifier import Notifier
 from littlehorse.server.ports import IdentityProvider
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.rpc.table import ColdRpcs
+from littlehorse.server.search.failing_tasks import FailingTasks, TaskName
 from littlehorse.server.server_jobs import create_jobs
 from littlehorse.server.services import Services
 from littlehorse.server.settings.config import ServerConfig, default_threads
@@ -216,7 +217,6 @@ class Server:
     def _monitor_parts(self) -> None:
         """Lets probes, metrics and the log report the state of the engine and of everything that it needs."""
         self.lifecycle.samples = lambda: MetricSamples([*self._engine.metrics(), *self._spans.samples()])
-        self.lifecycle.work_samples = WorkMetrics(self._engine, engine.keys).samples
         self.lifecycle.sources.append(self.damage.problems)
         certificates = [listener.certificate for listener in self._listeners if listener.certificate]
         certificates += self._peers.files[:1] if self._peers.files else []
@@ -226,6 +226,17 @@ class Server:
         self.lifecycle.gauges += [expiry.samples, lambda: backups.samples(self._engine.wall_ms())]
         if self.audit is not None:
             self.lifecycle.sources.append(self.audit.problems)
+
+    def _monitor_work(self, services: Services) -> None:
+        """Lets the metrics report the runs and tasks of the shards that this server leads."""
+        failing_tasks = FailingTasks()
+
+        def failing_calls(names: Collection[TaskName]) -> dict[TaskName, int]:
+            shards = range(len(services.stores))
+            led = [shard for shard in shards if self._engine.leader(shard) == self._cluster.this.number]
+            return failing_tasks.calls_in(services, names, led)
+
+        self.lifecycle.work_samples = WorkMetrics(self._engine, engine.keys, failing_calls).samples
 
     def start(self) -> str:
         """Recovers, listens and stores the first objects; returns the HOST:PORT it listens on. Raises StartError."""
@@ -259,6 +270,7 @@ class Server:
                 lead = f"The server failed during its start{advice}: "
                 raise EngineFailed(failure.cause, is_permanent=is_damaged, kind=failure.kind, lead=lead) from error
             raise self._start_error(error) from error
+        self._monitor_work(services)
         self._monitor_thread.start()
         self._spans.start()
         if self.audit is not None:

@@ -14,6 +14,7 @@ from littlehorse.server.data_services import DataServices
 from littlehorse.server.engine_port import RunStore
 from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.search.child_workflows import ChildWorkflows
+from littlehorse.server.search.failing_tasks import FailingTasks
 from littlehorse.server.search.failure_counts import FailureCounts
 from littlehorse.server.search.inbox.listing import SummaryCache
 
@@ -38,6 +39,7 @@ class Services(DataServices):
     dashboard_url: str = "http://127.0.0.1:8080/"
     metadata_store: RunStore | None = None
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
+    failing_tasks: FailingTasks = field(default_factory=FailingTasks)
     inbox_summaries: SummaryCache = field(default_factory=SummaryCache)
     child_workflows: ChildWorkflows = field(default_factory=ChildWorkflows)
 

@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 
 from littlehorse import lh_struct
 from littlehorse.config import LHConfig
+from littlehorse.definitions.retention import require_failed_retention
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE, has_extended_policy
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import RELEASE_SETTING, is_outdated, release_of, set_release
@@ -89,6 +90,7 @@ def register_workflow(
     _log.info("Registered WfSpec %s", workflow.name)
     if not is_outdated(workflow.release, stored):
         _store_source(workflow, config, stored.id, timeout)
+        require_failed_retention(request, stored)
         if has_extended_policy(request) and not has_extended_policy(stored):
             workflow.warn(f"Workflow {workflow.name}: {NEEDS_UPGRADE}")
     _report_registration(stub, workflow.release, stored, timeout)

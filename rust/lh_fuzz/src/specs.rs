@@ -106,6 +106,7 @@ pub fn put_wf_spec(source: &mut Source<'_>, name: &str) -> pb::PutWfSpecRequest 
         thread_specs.insert(thread.clone(), thread_spec(source, number, &threads));
     }
     let retention_policy = source.one_in(4).then(|| pb::WorkflowRetentionPolicy {
+        failed_seconds: 0,
         wf_gc_policy: Some(pb::workflow_retention_policy::WfGcPolicy::SecondsAfterWfTermination(source.pick(&[
             0,
             1,

@@ -54,7 +54,7 @@ def test_runs_and_tasks_are_counted_from_zero(tmp_path: Path, monkeypatch: pytes
                 await (await client.start(video, count)).wait(SECONDS)
             runs = [await client.start(video, 2) for _ in range(5)]
             busy = {"COMPLETED": 1, "ERROR": 3, "EXCEPTION": 0, "task_queue_size": 3, "tasks_running": 2}
-            busy["task_workers"] = 1
+            busy |= {"task_workers": 1, "task_failing_calls": 0}
             await until(lambda: busy.items() <= figures().items(), f"the figures are {busy}")
             assert figures()["task_queue_age_seconds"] > 0
             may_end.set()
@@ -68,7 +68,7 @@ def test_runs_and_tasks_are_counted_from_zero(tmp_path: Path, monkeypatch: pytes
         monkeypatch.setenv("LHC_API_HOST", host)
         monkeypatch.setenv("LHC_API_PORT", port)
         deploy(video)
-        assert list(figures().values()) == [0] * 7
+        assert list(figures().values()) == [0] * 8
         asyncio.run(scenario())
     finally:
         server.kill()
@@ -81,8 +81,8 @@ def test_the_number_of_series_is_bounded() -> None:
     engine.known_metadata_keys.return_value = []
     engine.ended_runs.return_value = [(name, "ERROR", 2) for name in names]
     engine.task_loads.return_value = [(name, int(name == names[-1]), 0, 0, 1) for name in names]
-    samples = list(WorkMetrics(engine, mock.Mock()).samples())
-    assert len(samples) == 7 * (NAMES_MAX + 1)
+    samples = list(WorkMetrics(engine, mock.Mock(), lambda _: {}).samples())
+    assert len(samples) == 8 * (NAMES_MAX + 1)
     assert sum(value for name, _, value in samples if name == "lh_runs_ended_total") == 2 * len(names)
     assert sum(value for name, _, value in samples if name == "lh_task_workers") == len(names)
     assert ("lh_in_memory_task_queue_size", [("tenant_id", "default"), ("task_name", names[-1][1])], 1) in samples

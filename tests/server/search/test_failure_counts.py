@@ -11,7 +11,15 @@ import pytest
 
 from littlehorse.model import ERROR, WfRunId
 from littlehorse.server.search import failure_counts
-from littlehorse.server.search.failure_counts import Cause, Failure, FailureCounts, _Day, _Examination, _examine
+from littlehorse.server.search.failure_counts import (
+    Cause,
+    Failure,
+    FailureCounts,
+    _Day,
+    _DayReader,
+    _Examination,
+    _examine,
+)
 from littlehorse.shard.scan import FoundEntry, Position, TimeRange
 
 RUNS = 10
@@ -65,14 +73,18 @@ def test_requests_continue_where_the_last_one_stopped(clock: list[int]) -> None:
     services: Any = SimpleNamespace(keys=keys)
     index: Any = FailedRuns()
     day = _Day()
+    reader = _DayReader(services, index, 0, b"", {})
+
+    def runs() -> dict[str, int]:
+        return {group.last.run: group.runs for group in day.known_groups().values()}
 
     def request(counts: bytes) -> bool:
         day.examination = day.examination or _Examination(counts)
-        return _examine(services, index, 0, b"", day, day.examination, clock[0] + PER_REQUEST - 1)
+        return _examine(reader, day, day.examination, clock[0] + PER_REQUEST - 1)
 
-    assert [request(b"one"), len(day.failures)] == [False, PER_REQUEST]
-    assert [request(b"one"), len(day.failures)] == [False, 2 * PER_REQUEST]
-    assert [request(b"two"), len(day.failures)] == [True, RUNS]
+    assert [request(b"one"), runs()["first"]] == [False, PER_REQUEST]
+    assert [request(b"one"), runs()["first"]] == [False, 2 * PER_REQUEST]
+    assert [request(b"two"), runs()["first"]] == [True, RUNS]
     assert day.counts == b"one", "the counts have changed since, so that the next request looks again"
     examined = clock[0]
     assert examined == RUNS
@@ -80,7 +92,7 @@ def test_requests_continue_where_the_last_one_stopped(clock: list[int]) -> None:
     del index.records[5]
     assert request(b"two")
     assert clock[0] == examined + 1
-    assert sorted(failure.run for failure in day.failures.values()) == ["again"] + ["first"] * (RUNS - 2)
+    assert runs() == {"again": 1, "first": RUNS - 2}
 
 
 @pytest.mark.parametrize("has_other_version", [False, True])
@@ -116,3 +128,23 @@ def test_old_failures_do_not_hide_a_new_cause(
     found, left_out = request()
     assert (found["new"], left_out > 50) == (1, True)
     assert [request() for _ in range(30)][-1] == ({"old": 100, "new": 1}, 0)
+
+
+@pytest.mark.usefixtures("clock")
+@pytest.mark.parametrize(("causes", "groups"), [(2, 2), (500, 6)])
+def test_memory_does_not_grow_with_the_failures(monkeypatch: pytest.MonkeyPatch, causes: int, groups: int) -> None:
+    """08/E-4830: every run is counted, also if all errors differ."""
+
+    def failure(_services: Any, _index: Any, _shard: int, _wf_spec: str, record: bytes) -> Failure:
+        return Failure(hash(record), Cause("orders", ERROR, "pay", "", str(int(record) % causes)), "bounded", 0, "")
+
+    monkeypatch.setattr(failure_counts, "_failure", failure)
+    monkeypatch.setattr(failure_counts, "REMEMBERED_MAX", 20)
+    monkeypatch.setattr(failure_counts, "GROUPS_MAX", 5)
+    services: Any = SimpleNamespace(keys=SimpleNamespace(parse_counts_key=lambda _key: ("orders", 0, 0, 0)))
+    index: Any = FailedRuns()
+    index.records = {number: b"%d" % number for number in range(500)}
+    day, reader = _Day(), _DayReader(services, index, 0, b"", {})
+    assert _examine(reader, day, _Examination(b"all"), until=1)
+    assert sum(group.runs for group in day.groups.values()) == 500
+    assert (len(day.groups), len(reader.remembered)) == (groups, 20)

@@ -13,7 +13,7 @@ _SIMILARITY_MIN = 0.75
 
 # Words of other tools, and the verbs that they may stand for. The first that exists at that place is suggested.
 _VERBS = {
-    "retry redrive": ("rescue", "rerun"),
+    "retry redrive": ("rescue", "rerun", "retry-now"),
     "replay reset restart": ("rerun",),
     "terminate kill abort revoke": ("cancel",),
     "pause suspend halt": ("stop",),

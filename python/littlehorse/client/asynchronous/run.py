@@ -48,6 +48,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     RerunWfRunRequest,
     SetVariableRequest,
 )
+from littlehorse.connection.admin.backoffs import retry_run_now
 from littlehorse.definitions.spec_extensions import MIGRATION_SECONDS, REPLY_PREFIX, REQUEST_PREFIX, is_resumable
 from littlehorse.model import (
     COMPLETED,
@@ -403,6 +404,10 @@ class AsyncRun(Generic[R]):
         """Lets a stopped run continue. Has no effect if it was not stopped; raises Conflict if it was cancelled."""
         request = ResumeWfRunRequest(wf_run_id=self.wf_run_id)
         await self._connection.call(self._connection.rpcs.ResumeWfRun, request)
+
+    async def retry_now(self) -> int:
+        """Ends the backoff of the tasks of the run and its child runs, and returns their number. Limits still apply."""
+        return await self._connection.fetch_with(partial(retry_run_now, id=self.wf_run_id))
 
     async def cancel(self, reason: str = "", *, force: bool = False, cleanup: bool = False) -> None:
         """Ends the run and its child runs permanently, keeping the history. A second call has no effect.

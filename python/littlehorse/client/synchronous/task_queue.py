@@ -1,4 +1,4 @@
-"""A handle for the queue of a task, which operators pause, resume and purge.
+"""A handle for the queue of a task, which operators pause, resume, retry and purge.
 
 Made of `asynchronous/task_queue.py` by `python -m tests.client.make_twin`: change that file, not this one.
 """
@@ -6,7 +6,7 @@ Made of `asynchronous/task_queue.py` by `python -m tests.client.make_twin`: chan
 from __future__ import annotations
 
 from littlehorse.client.connection import Connection
-from littlehorse.connection.admin import purges
+from littlehorse.connection.admin import backoffs, purges
 from littlehorse.connection.admin.admin_pb2 import ListLimitsRequest
 from littlehorse.connection.admin.task_queue_pb2 import PauseTaskRequest, ResumeTaskRequest
 from littlehorse.definitions.limit_numbers import is_pause
@@ -35,6 +35,13 @@ class TaskQueue:
         """Returns whether the task is paused."""
         found = self._connection.call_admin("ListLimits", ListLimitsRequest())
         return any(limit.task == self.task and is_pause(limit.name) for limit in found.limits)
+
+    def retry_now(self) -> int:
+        """Ends the backoff of all jobs and calls of the task, and returns their number.
+
+        Each attempt counts as a retry. Limits and a pause still apply, and stopped runs are not affected.
+        """
+        return self._connection.fetch_with(lambda call: backoffs.retry_task_now(call, self.task))
 
     def purge(self, *, delayed: bool = False) -> int:
         """Cancels the jobs that wait for a worker or a retry, and returns their number.

@@ -24,6 +24,7 @@ from littlehorse.definitions.calls import (
     rules_by_name,
     spelling_variable,
 )
+from littlehorse.definitions.retention import failed_retention_of, require_failed_retention, set_failed_retention
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE
 from littlehorse.definitions.spec_extensions import EXPIRES
 from littlehorse.definitions.spec_schemas import task_of_jobs
@@ -147,6 +148,8 @@ def stored_options(options: TaskOptions, with_defaults: bool) -> dict[str, objec
     stored = {"retries": own.retries, "timeout": own.timeout_seconds, "backoff": astuple(backoff)}
     if options.retention_seconds is not None:
         stored["retention"] = options.retention_seconds
+    if options.failed_retention_seconds is not None:
+        stored["failed_retention"] = options.failed_retention_seconds
     if options.call_rules.is_spelled:
         stored["calls"] = options.call_rules.to_stored()
     return {"options": stored}
@@ -171,7 +174,12 @@ def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
     backoff = Backoff(*stored["backoff"])
     rules = CallRules.from_stored(stored.get("calls"))
     return TaskOptions(
-        stored["retries"], backoff, stored["timeout"], retention_seconds=stored.get("retention"), call_rules=rules
+        stored["retries"],
+        backoff,
+        stored["timeout"],
+        retention_seconds=stored.get("retention"),
+        failed_retention_seconds=stored.get("failed_retention"),
+        call_rules=rules,
     )
 
 
@@ -230,8 +238,13 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
     """
     latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
     known = _DEFAULT_BRANCH if latest is None else latest.own
-    retention = None if latest is None else _retention_seconds(latest.wf_spec)
-    registered = TaskOptions(known.retries, known.backoff, known.timeout_seconds, retention_seconds=retention)
+    registered = TaskOptions(
+        known.retries,
+        known.backoff,
+        known.timeout_seconds,
+        retention_seconds=None if latest is None else _retention_seconds(latest.wf_spec),
+        failed_retention_seconds=None if latest is None else failed_retention_of(latest.wf_spec),
+    )
     options = _deployed_options(call, task_def) or registered
     return _register(call, task_def, job, options, latest)
 
@@ -279,12 +292,14 @@ def _register(
         _pass_spelling(wanted, literal(USUAL_SPELLING))  # a server that would lose the marks refuses this
     if options.retention_seconds is not None:
         wanted.retention_policy.seconds_after_wf_termination = options.retention_seconds
+    set_failed_retention(wanted, options.failed_retention_seconds)
     candidates = [latest]
     if latest is not None:
         latest.backoff = options.backoff
     if latest is None or latest.branches != branches or _interface(latest.wf_spec) != _interface(wanted):
         try:
             registered = JobWorkflow(task_def, call("PutWfSpec", wanted))
+            require_failed_retention(wanted, registered.wf_spec)
             registered.backoff = options.backoff
             candidates = [registered]
         except grpc.RpcError as error:
@@ -340,11 +355,12 @@ def _retention_seconds(spec: WfSpec | PutWfSpecRequest) -> int | None:
     return spec.retention_policy.seconds_after_wf_termination if spec.HasField("retention_policy") else None
 
 
-def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool, int | None]:
+def _interface(spec: WfSpec | PutWfSpecRequest) -> tuple[list[VariableDef], bool, int | None, int | None]:
     """Returns what a workflow takes from its task: the variables, whether it has a result, and the retention."""
     thread = _entrypoint(spec)
     has_result = any(node.exit.HasField("return_content") for node in thread.nodes.values())
-    return [variable.var_def for variable in thread.variable_defs], has_result, _retention_seconds(spec)
+    variables = [variable.var_def for variable in thread.variable_defs]
+    return variables, has_result, _retention_seconds(spec), failed_retention_of(spec)
 
 
 def _branches_of(thread: ThreadSpec) -> list[_Branch]:

@@ -10,6 +10,7 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.definitions.retention import set_failed_retention
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.definitions.workflow_release import is_outdated, is_transferred, set_release
@@ -60,6 +61,7 @@ class Registration(Workflow):
             request.retention_policy.seconds_after_wf_termination = seconds
         elif self.definition.options.inherits_retention:
             request.retention_policy.SetInParent()  # a policy without a period (03/E-3221)
+        set_failed_retention(request, self.definition.options.failed_retention_seconds)
         if self.release is not None:
             set_release(request, self.release)
         for thread in request.thread_specs.values():

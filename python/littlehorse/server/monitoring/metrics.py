@@ -33,6 +33,7 @@ METRICS = {
     "lh_task_queue_age_seconds": ("gauge", "Time for which the oldest of these tasks has waited"),
     "lh_tasks_running": ("gauge", "Tasks that workers are executing"),
     "lh_task_workers": ("gauge", "Workers of the task that have registered in the last 90 seconds"),
+    "lh_task_failing_calls": ("gauge", "Calls that need another attempt, if their task keeps failing; otherwise 0"),
     "lh_cache_size": ("gauge", "Entries held in memory: definitions, tenants and principals"),
     "lh_connections": ("gauge", "Open connections of clients"),
     "lh_disk_space": (

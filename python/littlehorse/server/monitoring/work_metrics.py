@@ -7,7 +7,7 @@ definition has its series even while they are 0, because an alert cannot tell an
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -20,6 +20,9 @@ Name = tuple[str, str]
 
 TaskLoadRow = tuple[Name, int, int, int, int]
 """A TaskDef in one shard: its waiting tasks, the wait of the oldest in ms, its running tasks, and its workers."""
+
+FailingCalls = Callable[[Collection[Name]], Mapping[Name, int]]
+"""Takes TaskDefs, and counts the retrying calls of those that keep failing (04/E-4802)."""
 
 NAMES_MAX = 1000
 """Number of the workflows, and of the TaskDefs, that have series of their own."""
@@ -52,9 +55,10 @@ class WorkCounts(Protocol):
 class WorkMetrics:
     """Turns the numbers of the engine into samples."""
 
-    def __init__(self, engine: WorkCounts, keys: KeyLayout) -> None:
+    def __init__(self, engine: WorkCounts, keys: KeyLayout, failing_calls: FailingCalls) -> None:
         self._engine = engine
         self._keys = keys
+        self._failing_calls = failing_calls
         self._counted_workflows: set[Name] = set()
         """A workflow keeps its series, because a count that moved to another one would look like new runs."""
 
@@ -86,7 +90,8 @@ class WorkMetrics:
     def _task_samples(self) -> Iterator[Sample]:
         """Yields the gauges of tasks. If there are too many TaskDefs, those with tasks get their own series first."""
         rows = sorted(self._engine.task_loads(_TIMEOUT_MS), key=lambda row: (not (row[1] or row[3]), row[0]))
-        names = _first_names([*(row[0] for row in rows), *self._defined(Kind.TASK_DEF)])
+        defined = list(self._defined(Kind.TASK_DEF))
+        names = _first_names([*(row[0] for row in rows), *defined])
         loads = {name: _TaskLoad() for name in names}
         for name, waiting, waited_ms, running, workers in rows:
             load = loads.get(name) or loads[OTHERS]
@@ -100,6 +105,12 @@ class WorkMetrics:
             yield "lh_task_queue_age_seconds", labels, load.waited_ms / 1000
             yield "lh_tasks_running", labels, load.running
             yield "lh_task_workers", labels, load.workers
+        # These come last, so that a store that cannot be read costs no other metric.
+        failing: Counter[Name] = Counter()
+        for name, calls in self._failing_calls(defined).items():
+            failing[name if name in loads else OTHERS] += calls
+        for name in loads:
+            yield "lh_task_failing_calls", [("tenant_id", name[0]), ("task_name", name[1])], failing[name]
 
 
 def _first_names(names: Iterable[Name]) -> Collection[Name]:

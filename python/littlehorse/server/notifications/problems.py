@@ -1,5 +1,5 @@
-"""Finds the problems of which operators are notified: new causes of failures, tasks that no worker takes, unusually
-long waits, starts of schedules without a run, and servers that need attention."""
+"""Finds the problems of which operators are notified: new causes of failures, tasks that keep failing or that no
+worker takes, unusually long waits, starts of schedules without a run, and servers that need attention."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from littlehorse.connection.admin.cluster_advice import advice, summary
 from littlehorse.connection.admin.cluster_view import ClusterView
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import OUTCOMES, is_problem
+from littlehorse.connection.admin.task_queue_pb2 import FailingTask
 from littlehorse.definitions.limit_numbers import is_pause, subjects_of
 from littlehorse.model import (
     COMPLETED,
@@ -99,7 +100,7 @@ def find_problems(services: Services, tenant: str, topic: Topic) -> Iterator[Pro
 
 
 def _failures(services: Services, tenant: str) -> Iterator[Problem]:
-    """Yields the causes of failures that no operator has acknowledged."""
+    """Yields the causes of failures that no operator has acknowledged, and the tasks that keep failing."""
     first_day = services.clock_ms() // DAY_MS - FAILURE_DAYS + 1
     missing = services.unreadable_shards()
     totals = services.failure_counts.by_cause(services, tenant, None, first_day, missing)
@@ -118,11 +119,32 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
             count.first_ms,
             count.last.ended_ms,
         )
+    failing = services.failing_tasks.of_tenant(services, tenant, missing)
+    yield from (_failing_task(task, services.clock_ms()) for task in failing.tasks)
     if missing:
         raise IncompleteSearch
     yield from _failed_handlers(services, tenant, first_day * DAY_MS)
-    if totals.left_out:
+    if totals.left_out or failing.is_partial:
         raise IncompleteSearch
+
+
+def _failing_task(failing: FailingTask, now_ms: int) -> Problem:
+    """Describes a task that keeps failing. Its key begins with an empty workflow, because several may call it."""
+    calls = f"{'at least ' if failing.has_more else ''}{failing.calls:,} {'call' if failing.calls == 1 else 'calls'}"
+    lines = [
+        failing.error[:_TEXT_LENGTH_MAX],
+        f"Runs of {', '.join(failing.workflows)} are retrying it, such as {failing.runs[0]}.",
+        f"Once the cause is fixed: lh tasks retry-now {failing.task}",
+    ]
+    return Problem(
+        Topic.FAILURES,
+        f"\nattempts of {failing.task}",
+        f"{queue_title(failing.task)} keeps failing ({calls})",
+        "\n".join(lines),
+        _page("tasks", {"name": failing.task}),
+        failing.first_ms,
+        now_ms,
+    )
 
 
 def _failed_handlers(services: Services, tenant: str, earliest_ms: int) -> Iterator[Problem]:

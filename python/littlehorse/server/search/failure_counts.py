@@ -1,7 +1,7 @@
 """Counts failed WfRuns by step and cause.
 
-The server keeps the cause of each failed WfRun in memory, so that a request reads only those that have failed since the
-last one. Days whose run counts have not changed are not read at all.
+The server keeps sums in memory, so its memory depends on the number of causes, not on that of the runs. It adds up a
+day again when its run counts have changed. Other days are not read at all.
 
 A failure counts by its own time. Runs are stored by the day of their start, so all days are examined; failures from
 before the requested time are not kept.
@@ -13,8 +13,11 @@ import itertools
 import sys
 import threading
 import time
+import zlib
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from littlehorse.connection.admin.run_outcome_pb2 import RunOutcome
 from littlehorse.definitions.spec_extensions import RAISE
@@ -34,6 +37,11 @@ EXAMINATION_SECONDS = 0.25
 # cause appears at once, however many older failures are still to be examined.
 NEWEST = 10
 NEWEST_SECONDS = 0.1
+# Number of the failures that are remembered, so that the next examination need not decode their records.
+REMEMBERED_MAX = 20_000
+# Number of the groups of a day from which further causes of a step count as one. Errors without a class may all differ.
+GROUPS_MAX = 1_000
+OTHER_CAUSES = "(other errors)"
 _FAILED = (ERROR, EXCEPTION)
 
 # ThreadSpec, node and status of a thread that has not completed.
@@ -85,16 +93,45 @@ class CauseCount:
     first_ms: int
     last: Failure
 
+    def add(self, runs: int, first_ms: int, last: Failure) -> None:
+        """Adds further WfRuns."""
+        self.runs += runs
+        self.first_ms = min(self.first_ms, first_ms)
+        if last.ended_ms >= self.last.ended_ms:
+            self.last = last
+
+
+class _GroupKey(NamedTuple):
+    """What the failures of a group share. Runs that count for no cause have the default values."""
+
+    cause: Cause | None = None
+    ended_day: int = 0
+    is_taken_over: bool = False
+
+
+@dataclass(slots=True)
+class FailureGroup(CauseCount):
+    """The sums of failures with the same `_GroupKey`."""
+
+    positions: Counter[ThreadPosition] = field(default_factory=Counter)
+    corrections: Counter[ThreadPosition] = field(default_factory=Counter)
+    """What to add to the run counts, so that an exception that was raised again counts where it came from."""
+
+
+_Groups = dict[_GroupKey, FailureGroup]
+StartKey = tuple[str, int, int, int]
+"""WfSpec, major version, revision and day of the start of WfRuns."""
+
 
 @dataclass(slots=True)
 class FailureTotals:
     """The failures since some day."""
 
     causes: dict[Cause, CauseCount] = field(default_factory=dict)
-    late: list[tuple[tuple[str, int, int, int], Failure]] = field(default_factory=list)
-    """Those of WfRuns that started before that day, with WfSpec, major version, revision and day of the start."""
-    raised_again: list[tuple[tuple[str, int, int, int], Failure]] = field(default_factory=list)
-    """Of the others, those that have `counted`."""
+    late: list[tuple[StartKey, LHStatus, int, Counter[ThreadPosition]]] = field(default_factory=list)
+    """Status, number and positions of the WfRuns that started before that day."""
+    corrections: list[tuple[StartKey, Counter[ThreadPosition]]] = field(default_factory=list)
+    """The `FailureGroup.corrections` of the other WfRuns."""
     taken_over: int = 0
     """Number of WfRuns in ERROR that are not in `causes`, because reruns have taken their place."""
     left_out: int = 0
@@ -107,33 +144,79 @@ class _Examination:
 
     counts: bytes
     """The record of the run counts when it began."""
-    present: set[bytes] = field(default_factory=set)
-    """Ids of the kept failures up to `last`."""
+    groups: _Groups = field(default_factory=dict)
+    """The failures up to `last`."""
     last: Position | None = None
-    runs: int = 0
-    """Number of failed WfRuns up to `last`, including those that failed too early to be kept."""
-    ahead: set[bytes] = field(default_factory=set)
-    """Ids of failures after `last` that are counted already, because they were among the newest."""
 
 
 @dataclass(slots=True)
 class _Day:
-    """The failures of a WfSpec version in one shard, of WfRuns that started on one day, by id.
+    """The failures of a WfSpec version in one shard, of WfRuns that started on one day.
 
     `counts` is the record of the run counts that they match; empty if some have not been examined yet.
     """
 
     counts: bytes = b""
-    failures: dict[bytes, Failure] = field(default_factory=dict)
+    groups: _Groups = field(default_factory=dict)
+    """The result of the latest complete examination, and the newest failures since."""
     examination: _Examination | None = None
     since_ms: int = 0
-    """Earlier failures are not in `failures`."""
-    runs: int = 0
-    """Number of failed WfRuns in the latest complete examination."""
+    """Earlier failures count for no cause."""
     examined_at: float = 0.0
-    """Monotonic time at which that examination ended."""
+    """Monotonic time at which the latest complete examination ended."""
     newest_counts: bytes = b""
     """The record of the run counts when the newest failures were last examined."""
+
+    def known_groups(self) -> _Groups:
+        """Returns `groups`, or for each group the sums of the current examination once it has found more runs."""
+        known = dict(self.groups)
+        for key, group in self.examination.groups.items() if self.examination else ():
+            earlier = known.get(key, group)
+            if group.runs >= earlier.runs:
+                known[key] = replace(group, last=max(group.last, earlier.last, key=lambda it: it.ended_ms))
+        return known
+
+    def key_of(self, failure: Failure, groups: _Groups) -> _GroupKey:
+        """Returns the key under which a failure is added to `groups`."""
+        if failure.cause is None or failure.ended_ms < self.since_ms:
+            return _GroupKey()
+        key = _GroupKey(failure.cause, failure.ended_ms // DAY_MS, failure.is_taken_over)
+        if key in groups or len(groups) < GROUPS_MAX:
+            return key
+        return key._replace(cause=replace(failure.cause, cause=OTHER_CAUSES))
+
+
+@dataclass(frozen=True, slots=True)
+class _DayReader:
+    """Reads the failures that one record of run counts covers. `remembered` is shared by all days."""
+
+    services: DataServices
+    index: RunIndex
+    shard: int
+    key: bytes
+    remembered: dict[int, Failure]
+
+    def entries(self, start: Position | None, *, newest_first: bool) -> Iterator[tuple[Position, bytes | None]]:
+        """Yields the positions of the day's failed WfRuns, with the id of those that have the version of the key."""
+        wf_spec, major_version, revision, number = self.services.keys.parse_counts_key(self.key)
+        times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
+        prefixes = [self.index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
+        for found in self.index.entries_in(self.shard, prefixes, times, start, newest_first=newest_first):
+            entry = decode(found.value)
+            has_version = (entry.major_version, entry.revision) == (major_version, revision)
+            yield found.position, entry.id if has_version else None
+
+    def failure(self, id: bytes | None) -> Failure | None:
+        """Returns the failure of a WfRun; None if there is no such run."""
+        record = None if id is None else self.index.run_record(self.shard, WfRunId.FromString(id))
+        if id is None or record is None:
+            return None
+        # A run displaces whichever has its slot. Evicting the oldest would keep nothing useful in a longer scan.
+        slot = zlib.crc32(id) % REMEMBERED_MAX
+        if slot not in self.remembered or self.remembered[slot].record_hash != hash(record):
+            wf_spec = self.services.keys.parse_counts_key(self.key)[0]
+            self.remembered[slot] = _failure(self.services, self.index, self.shard, wf_spec, record)
+        return self.remembered[slot]
 
 
 class FailureCounts:
@@ -143,6 +226,7 @@ class FailureCounts:
         self._lock = threading.Lock()
         # By tenant, shard and key of the run counts.
         self._days: dict[tuple[str, int, bytes], _Day] = {}
+        self._remembered: dict[int, Failure] = {}
 
     def by_cause(
         self,
@@ -173,15 +257,14 @@ class FailureCounts:
             until = time.monotonic() + NEWEST_SECONDS
             for day, shard, key, counts, _ in days:
                 if counts not in (day.counts, day.newest_counts) and time.monotonic() <= until:
-                    day.examination = day.examination or _Examination(counts)
-                    _examine_newest(services, index, shard, key, day, day.examination)
+                    _examine_newest(_DayReader(services, index, shard, key, self._remembered), day)
                     day.newest_counts = counts
             until, totals = time.monotonic() + EXAMINATION_SECONDS, FailureTotals()
             for day, shard, key, counts, failed in days:
                 if day.counts != counts:
                     examination = day.examination = day.examination or _Examination(counts)
-                    if not _examine(services, index, shard, key, day, examination, until):
-                        totals.left_out += max(failed - max(day.runs, examination.runs) - len(examination.ahead), 0)
+                    if not _examine(_DayReader(services, index, shard, key, self._remembered), day, examination, until):
+                        totals.left_out += max(failed - sum(group.runs for group in day.known_groups().values()), 0)
                 _add_up(totals, day, parse(key), first_day)
             return totals
 
@@ -194,7 +277,7 @@ class FailureCounts:
             day = self._days[key] = _Day(since_ms=kept_ms)
         elif kept_ms > day.since_ms:
             day.since_ms = kept_ms
-            day.failures = {id: failure for id, failure in day.failures.items() if failure.ended_ms >= kept_ms}
+            _forget_causes(day.groups, kept_ms // DAY_MS)
         return day
 
 
@@ -212,58 +295,47 @@ def _failed_days(
     return (row[1:] for row in sorted(rows))
 
 
-def _entries(
-    services: DataServices, index: RunIndex, shard: int, key: bytes, start: Position | None, *, newest_first: bool
-) -> Iterator[tuple[Position, bytes | None]]:
-    """Yields the positions of a day's failed WfRuns, with the id of those that have the version of the key."""
-    wf_spec, major_version, revision, number = services.keys.parse_counts_key(key)
-    times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
-    prefixes = [index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
-    for found in index.entries_in(shard, prefixes, times, start, newest_first=newest_first):
-        entry = decode(found.value)
-        yield found.position, entry.id if (entry.major_version, entry.revision) == (major_version, revision) else None
+def _forget_causes(groups: _Groups, first_day: int) -> None:
+    """Keeps only the number of the failures before this day."""
+    for key in [key for key in groups if key.cause is not None and key.ended_day < first_day]:
+        group = groups.pop(key)
+        groups.setdefault(_GroupKey(), FailureGroup(0, group.first_ms, group.last)).runs += group.runs
 
 
-def _examine_newest(
-    services: DataServices, index: RunIndex, shard: int, key: bytes, day: _Day, examination: _Examination
-) -> None:
+def _add(groups: _Groups, key: _GroupKey, failure: Failure) -> None:
+    group = groups.get(key)
+    if group is None:
+        group = groups[key] = FailureGroup(0, failure.ended_ms, failure)
+    group.add(1, failure.ended_ms, failure)
+    group.positions.update(failure.positions)
+    if failure.counted:
+        group.corrections.update(failure.positions)
+        group.corrections.subtract(failure.counted)
+
+
+def _examine_newest(reader: _DayReader, day: _Day) -> None:
     """Adds the newest failures of a day before its examination reaches them."""
-    wf_spec = services.keys.parse_counts_key(key)[0]
-    for _, id in itertools.islice(_entries(services, index, shard, key, None, newest_first=True), NEWEST):
-        if id is None or id in day.failures:
+    newest = itertools.islice(reader.entries(None, newest_first=True), NEWEST)
+    failures = filter(None, (reader.failure(id) for _, id in newest))
+    for failure in sorted(failures, key=lambda it: it.ended_ms):
+        key = day.key_of(failure, day.groups)
+        # Only a failure after the last of its group is certainly not counted yet.
+        if key not in day.groups or failure.ended_ms > day.groups[key].last.ended_ms:
+            _add(day.groups, key, failure)
+
+
+def _examine(reader: _DayReader, day: _Day, examination: _Examination, until: float) -> bool:
+    """Continues to add up the failures of a day from the store; returns whether all have been examined."""
+    for position, id in reader.entries(examination.last, newest_first=False):
+        if position == examination.last:
             continue
-        record = index.run_record(shard, WfRunId.FromString(id))
-        failure = None if record is None else _failure(services, index, shard, wf_spec, record)
-        if failure is not None and failure.ended_ms >= day.since_ms:
-            day.failures[id] = failure
-            examination.ahead.add(id)
-
-
-def _examine(
-    services: DataServices, index: RunIndex, shard: int, key: bytes, day: _Day, examination: _Examination, until: float
-) -> bool:
-    """Continues to update the failures of a day from the store; returns whether all have been examined."""
-    wf_spec = services.keys.parse_counts_key(key)[0]
-    resumed_at = examination.last
-    for position, id in _entries(services, index, shard, key, resumed_at, newest_first=False):
         if time.monotonic() > until:
             return False
+        failure = reader.failure(id)
         examination.last = position
-        record = None if id is None else index.run_record(shard, WfRunId.FromString(id))
-        if id is None or record is None:
-            continue
-        failure = day.failures.get(id)
-        if failure is None or failure.record_hash != hash(record):
-            failure = _failure(services, index, shard, wf_spec, record)
-        # An examination continues with the entry at which it has stopped.
-        examination.runs += position != resumed_at
-        examination.ahead.discard(id)
-        if failure.ended_ms >= day.since_ms:
-            examination.present.add(id)
-            day.failures[id] = failure
-    # The others have been rescued or deleted.
-    day.failures = {id: failure for id, failure in day.failures.items() if id in examination.present}
-    day.counts, day.runs, day.examination = examination.counts, examination.runs, None
+        if failure is not None:
+            _add(examination.groups, day.key_of(failure, examination.groups), failure)
+    day.counts, day.groups, day.examination = examination.counts, examination.groups, None
     day.examined_at = time.monotonic()
     return True
 
@@ -307,23 +379,17 @@ def _positions(run: WfRun, nodes: Iterable[NodeRun]) -> tuple[ThreadPosition, ..
     )
 
 
-def _add_up(totals: FailureTotals, day: _Day, started: tuple[str, int, int, int], first_day: int) -> None:
-    """Adds the failures of a day, which has this WfSpec, major version, revision and number."""
-    for failure in day.failures.values():
-        if failure.cause is None or failure.ended_ms < first_day * DAY_MS:
+def _add_up(totals: FailureTotals, day: _Day, started: StartKey, first_day: int) -> None:
+    """Adds the failures of a day. Counters are copied, because the next request may change them."""
+    for (cause, ended_day, is_taken_over), group in day.known_groups().items():
+        if cause is None or ended_day < first_day:
             continue
         if started[3] < first_day:
-            totals.late.append((started, failure))
-        elif failure.counted:
-            totals.raised_again.append((started, failure))
-        if failure.is_taken_over:
-            totals.taken_over += failure.cause.status == ERROR
+            totals.late.append((started, cause.status, group.runs, group.positions.copy()))
+        elif group.corrections:
+            totals.corrections.append((started, group.corrections.copy()))
+        if is_taken_over:
+            totals.taken_over += group.runs if cause.status == ERROR else 0
             continue
-        total = totals.causes.get(failure.cause)
-        if total is None:
-            totals.causes[failure.cause] = CauseCount(1, failure.ended_ms, failure)
-            continue
-        total.runs += 1
-        total.first_ms = min(total.first_ms, failure.ended_ms)
-        if failure.ended_ms >= total.last.ended_ms:
-            total.last = failure
+        total = totals.causes.setdefault(cause, CauseCount(0, group.first_ms, group.last))
+        total.add(group.runs, group.first_ms, group.last)

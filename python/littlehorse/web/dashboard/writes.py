@@ -49,6 +49,8 @@ RPCS = (
     "RescueThreadRun",
     "ResumeTask",
     "ResumeWfRun",
+    "RetryTaskNow",
+    "RetryWfRunNow",
     "RunWf",
     "SaveUserTaskRunProgress",
     "ScheduleWf",

@@ -320,7 +320,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 84] = [
+pub const ADMIN_ROUTES: [Route; 87] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -360,6 +360,7 @@ pub const ADMIN_ROUTES: [Route; 84] = [
     row("ListBackups", READ, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("ListChildWorkflows", READ, Cold, grant(AclTask, Run)),
     row("ListFailedHandlers", READ, Cold, grant(AclWorkflow, Read)),
+    row("ListFailingTasks", READ, Cold, grant(AclWorkflow, Read)),
     row("ListKeyWaiters", READ, Hot(ListKeyWaiters), grant(AclWorkflow, Read)),
     row("ListLimitUse", READ, Hot(ListLimitUse), grant(AclTask, Read)),
     row("ListLimits", READ, Cold, grant(AclTask, Read)),
@@ -392,6 +393,9 @@ pub const ADMIN_ROUTES: [Route; 84] = [
     row("ReportProgress", READ, Hot(ReportProgress), grant(AclTask, Run)),
     row("RerunWfRun", ADMIN_WRITE, Hot(RerunWfRun), grant(AclWorkflow, Run)),
     row("ResumeTask", ADMIN_WRITE, Cold, NO_GRANT),
+    // The handler requires the right to control all runs, or to change the TaskDef.
+    row("RetryTaskNow", ADMIN_WRITE, Cold, NO_GRANT),
+    row("RetryWfRunNow", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("RunAndAwaitWf", DATA_WRITE, Hot(RunAndAwaitWf), grant(AclWorkflow, Run)),
     row("SearchInbox", READ, Cold, grant(AclUserTask, Read)),
     row("SetArchive", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -420,6 +424,7 @@ const TYPED_ONLY: &[&str] = &[
     "GetWfSpecSource",
     "ListChildWorkflows",
     "ListFailedHandlers",
+    "ListFailingTasks",
     "ListOwners",
     "ListWfSpecCode",
     "ListWorkflowCalls",
@@ -430,6 +435,8 @@ const TYPED_ONLY: &[&str] = &[
     "PutWfSpecWithCode",
     "PutWorkerTrust",
     "ResumeTask",
+    "RetryTaskNow",
+    "RetryWfRunNow",
     "SearchInbox",
     "SetCopies",
     "SignWfSpecCode",

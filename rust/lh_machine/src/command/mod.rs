@@ -99,6 +99,7 @@ pub fn behavior(kind: &Kind) -> &dyn CommandBehavior {
         Kind::EraseChanges(command) => command,
         Kind::SetVariable(command) => command,
         Kind::RerunWfRun(command) => command,
+        Kind::EndBackoff(command) => command,
         Kind::FreezeTrees(command) => command,
         Kind::ImportTrees(command) => command,
         Kind::ReleaseTrees(command) => command,

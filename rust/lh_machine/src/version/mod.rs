@@ -13,6 +13,7 @@ mod joins;
 mod order;
 mod outages;
 mod replays;
+mod retries;
 mod signatures;
 mod timers;
 mod up_to_9;

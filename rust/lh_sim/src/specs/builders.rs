@@ -131,5 +131,8 @@ pub fn form() -> pb::UserTaskDef {
 
 pub fn retention(seconds: i64) -> pb::WorkflowRetentionPolicy {
     use pb::workflow_retention_policy::WfGcPolicy;
-    pb::WorkflowRetentionPolicy { wf_gc_policy: Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) }
+    pb::WorkflowRetentionPolicy {
+        wf_gc_policy: Some(WfGcPolicy::SecondsAfterWfTermination(seconds)),
+        failed_seconds: 0,
+    }
 }

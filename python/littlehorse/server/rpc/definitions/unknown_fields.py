@@ -24,8 +24,12 @@ REFUSED_FIELDS = {
     ("UserTaskNode", 8): _STRUCT_RESULTS,
     ("StructFieldDef", 5): "OneOf groups in Structs",
 }
-# Those of `lhadmin.BackoffExtension`.
-_OWN_FIELDS = {("ExponentialBackoffRetryPolicy", 1145), ("ExponentialBackoffRetryPolicy", 1146)}
+# Those of `lhadmin.BackoffExtension` and `lhadmin.RetentionExtension`.
+_OWN_FIELDS = {
+    ("ExponentialBackoffRetryPolicy", 1145),
+    ("ExponentialBackoffRetryPolicy", 1146),
+    ("WorkflowRetentionPolicy", 1110),
+}
 # Limits the memory and the lines of the log that one client can cause.
 LOGGED_FIELDS_MAX = 100
 

@@ -14,6 +14,7 @@ from littlehorse.connection.admin.definition_owners_pb2 import (
     Ownership,
 )
 from littlehorse.definitions.calls import needs_call_rules
+from littlehorse.definitions.retention import failed_retention_of
 from littlehorse.definitions.retry_policy import has_expiry, has_extended_policy
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
@@ -51,6 +52,9 @@ RETRY_OPTIONS_SINCE = 14
 CALLS_SINCE = 19
 """First machine version that passes on spellings and omitted arguments (`keeps_calls` in version/)."""
 
+FAILED_RETENTION_SINCE = 20
+"""First machine version that keeps failed runs longer (`retains_failed_runs_longer` in version/)."""
+
 
 def put(
     services: Services,
@@ -70,6 +74,8 @@ def put(
     if has_extended_policy(request) or has_expiry(request):
         refusal = f"WfSpec '{request.name}' cannot have jitter, a deadline for retries or an expiry"
         require_upgraded_members(services, RETRY_OPTIONS_SINCE, refusal)
+    if failed_retention_of(request):
+        require_upgraded_members(services, FAILED_RETENTION_SINCE, f"WfSpec '{request.name}' cannot keep failed runs")
 
     def check_as(release: int | None) -> CheckedWfSpec:
         set_release(request, release)

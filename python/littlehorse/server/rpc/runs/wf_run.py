@@ -75,11 +75,10 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
         if failures.taken_over:
             response.taken_over = failures.taken_over
         response.late_failures.extend(_late_counts(failures))
-        for started, failure in failures.raised_again:
+        for started, corrections in failures.corrections:
             # The counts were read earlier, and may lack the run.
             if counted := sums.get((*started[:3], first_day) if request.all_days else started):
-                counted.standing -= Counter(failure.counted)
-                counted.standing.update(failure.positions)
+                counted.standing += corrections
     response.counts.extend(_to_count(*key, sums[key]) for key in sorted(sums))
     return response
 
@@ -87,11 +86,10 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
 def _late_counts(failures: FailureTotals) -> list[WfRunCount]:
     """Counts the failed WfRuns that started before the first day."""
     sums: dict[tuple[str, int, int, int], _RunTotal] = {}
-    for key, failure in failures.late:
-        if failure.cause is not None:
-            total = sums.setdefault(key, _RunTotal())
-            total.runs[LHStatus.Name(failure.cause.status)] += 1
-            total.standing.update(failure.positions)
+    for key, status, runs, positions in failures.late:
+        total = sums.setdefault(key, _RunTotal())
+        total.runs[LHStatus.Name(status)] += runs
+        total.standing.update(positions)
     return [_to_count(*key, sums[key]) for key in sorted(sums)]
 
 

@@ -51,7 +51,7 @@ from littlehorse.web.dashboard.run_pages import fetch_page, first_day_ms
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import repairs, servers
 from littlehorse.web.dashboard.views.limits import name_limits
-from littlehorse.web.dashboard.views.tasks import abandoned, paused
+from littlehorse.web.dashboard.views.tasks import abandoned, failing, paused
 
 DAYS = 7
 # Maximum number of causes in a list.
@@ -116,6 +116,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
         "repairs": repairs.unfinished(client),
         "queues": [queue for queue in queues or () if queue["name"] not in paused_names],
         "paused": paused_queues,
+        "failing": failing(client),
         "handlers": _failed_handlers(client, first_day),
         "halted": fetch_page(client, SearchWfRunRequest(status=HALTED), _OLDEST).rows,
         "waiting": waiting,

@@ -46,6 +46,7 @@ from littlehorse.web.dashboard.run_calls import run_calls
 from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
+from littlehorse.web.dashboard.views.child_waits import child_wait
 from littlehorse.web.dashboard.views.run_history import run_history
 
 # Of a run with more steps, the page has only the newest ones, except in the tree of calls.
@@ -53,6 +54,8 @@ STEPS_MAX = 3000
 NEWEST_STEPS = 30
 _WAITS_MAX = 20
 _CHILDREN_MAX = 50
+# Number of the awaited child runs whose own reasons are read.
+_FOLLOWED_CHILDREN_MAX = 5
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
@@ -61,6 +64,8 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     run = data.run
     story = describe_run(data)
     waits, program = wait_reason_rows(data, story), story.program
+    for wait in [wait for wait in waits if wait["kind"] == "run"][:_FOLLOWED_CHILDREN_MAX]:
+        wait["below"] = child_wait(client, wait["subject"])
     return {
         "id": run_name(run.id),
         "parent": run_name(run.id.parent_wf_run_id) if run.id.HasField("parent_wf_run_id") else None,

@@ -8,7 +8,10 @@ from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import ListOldestTasksResponse, SumTaskMetricsResponse
 from littlehorse.connection.admin.owners import Owners
+from littlehorse.connection.admin.task_queue_pb2 import ListFailingTasksRequest, ListFailingTasksResponse
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import (
+    TASK_PENDING,
     TASK_SCHEDULED,
     CountTaskRunRequest,
     ListTaskMetricsRequest,
@@ -20,16 +23,20 @@ from littlehorse.model import (
     TaskMetrics,
 )
 from littlehorse.runs.fallback.names import queue_title
-from littlehorse.web.dashboard.gaps import first_results
+from littlehorse.text.run_ids import run_id_of
+from littlehorse.web.dashboard.gaps import first_of, first_results, note_gap
 from littlehorse.web.dashboard.graph import type_name
 from littlehorse.web.dashboard.json_view import to_milliseconds
 from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.rows import key_values
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.views import limits
 
 # Maximum number of TaskDefs per page. Each costs one or two calls.
 TASK_DEFS_MAX = 500
 _USED_BY_MAX = 200
+# Each failing task costs two calls for each run that it names.
+_FAILING_MAX = 20
 
 
 def view(client: ServerClient, query: Query) -> dict[str, Any]:
@@ -48,6 +55,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         queue["lately"] = _recent_results(metrics.sums.get(queue["name"], TaskMetrics()))
     return {
         "queues": found,
+        "failing": failing(client),
         "task": _task(client, name) if name else None,
         "limits": [row for row in all_limits if not row["isPause"]],
         "values": limits.values(client, limit) if limit else [],
@@ -64,6 +72,34 @@ def abandoned(client: ServerClient) -> list[dict[str, Any]]:
     return [
         _queue(client, name, waiting) for name, waiting in _lengths(client) if waiting and not _workers(client, name)
     ]
+
+
+def failing(client: ServerClient) -> list[dict[str, object]]:
+    """Returns the tasks that keep failing. Their runs still retry them, so no list of failures has them."""
+    found = ListFailingTasksResponse()
+    with ignoring(UNIMPLEMENTED):  # an older server
+        found = client.call_admin("ListFailingTasks", ListFailingTasksRequest())
+    if found.is_partial:
+        note_gap("Not all tasks have been examined for failing attempts yet.")
+    return [
+        {
+            "name": task.task,
+            "title": queue_title(task.task),
+            "calls": task.calls,
+            "hasMore": task.has_more,
+            "text": task.error,
+            "first": task.first_ms,
+            "attempts": task.failed_attempts,
+            "workflows": list(task.workflows),
+            "runs": [_named_run(client, run) for run in task.runs],
+        }
+        for task in first_of(list(found.tasks), _FAILING_MAX, "tasks that keep failing")
+    ]
+
+
+def _named_run(client: ServerClient, name: str) -> dict[str, object]:
+    run = client.find("GetWfRun", run_id_of(name))
+    return {"id": name, "about": [] if run is None else key_values(client, run)}
 
 
 def paused(client: ServerClient) -> list[dict[str, Any]]:
@@ -143,10 +179,12 @@ def _task(client: ServerClient, name: str) -> dict[str, Any]:
     definition: TaskDef = client.call("GetTaskDef", TaskDefId(name=name))
     search = SearchWfSpecRequest(task_def_name=name)
     workflows = first_results(client, "SearchWfSpec", search, _USED_BY_MAX, "workflow versions that use this task")
+    pending = SearchTaskRunRequest(task_def_name=name, status=TASK_PENDING, limit=1)
     return {
         "name": name,
         "description": definition.description,
         "created": to_milliseconds(definition.created_at),
         "inputs": [{"name": variable.name, "type": type_name(variable)} for variable in definition.input_vars],
         "workflows": sorted({id.name for id in workflows}),
+        "hasRetries": bool(client.call_admin("ListOldestTasks", pending).rows),
     }

@@ -97,6 +97,8 @@ fn quotas_count_commands() {
         "PutWorkerTrust",
         "RerunWfRun",
         "ResumeTask",
+        "RetryTaskNow",
+        "RetryWfRunNow",
         "RunAndAwaitWf",
         "SetVariable",
         "SettleClaims",

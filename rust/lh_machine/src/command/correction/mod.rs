@@ -1,6 +1,7 @@
 //! Commands with which clients correct runs.
 
 mod cancel_wf_run;
+mod end_backoff;
 mod repeats;
 pub mod rerun_wf_run;
 pub mod set_variable;

@@ -138,6 +138,7 @@ fn link_to_origin(state: &mut State, run: &mut Run, origin: &pb::WfRunId, versio
 /// Gives a rerun what its original knows about its start: the schedule, the input and the unfinished events.
 fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
+    run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
     if version.passes_unfinished_events() {
         activation::unfinished_events::inherit(run, &old.history);

@@ -92,6 +92,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     (run.history.generation, run.reported_status) = (old.history.generation + 1, old.reported_status);
     run.history.incarnation = old.history.incarnation;
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
+    run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled = old.history.scheduled.take();
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
     run.history.key = std::mem::take(&mut old.history.key);

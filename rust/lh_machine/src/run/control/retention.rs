@@ -22,8 +22,20 @@ const EXTENSION_MS_MIN: i64 = 1_000;
 /// Maximum of that time, in milliseconds: a run outlives its use by one day at most.
 const EXTENSION_MS_MAX: i64 = 86_400_000;
 
-/// Returns the number of seconds for which a run is kept after its end; `None` = forever.
-pub(crate) fn period_seconds(run: &Run) -> Option<i64> {
+/// Returns the number of seconds for which a run that has just ended is kept; `None` = forever (03/E-4820).
+pub(crate) fn period_seconds(run: &Run, version: MachineVersion) -> Option<i64> {
+    let usual = usual_seconds(run)?;
+    let has_failed = run.wf_run.status() != LhStatus::Completed && !run.is_cancelled();
+    if has_failed && version.retains_failed_runs_longer() { Some(usual.max(failed_seconds(run))) } else { Some(usual) }
+}
+
+/// Returns the minimum period after a failure, which the run's own policy or its parent's sets.
+fn failed_seconds(run: &Run) -> i64 {
+    let own = run.spec.wf_spec.retention_policy.map_or(0, |policy| policy.failed_seconds);
+    own.max(run.history.inherited_failed_retention_seconds)
+}
+
+fn usual_seconds(run: &Run) -> Option<i64> {
     match run.spec.wf_spec.retention_policy?.wf_gc_policy {
         Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) => Some(seconds),
         None => run.history.inherited_retention_seconds,
@@ -34,7 +46,10 @@ pub(crate) fn period_seconds(run: &Run) -> Option<i64> {
 pub(crate) fn inherit(child: &mut Run, parent: &Run, version: MachineVersion) {
     let has_open_policy = child.spec.wf_spec.retention_policy.is_some_and(|policy| policy.wf_gc_policy.is_none());
     if has_open_policy && child.spec.has_python_rules && version.inherits_retention() {
-        child.history.inherited_retention_seconds = period_seconds(parent);
+        child.history.inherited_retention_seconds = usual_seconds(parent);
+        if version.retains_failed_runs_longer() {
+            child.history.inherited_failed_retention_seconds = failed_seconds(parent);
+        }
     }
 }
 

@@ -119,8 +119,10 @@ fn retention() {
     use pb::thread_retention_policy::ThreadGcPolicy;
     use pb::workflow_retention_policy::WfGcPolicy;
     let mut request = declaring(Vec::new());
-    request.retention_policy =
-        Some(pb::WorkflowRetentionPolicy { wf_gc_policy: Some(WfGcPolicy::SecondsAfterWfTermination(-3)) });
+    request.retention_policy = Some(pb::WorkflowRetentionPolicy {
+        failed_seconds: 0,
+        wf_gc_policy: Some(WfGcPolicy::SecondsAfterWfTermination(-3)),
+    });
     let thread_policy =
         pb::ThreadRetentionPolicy { thread_gc_policy: Some(ThreadGcPolicy::SecondsAfterThreadTermination(0)) };
     request.thread_specs.get_mut("main").unwrap().retention_policy = Some(thread_policy);

@@ -128,6 +128,7 @@ pub fn wf_spec(name: &str, head: &str, body: &str) -> pb::WfSpec {
         .map(|name| pb::wf_spec::ParentWfSpecReference { wf_spec_name: name.to_owned(), wf_spec_major_version: 0 });
     let seconds = head.split_whitespace().find_map(|word| word.strip_prefix("~retention="));
     let retention_policy = seconds.map(|seconds| pb::WorkflowRetentionPolicy {
+        failed_seconds: 0,
         wf_gc_policy: Some(pb::workflow_retention_policy::WfGcPolicy::SecondsAfterWfTermination(
             seconds.parse().unwrap(),
         )),

@@ -11,6 +11,11 @@ import { clock, count } from "./text";
 /** Returns the sentence that explains why a run waits or failed. */
 export function sentence(stands: WaitReason): string {
   if (stands.kind === "failure") return stands.text || stands.failure || "";
+  if (stands.below) {
+    const reason = sentence(stands.below.stands);
+    const link = stands.below.stands.words.startsWith("it ") ? ", which " : ": ";
+    return `waits for ${stands.below.workflows.join(" → ")}${link}${reason}`;
+  }
   if (stands.kind === "resume") return "stopped until it is resumed";
   const words = stands.words.replace(/^it (was )?/, "");
   return stands.moment === null ? words : `${words} ${clock(stands.moment)}`;

@@ -9,6 +9,8 @@ export interface WaitReason {
   kind: string; subject: string; words: string; moment: number | null;
   thread: number; position: number; since: number | null;
   failure?: string; text?: string; cause?: string; child?: string | null; rescued?: number; rerun?: string | null; queue?: string;
+  /** What an awaited child run, or a run below it, waits for. */
+  below?: { run: string; workflows: string[]; stands: WaitReason } | null;
 }
 
 export interface Row {
@@ -30,13 +32,19 @@ export interface Queue {
   name: string; title: string; waiting: number; oldest: number | null; workers: { id: string; heardOf: number }[];
 }
 
+/** A task whose attempts keep failing, with some of the runs that retry it. */
+export interface FailingTask {
+  name: string; title: string; calls: number; hasMore: boolean; text: string; first: number; attempts: number;
+  workflows: string[]; runs: { id: string; about: Named[] }[];
+}
+
 /** A sentence about the servers, with its urgency. */
 export interface Advice { tone: "bad" | "wait" | "busy" | "good"; text: string }
 
 export interface Now {
   servers: Advice[]; failed: number; failures: Incident[]; share: VersionShare | null; known: Incident[]; exceptions: Incident[];
   leftOut: number; days: number; queues: Queue[]; paused: Queue[]; repairs: Repair[]; handlers: FailedHandlers[];
-  gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
+  failing: FailingTask[]; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 
 /** The failed handlers of one event of a workflow. A held handler waits at its failed call; another one has ended. */

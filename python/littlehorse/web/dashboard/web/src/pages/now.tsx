@@ -12,9 +12,10 @@ import { FailedHandlersCard } from "./handlers";
 import { Causes, incidentSentence } from "./incidents";
 import type { Now, Queue, Repair, Row } from "../shapes";
 import { progress, subject } from "./repair";
+import { FailingTasks, retryingCalls } from "./retries";
 import { AdviceList } from "./servers";
 import { PauseButton } from "./tasks";
-import { count, zone } from "../text";
+import { clock, count, zone } from "../text";
 
 export function NowPage() {
   const { data, newest, error } = useListView<Now>("now", {}, 10);
@@ -45,6 +46,7 @@ export function NowPage() {
           <ul class="waits">{data.repairs.map((repair) => <RepairRow key={repair.id} repair={repair} />)}</ul>
         </Section>
       )}
+      <FailingTasks of={data.failing} />
       {data.failures.length > 0 && (
         <Section title="What failed" aside={<span class="soft">last {data.days} days, current causes first</span>}>
           <Causes history={history} of={data.failures} isPartial={isPartial} hasCards />
@@ -103,13 +105,19 @@ function summary(data: Now): { headline: string; others: string[]; isWell?: bool
   const events = data.handlers.reduce((sum, one) => sum + one.count, 0);
   const handlers = events ? `${count(events, "event")} not handled` : "";
   const rest = (...parts: (string | false)[]) => parts.filter((part) => part !== false && part !== "") as string[];
+  const [task] = data.failing;
+  const failing = task ? count(data.failing.length, "task keeps failing", "tasks keep failing") : "";
+  if (task && task.calls > Math.max(main?.isCurrent ? main.count : 0, queue?.waiting ?? 0)) {
+    const others = rest(retryingCalls(task), data.failing.length > 1 && failing, failures, queues, handlers, servers);
+    return { headline: `${task.title} has been failing since ${clock(task.first)}`, others };
+  }
   if (main?.isCurrent && main.count >= (queue?.waiting ?? 0)) {
     const causes = (data.failures.length > 1 || parents > 0) && failures;
-    return { headline: incidentSentence(main, data), others: rest(causes, queues, handlers, servers) };
+    return { headline: incidentSentence(main, data), others: rest(causes, failing, queues, handlers, servers) };
   }
   if (queue) {
     const headline = `${count(queue.waiting, "task is", "tasks are")} waiting for ${queue.title}, which has no worker`;
-    return { headline, others: rest(failures, data.queues.length > 1 && queues, handlers, servers) };
+    return { headline, others: rest(failures, failing, data.queues.length > 1 && queues, handlers, servers) };
   }
   const [handler] = data.handlers;
   if (handler) {

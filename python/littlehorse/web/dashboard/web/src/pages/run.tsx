@@ -14,6 +14,7 @@ import { EventContent } from "../forms/event";
 import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble, Values, Waiting } from "../parts";
 import { Progress } from "../progress";
 import { Choice, FailedHandlers, RescueActions } from "./rescue";
+import { RetryNow } from "./retries";
 import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
@@ -101,9 +102,10 @@ function headline(run: Run, stands: WaitReason | undefined): string {
   if (!stands) return run.status === "RUNNING" ? "Running" : statusWord(run.status);
   if (stands.kind === "failure") return `${run.status === "EXCEPTION" ? "Ended with an exception" : "Failed"} at ${stands.subject}`;
   const text = sentence(stands);
+  const cause = stands.below?.stands ?? stands;
   // The task may have been in its queue before the last worker left.
-  const lead = stands.kind === "no worker" ? "; the task has waited since" : ", since";
-  const since = stands.since !== null && stands.moment === null && !isCancelled(stands) ? `${lead} ${clock(stands.since)}` : "";
+  const lead = cause.kind === "no worker" ? "; the task has waited since" : ", since";
+  const since = cause.since !== null && cause.moment === null && !isCancelled(cause) ? `${lead} ${clock(cause.since)}` : "";
   // Names of tasks keep their letters.
   return (text.startsWith(stands.subject) ? text : text.charAt(0).toUpperCase() + text.slice(1)) + since;
 }
@@ -131,16 +133,20 @@ function Actions({ run }: { run: Run }) {
   const wfRunId = runId(run.id);
   const awaited = run.stands.filter(({ kind }) => kind === "event");
   const rerun = run.stands[0]?.rerun;
-  const abandoned = run.stands.find(({ kind }) => kind === "no worker");
+  const below = run.stands[0]?.below;
+  const causes = run.stands.map((stands) => stands.below?.stands ?? stands);
+  const abandoned = causes.find(({ kind }) => kind === "no worker");
   return (
     <div class="actions">
       {rerun && <a class="button" href={to("run", { id: rerun })}>Open the rerun</a>}
       {run.stands[0]?.child && <a class="button" href={to("run", { id: run.stands[0].child })}>Open the failed run</a>}
       <RescueActions run={run} />
+      {causes.some(({ kind }) => kind === "retry") && <RetryNow key={`retry ${run.id}`} rpc="RetryWfRunNow" request={{ wfRunId }} />}
+      {below && <a class="button" href={to("run", { id: below.run })}>Open the waiting run</a>}
       {awaited.slice(0, 1).map((stands) => <SendEvent key={stands.subject} run={run} stands={stands} isAwaited />)}
       {run.handlers.map((stands) => <SendEvent key={`on ${stands.subject}`} run={run} stands={stands} />)}
       {abandoned && <a class="button" href={to("tasks", { name: abandoned.queue })}>Open the queue</a>}
-      {run.stands.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
+      {causes.some(({ kind }) => kind === "person") && <a class="button" href={to("inbox")}>Open the inbox</a>}
       {run.ended !== null && run.workflow.threads.length > 0 && !run.workflow.parent && <a class="button" href={to("workflow", { name: run.workflow.name, like: run.id })}>Start another run with the same input</a>}
       {run.ended !== null && <a class="button" href={to("compare", { one: run.id })}>Compare with the last good run</a>}
       {run.status === "HALTED" && <Action isMain act={() => write("ResumeWfRun", { wfRunId })}>Resume</Action>}

@@ -5,12 +5,13 @@ import { change, to } from "../address";
 import { Action, Ago, Blank, Section, Trouble } from "../parts";
 import { write } from "../server";
 import { useListView } from "../steady";
-import type { Queue } from "../shapes";
+import type { FailingTask, Queue } from "../shapes";
 import { count, duration } from "../text";
 import { ApplicationFilter } from "./applications";
+import { FailingTasks, RetryTaskNow } from "./retries";
 
 interface Task {
-  name: string; description: string; created: number; inputs: { name: string; type: string }[]; workflows: string[];
+  name: string; description: string; created: number; inputs: { name: string; type: string }[]; workflows: string[]; hasRetries: boolean;
 }
 /** Attempts of the last hour, with their average waiting and execution times. */
 interface RecentResults { done: number; failed: number; waited: number | null; worked: number | null }
@@ -19,7 +20,7 @@ type QueueWithResults = Queue & { application: string; lately: RecentResults; is
 interface LimitUse { running: number; started: number; waiting: number }
 interface Limit extends LimitUse { name: string; task: string; workflow: string; by: string; runningMax: number | null; startsMax: string }
 type ValueUse = LimitUse & { value: string };
-interface Tasks { queues: QueueWithResults[]; task: Task | null; limits: Limit[]; values: ValueUse[] }
+interface Tasks { queues: QueueWithResults[]; failing: FailingTask[]; task: Task | null; limits: Limit[]; values: ValueUse[] }
 
 export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const name = fields.get("name") ?? undefined;
@@ -32,6 +33,7 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
   const queues = owned.sort((one, other) => Number(isAbandoned(other)) - Number(isAbandoned(one)) || other.waiting - one.waiting);
   const chosen = data.queues.find((queue) => queue.name === name);
   const chosenLimit = data.limits.find((one) => one.name === limit);
+  const failing = data.failing.filter((task) => (name ? task.name === name : owned.some((queue) => queue.name === task.name)));
   return (
     <>
       <h1>Tasks and workers</h1>
@@ -40,7 +42,8 @@ export function TasksPage({ fields }: { fields: URLSearchParams }) {
         <div class="filters"><ApplicationFilter of={data.queues} chosen={application} choose={(chosen) => change({ application: chosen })} /></div>
       )}
       {!queues.length && <p class="empty">No task is registered yet. A worker registers its tasks when it starts.</p>}
-      {data.task && chosen && <One key={name} task={data.task} queue={chosen} />}
+      <FailingTasks of={failing} />
+      {data.task && chosen && <One key={name} task={data.task} queue={chosen} isFailing={failing.length > 0} />}
       {queues.length > 0 && (
         <table aria-label="Tasks">
           <thead><tr><th>Task</th><th class="end">Waiting</th><th class="end spare">Oldest</th><th class="end spare">Done in the last hour</th><th class="end">Failed attempts</th><th>Workers</th></tr></thead>
@@ -141,7 +144,7 @@ function PurgeButton({ task }: { task: string }) {
   return <><Action act={purge} ask={`Cancel all waiting jobs of ${task}? Calls from workflows stay.`}>Purge</Action> <span role="status">{progress}</span></>;
 }
 
-function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
+function One({ task, queue, isFailing }: { task: Task; queue: QueueWithResults; isFailing: boolean }) {
   const { done, failed, waited, worked } = queue.lately;
   return (
     <Section title={queue.title} aside={<a href={to("tasks")}>Close</a>}>
@@ -161,7 +164,7 @@ function One({ task, queue }: { task: Task; queue: QueueWithResults }) {
           {queue.workers.length
             ? <ul class="plain-list">{queue.workers.map((worker) => <li key={worker.id}><bdi>{worker.id}</bdi> <span class="soft">last seen <Ago at={worker.heardOf} /></span></li>)}</ul>
             : <p class={queue.waiting ? "bad" : "soft"}>No worker is polling this queue. Its tasks wait until you start one.</p>}
-          <p><PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</p>
+          <p>{task.hasRetries && !isFailing && <RetryTaskNow task={task.name} />} <PauseButton task={task.name} isPaused={queue.isPaused} /> {task.workflows.includes(`task-${task.name}`) && <PurgeButton task={task.name} />}</p>
         </div>
       </div>
     </Section>
