@@ -53,9 +53,9 @@ class Command:
 
 
 @contextlib.contextmanager
-def started_forker() -> Iterator["subprocess.Popen[str]"]:
+def started_forker(python: str = sys.executable) -> Iterator["subprocess.Popen[str]"]:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("LHC_", "LHW_"))}
-    command = [sys.executable, "-P", str(Path(__file__).with_name("forker.py"))]
+    command = [python, "-P", str(Path(__file__).with_name("forker.py"))]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as forker:
         yield forker
 

@@ -108,16 +108,52 @@ def test_a_declaration_may_have_the_names_of_the_owner_as_aliases(company: Compa
     assert outcome(client) == "42"
 
 
-def test_an_exception_that_another_application_catches_keeps_its_name(company: Company) -> None:
-    """02/E-4208."""
-    company.release(payments=PAYMENTS).deploy()
-    catching = (
-        CHECKOUT.replace("    return", "    try:\n        return") + '    except Unknown:\n        return "unknown"'
-    )
-    company.release(orders=IMPORTED + catching, payments=PAYMENTS).deploy()
-    assert (
-        "exception payments.Unknown: no class" in company.release(payments=PAYMENTS.replace("Unknown", "Odd")).refusal()
-    )
+DEFAULTS = """
+application("payments")
+
+@task
+async def price(cents: int, currency: str = "old", note: str | None = "old", tags: tuple[str, ...] = ("old",)) -> str:
+    return f"{currency} {note} {tags[0]}"
+"""
+PRICES = """
+from payments import price
+
+application("orders")
+
+@workflow
+async def checkout() -> list[str]:
+    return [await price(1), await price(2, "old", None), *await each([price(3, note="own")], at_once=2)]
+"""
+
+
+@pytest.mark.parametrize("kind", ["task", "workflow"])
+def test_an_omitted_argument_gets_the_default_of_the_owner(company: Company, client: Client, kind: str) -> None:
+    """04/E-4265."""
+    payments = DEFAULTS.replace("@task", f"@{kind}")
+    company.release(payments=payments).deploy()
+    company.release(orders=PRICES, payments=payments).roll_out()
+    company.release(payments=payments.replace("old", "new")).roll_out()
+    assert outcome(client) == ["new new new", "old None new", "new own new"]
+    required = company.release(payments=payments.replace('note: str | None = "old"', "*, note: str | None"))
+    assert "note has no default any more" in required.refusal()
+    required.deploy("--force")
+    assert "note has no default any more" in company.release(orders=PRICES, payments=payments).refusal()
+
+
+@pytest.mark.parametrize("kind", ["task", "workflow"])
+def test_a_rescue_recognises_calls_with_omitted_arguments(company: Company, client: Client, kind: str) -> None:
+    """04/E-4265."""
+    payments = DEFAULTS.replace("@task", f"@{kind}")
+    orders = PRICES.replace("return", "prices =") + "    return [prices[7].title()]"
+    company.release(payments=payments.replace("old", "new")).roll_out()
+    worker = company.release(orders=orders, payments=payments).roll_out()
+    run = client.start("checkout")
+    with pytest.raises(ClientError, match="IndexError"):
+        run.result(timeout=DEADLINE_SECONDS)
+    worker.stop()
+    company.release(orders=orders.replace("7", "0"), payments=payments).roll_out()
+    company.lh(f"runs rescue {run.id} --migrate")
+    assert run.result(timeout=DEADLINE_SECONDS) == ["New New New"]
 
 
 OPTIONS = """

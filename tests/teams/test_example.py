@@ -6,6 +6,8 @@ import json
 import shutil
 import subprocess
 import sys
+import sysconfig
+import venv
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -21,7 +23,8 @@ from tests.docs.pages import Reader, all_blocks
 from tests.durable.background_workers import served
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
-from tests.teams.company import Company
+from tests.teams.company import IMPORTS, Company, Release, started_forker
+from tests.teams.test_borders import DEFAULTS, PRICES
 from tests.wire.conftest import no_client_settings as no_client_settings
 
 EXAMPLE = ROOT / "examples" / "teams"
@@ -54,6 +57,20 @@ def test_a_world_runs_all_applications(everything: ModuleType, world: World) -> 
     """09/E-4232: the imported workflow takes the place of its declaration."""
     world.allow(sys.modules["payments"], sys.modules["shipping"])
     assert world.start(everything.checkout, "o-1", 2500, "jp").result() == "receipt-o-1, air-o-1"
+
+
+def test_a_world_fills_in_the_defaults_of_another_application(
+    world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """04/E-4265."""
+    child = '@workflow\nasync def quote(a: int = 1, b: int | None = 2) -> str:\n    return f"{a + b} {await price(a)}"'
+    orders = PRICES.replace("payments import", "world_prices import quote,").replace("[await", "[await quote(), await")
+    (tmp_path / "world_prices.py").write_text(IMPORTS + DEFAULTS + child)
+    (tmp_path / "world_orders.py").write_text(IMPORTS + orders)
+    monkeypatch.syspath_prepend(tmp_path)
+    world.allow(importlib.import_module("world_prices"))
+    run = world.start(importlib.import_module("world_orders").checkout)
+    assert run.result() == ["3 old old old", "old old old", "old None old", "old own old"]
 
 
 def test_a_test_server_runs_all_applications(everything: ModuleType, lh_server: Server) -> None:
@@ -96,6 +113,19 @@ def start_servers(
     return addresses
 
 
+def installed(stack: contextlib.ExitStack, company: Company, modules: dict[str, str]) -> Release:
+    """Returns a release in a virtual environment of its own. Only the engine and its dependencies are shared."""
+    team = next(iter(modules))
+    folder = company.folder / team
+    venv.create(folder / "venv", symlinks=True)
+    (packages,) = folder.glob("venv/lib/*/site-packages")
+    (packages / "engine.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})")
+    for name, source in modules.items():
+        (packages / f"{name}.py").write_text(source)
+    forker = stack.enter_context(started_forker(str(folder / "venv/bin/python")))
+    return Release(stack.enter_context(contextlib.closing(Company(forker, folder, company.address))), folder, team)
+
+
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("servers", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_teams_need_only_the_rights_of_their_applications(
@@ -113,7 +143,7 @@ def test_teams_need_only_the_rights_of_their_applications(
         programs = [{"payments": PAYMENTS}, {"shipping": SHIPPING}, {"orders": ORDERS, "payments": PAYMENTS}]
         for number, modules in enumerate(programs):
             team = next(iter(modules))
-            release = company.release(**modules)
+            release = installed(stack, company, modules)
             company.lh(f"applications grant {team} --deployer {team}-ci --worker {team}-worker")
             deployers[team] = identity(authority, f"{team}-ci", addresses[number % servers])
             assert release.deploy(**deployers[team]).startswith("KIND"), "it has no warnings"
@@ -126,6 +156,10 @@ def test_teams_need_only_the_rights_of_their_applications(
             company.lh(f"runs start checkout --id {id} --var order={id} --var cents={cents} --var country=fr")
             assert json.loads(company.lh(f"runs result {id}")) == result
         assert "Deployed by shipping-ci" in company.lh("workflows get ship")
+        newest = json.loads(company.lh("runs list --application orders --limit 1 -o json", **deployers["orders"]))
+        assert newest["runs"] == [{"id": "o-2"}]
+        older = f"runs list --application orders --ids --before={newest['before']}"
+        assert company.lh(older, **deployers["orders"]) == "o-1"
 
         payments = deployers["payments"]
         refusal = company.release(payments=PAYMENTS.replace("number: str", "code: str")).refusal("--check", **payments)
@@ -150,6 +184,7 @@ def check_what_is_forbidden(company: Company, payments: dict[str, str]) -> None:
     assert "lh applications grant shipping" in company.release(shipping=SHIPPING).refusal(**payments)
     for words in (
         "runs get o-1",
+        "runs list --application orders",
         "schedules delete probe",
         "tasks pause print-label",
         "tasks retry-now print-label",

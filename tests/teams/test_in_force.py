@@ -96,6 +96,46 @@ def test_one_name_cannot_stand_for_two_limits(company: Company) -> None:
     assert "cannot share a limit" in company.release(app=tasks(a=BANK) + tasks("workflow", b=BANK)).refusal()
 
 
+def test_a_deployment_says_that_it_undoes_the_change_of_an_operator(company: Company) -> None:
+    """02/E-4201, E-4206."""
+    release = company.release(app=NAME + tasks(charge=BANK, refund=BANK))
+    release.deploy()
+    assert "--task charge --shared-with refund" in company.lh("limits put bank --task charge --running 1", 1)
+    company.lh("limits put bank --task charge --shared-with refund --starts 5/1m")
+    assert "bank would change from starts=5/1m to running=2" in release.deploy("--check")
+    assert "bank has changed from starts=5/1m to running=2" in release.deploy()
+    assert "changed" not in release.deploy()
+
+
+def test_an_older_release_lists_nothing_that_it_has_not_stored(company: Company) -> None:
+    """02/E-4206."""
+    company.release(app=NAME + tasks(charge="")).deploy(LHC_WORKFLOW_RELEASE="2")
+    output = company.release(app=NAME + tasks(charge=f"{BANK}, {NIGHTLY}")).deploy(LHC_WORKFLOW_RELEASE="1")
+    assert "nightly" not in output
+    assert "bank" not in output
+
+
+def parent(name: str, options: str, awaited: str) -> str:
+    return tasks("workflow", **{name: options}).replace("...", f"await {awaited}()")
+
+
+def test_a_workflow_shares_no_places_with_a_child_that_it_awaits(company: Company) -> None:
+    """04/E-4264."""
+    child = NAME + tasks("workflow", child=BANK)
+    post = BANK.replace("bank", "post")
+    crossed = parent("a", BANK, "b") + tasks("workflow", b=post) + parent("c", post, "child")
+    for source, waits in (
+        (parent("a", BANK, "child"), "a awaits child:"),
+        (parent("a", BANK, "b") + parent("b", "", "child"), "a awaits b, and b awaits child:"),
+        (crossed, "a awaits b, and c awaits child:"),
+    ):
+        assert f"bank can deadlock, because {waits}" in company.release(app=child + source).refusal("--force")
+    company.release(app=(child + parent("a", BANK, "child")).replace("running=2", 'starts="2/1s"')).deploy()
+    company.release(app=child + parent("a", BANK, "child.start")).deploy()
+    other_file = NAME + tasks("external_workflow", child="") + parent("b", BANK, "child")
+    assert "b awaits child" in company.release(other=other_file).refusal()
+
+
 def test_a_running_client_uses_the_deployed_options(
     company: Company, client: Client, call: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -21,7 +21,7 @@ from littlehorse.web.dashboard.views import runs as runs_page
 from littlehorse.web.dashboard.views import workflows as workflows_page
 from littlehorse.workflow import Workflow
 from tests.support.driver import DEADLINE_SECONDS
-from tests.teams.company import Company
+from tests.teams.company import IMPORTS, Company
 
 NAME = 'application("shipping")'
 SHIPPING = f"""
@@ -85,6 +85,42 @@ def test_no_other_program_takes_a_name(company: Company, call: Call, name: str) 
     refusal = company.release(orders=other).refusal("--force")
     assert refusal.count("belongs to the application shipping") == 4
     assert call("SearchTaskDef", SearchTaskDefRequest()) == before
+
+
+def test_an_application_deploys_no_function_without_an_owner(company: Company, client: Client) -> None:
+    """02/E-4263: the advice of the refusal works."""
+    library = SHIPPING.replace(NAME, "")
+    refusal = company.release(orders=ORDERS, shipping=library).refusal("--force")
+    assert "The task label has no application" in refusal
+    assert 'If shipping is yours, write application("orders")' in refusal
+    company.release(orders=ORDERS, shipping='application("orders")' + library).roll_out()
+    assert result_of(client, "checkout") == "Old Carrier!"
+
+
+@pytest.mark.parametrize("named", ["config", "depot"])
+def test_a_django_project_has_a_name(company: Company, client: Client, call: Call, named: str) -> None:
+    """09/E-4230, E-4231: in the package of its settings, or in an app."""
+    company.release(shipping=SHIPPING).roll_out()
+    project = company.release(workflows=ORDERS.replace('application("orders")', ""), shipping=SHIPPING)
+    for package in ("config", "depot"):
+        (project.folder / package).mkdir()
+        (project.folder / package / "__init__.py").write_text(IMPORTS + 'application("orders")' * (package == named))
+    (project.folder / "workflows.py").rename(project.folder / "depot/workflows.py")
+    database = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}
+    settings = f'INSTALLED_APPS = ["depot", "littlehorse.django"]\nDATABASES = {database}'
+    (project.folder / "config/settings.py").write_text(settings)
+    project.source = "littlehorse.django.project"
+    project.roll_out(DJANGO_SETTINGS_MODULE="config.settings")
+    assert Owners(call).names("workflow", "orders") == ["checkout"]
+    assert result_of(client, "checkout") == "Old Carrier!"
+
+
+def test_a_refusal_names_the_flag_that_prunes(company: Company) -> None:
+    """02/E-4207."""
+    company.release(shipping=SHIPPING).deploy()
+    smaller = company.release(shipping=f"{NAME}\n@task\nasync def label(order: int) -> None: ...")
+    assert "--prune" in smaller.refusal()
+    smaller.deploy("--prune")
 
 
 def test_a_worker_does_not_serve_the_namesake_of_another_application(company: Company) -> None:

@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from inspect import Parameter
 from types import NoneType
-from typing import Any, Final, Generic, NamedTuple, TypedDict, TypeVar, cast
+from typing import Any, Final, Generic, NamedTuple, NotRequired, TypedDict, TypeVar, cast
 
 from littlehorse.definitions.spec_extensions import is_resumable
 from littlehorse.model.common_enums_pb2 import VariableType
@@ -80,6 +80,7 @@ class StoredCallRules(TypedDict):
     is_wrapped: bool
     is_masked: bool
     positions: int
+    owner_defaults: NotRequired[list[str]]
 
 
 class Arguments(NamedTuple):
@@ -110,16 +111,21 @@ class CallRules:
     """Whether the arguments in a spelling are masked."""
     positions: int = 0
     """The number of inputs to which the first positional arguments of a spelled call belong."""
+    owner_defaults: tuple[str, ...] = ()
+    """The parameters whose defaults a caller leaves to another application, of which it has only a copy."""
 
     def to_stored(self) -> StoredCallRules:
         """Returns the rules as JSON."""
-        return StoredCallRules(
+        stored = StoredCallRules(
             worker_defaults=list(self.worker_defaults),
             is_spelled=self.is_spelled,
             is_wrapped=self.is_wrapped,
             is_masked=self.is_masked,
             positions=self.positions,
         )
+        if self.owner_defaults:
+            stored["owner_defaults"] = list(self.owner_defaults)
+        return stored
 
     @classmethod
     def from_stored(cls, stored: StoredCallRules | None) -> CallRules:
@@ -127,11 +133,14 @@ class CallRules:
         if stored is None:
             return PLAIN_CALLS
         defaults = tuple(stored["worker_defaults"])
-        return cls(defaults, stored["is_spelled"], stored["is_wrapped"], stored["is_masked"], stored["positions"])
+        of_owner = tuple(stored.get("owner_defaults", ()))
+        return cls(
+            defaults, stored["is_spelled"], stored["is_wrapped"], stored["is_masked"], stored["positions"], of_owner
+        )
 
     def marks_omission(self, name: str) -> bool:
         """Returns False if the function cannot tell an omitted argument from the default that a caller sends."""
-        return self.is_wrapped or name in self.worker_defaults
+        return self.is_wrapped or name in self.worker_defaults or name in self.owner_defaults
 
     def has_stored_default(self, parameter: Parameter) -> bool:
         """Returns whether an input shows the default of its parameter while the argument is omitted."""

@@ -58,6 +58,14 @@ def have_same_rules(first: admin.Limit, second: admin.Limit) -> bool:
     return bool(first.task) == bool(second.task) and all(getattr(first, it) == getattr(second, it) for it in _RULES)
 
 
+def rules_text(message: admin.Limit) -> str:
+    """Returns the rules that a limit sets, as in "by=country running=2"."""
+    rules = {field.name: value for field, value in message.ListFields() if field.name in _RULES}
+    rules.pop("period_ms", None)
+    spelled = {"starts": starts_text(message), "when_full": when_full(message)}
+    return " ".join(f"{name}={spelled.get(name, value)}" for name, value in rules.items())
+
+
 def when_full(message: admin.Limit) -> WhenFull:
     """Returns what happens to a run that would exceed a limit."""
     name = admin.Limit.WhenFull.Name(message.when_full).lower()

@@ -8,7 +8,9 @@
 | `tasks`, `children` | the `inputs` and the `result` that this version expects, by name; both may be `external` |
 | `application` | the application whose release number the version has |
 | `owner_options` in a task | the options that the version leaves to the application that owns the task |
-| `caught` in a task | the exception classes of that application which the version names |
+| `omitted` in a task or a child | the inputs whose defaults the version leaves to that application |
+| `exceptions` | in an application: the exception classes that it may raise, with their names and attributes |
+| `caught`, also in a declared task | the exception classes that it names, and that other applications may raise |
 | `raised` in a task | the attributes that the version may read of its exceptions, by class |
 | `masked_fields`, also in a task | the paths that clients must not see, by input, `return` and `event NAME` |
 | `events` | the contents of the events that it receives, by name |

@@ -19,7 +19,7 @@ from django.utils.module_loading import module_has_submodule
 from littlehorse.cli.commands.deploy import listed_tasks
 from littlehorse.django.conf import project_settings
 from littlehorse.durable import Limit, TaskDefinition, WorkflowDefinition, discovery
-from littlehorse.durable.applications import application_of
+from littlehorse.durable.applications import application_of, extend_application
 from littlehorse.logs import Log
 from littlehorse.worker.task_definition import task_methods
 from littlehorse.workflow import Workflow
@@ -59,6 +59,7 @@ def discover() -> Program:
     if django.VERSION >= (6, 0):
         from littlehorse.django.task_backend import queue_tasks
 
+        extend_application(min(installed_applications(), default=""), "littlehorse.django")  # it defines these tasks
         program.values |= {f"django.tasks.{task.name}": task for task in queue_tasks()}
     return program
 

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Iterable
+
+from littlehorse.text.definition_names import event_name
 
 _VARIABLE = "__littlehorse_application__"
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
+_shared_events: dict[str, set[str]] = {}
+"""By the modules that have listed them."""
+_extensions: dict[str, str] = {}
+"""The applications of the modules that `extend_application` has added."""
 
-def application(name: str) -> None:
+
+def application(name: str, *, shared_events: Iterable[str] = ()) -> None:
     """Says which application owns the tasks and workflows of this module. In `__init__.py`, it covers the package.
 
         application("shipping")
@@ -19,6 +27,7 @@ def application(name: str) -> None:
 
     Args:
         name: Lower-case letters, digits and hyphens, at most 63.
+        shared_events: The events that it means to receive by a key although other applications do so too.
     """
     require_valid_name(name)
     caller = sys._getframe(1)
@@ -26,6 +35,19 @@ def application(name: str) -> None:
         raise RuntimeError("Call application() at the top level of a module, or in the __init__.py of your package")
     if (first := caller.f_globals.setdefault(_VARIABLE, name)) != name:
         raise ValueError(f"This module already belongs to the application {first}: give {name} a module of its own")
+    events = [shared_events] if isinstance(shared_events, str) else shared_events
+    _shared_events[caller.f_globals.get("__name__", "")] = set(map(event_name, events))
+
+
+def shares_event(name: str, event: str) -> bool:
+    """Returns whether an application has listed an event among its `shared_events`."""
+    return any(event in events and application_of(module) == name for module, events in _shared_events.items())
+
+
+def extend_application(name: str, module: str) -> None:
+    """Adds a module or a package to an application, unless it already belongs to one."""
+    if name:
+        _extensions.setdefault(module, name)
 
 
 def require_valid_name(name: str) -> None:
@@ -36,10 +58,12 @@ def require_valid_name(name: str) -> None:
 
 def application_of(module: str) -> str:
     """Returns the application that a module or its nearest package has named; empty if there is none."""
+    extension = ""
     while module:
         variables = getattr(sys.modules.get(module), "__dict__", {})
         if _VARIABLE in variables:
             return str(variables[_VARIABLE])
+        extension = extension or _extensions.get(module, "")
         is_script = module in ("__main__", "__mp_main__")
         module = (variables.get("__package__") or "") if is_script else module.rpartition(".")[0]
-    return ""
+    return extension

@@ -102,7 +102,8 @@ def _findings(
         return Findings()
     served = [each.name for each in vars(module).values() if isinstance(each, TaskDefinition)]
     served += listed_tasks(module)
-    return decorated.check(CommandConfig(connection.settings), served, is_required=is_required, prunes=prunes)
+    with _refusals(module.__name__, module):
+        return decorated.check(CommandConfig(connection.settings), served, is_required=is_required, prunes=prunes)
 
 
 def _check(connection: Connection, source: str, module: ModuleType, only: str, prunes: bool) -> CommandResult:
@@ -230,10 +231,10 @@ def _register(
     table.rows += [
         [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
     ]
-    limits = decorated.limits.by_name.items()
+    limits = decorated.limits.by_name.items() if plan.is_current else ()
     next_steps += reversed([report(workflow.name) for workflow in decorated.workflows])  # parents first
     table.rows += [["limit", name, ""] for name, limit in limits if not limit.is_variable]
-    table.rows += [["schedule", key, ""] for key in decorated.schedules.keys]
+    table.rows += [["schedule", key, ""] for key in decorated.schedules.keys if plan.is_current]
     for workflow, request in requests:
         for name in sorted(static_task_defs(request)):
             function = task_function(module, name)
@@ -276,7 +277,7 @@ def _compile_builder(
     built = [("workflow", request.name) for _, request in requests] + [("task", name) for name in sorted(tasks)]
     limits = [value for value in vars(module).values() if isinstance(value, Limit)]
     application = application_of(module.__name__) or min(decorated.applications, default="")
-    decorated.source = SourceModule(module.__name__, application, limits, built)
+    decorated.source = SourceModule(module.__name__, application, limits, built, [request for _, request in requests])
     with _refusals(source, module):
         _ = decorated.limits  # checks them
     return requests

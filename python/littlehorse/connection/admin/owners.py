@@ -18,7 +18,7 @@ OwnedKind = Literal["task", "workflow", "limit", "schedule"]
 APPLICATION_PREFIX = "application/"
 """Beginning of the name in an ACL that stands for all definitions of an application (08/E-4220).
 
-ListWfRuns accepts such a name in place of a workflow.
+ListWfRuns and SearchWfRun accept such a name in place of a workflow.
 """
 
 _JOBS_PREFIX = "task-"

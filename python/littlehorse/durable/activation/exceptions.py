@@ -28,6 +28,7 @@ from google.protobuf.json_format import ParseDict
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, class_name
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.responses import Url, response_copy
+from littlehorse.durable.applications import application_of
 from littlehorse.durable.format.bundle import RELIED_ON
 from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.operations import CHILD, TASK
@@ -180,6 +181,9 @@ class ExceptionReader:
         if name in own_names:
             return own_names[name]
         similar = [own for own in own_names if _may_have_moved(own, name)]
+        if not similar and "declares_children" in facts and application_of(name):  # its owner is imported (02/E-4262)
+            namesakes = (own for own in own_names if _split(own)[1] == _split(name)[1])
+            similar = [own for own in namesakes if application_of(own) != application_of(name)]
         return own_names[similar[0]] if len(similar) == 1 else name
 
     def _known_names(self, received: list[str]) -> list[str]:

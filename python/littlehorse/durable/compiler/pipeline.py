@@ -29,7 +29,7 @@ from littlehorse.definitions.calls import PLAIN_CALLS, spelling_variable
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
-from littlehorse.durable.compiler.freezing.constants import call_rules
+from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
 from littlehorse.durable.compiler.freezing.settings._stored import Setting, stored_settings, varying_data
 from littlehorse.durable.compiler.freezing.settings.choices import Choice, frozen_choices, settings_in_definitions
 from littlehorse.durable.compiler.freezing.settings.provenance import has_replaced_globals, provenance_of
@@ -165,12 +165,14 @@ class _Analysis:
 def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
     token = stores_settings.set(not choices.follows_worker)
+    application_token = compiled_application.set(definition.application)
     try:
         return _compile(definition, choices, may_expand=choices.may_stand_alone)
     except NeedsWorker as need:  # the expansion has changed the trees, so all passes begin again
         compiled = _compile(definition, choices, may_expand=False)
         return replace(compiled, worker_location=Location(location_of(definition).file, need.line))
     finally:
+        compiled_application.reset(application_token)
         stores_settings.reset(token)
 
 
@@ -482,10 +484,12 @@ def _bundle(
     for callee in (workflow.definition, *freezer.definitions.values()):
         if call_rules(callee) != PLAIN_CALLS:
             key = call_key(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name)
-            code.setdefault("calls", {})[key] = callee.call_rules.to_stored()
+            code.setdefault("calls", {})[key] = call_rules(callee).to_stored()
             code["machine"] = runtime.VERSION
     if freezer.revisions.services:
         code["machine"] = runtime.VERSION
+    if exceptions and any(callee.is_external and callee not in tasks for callee in freezer.definitions.values()):
+        code["declares_children"] = True
     if interfaces.unchecked:
         code["unchecked_events"] = sorted(interfaces.unchecked)
     lines = Lines(

@@ -18,9 +18,11 @@ from typing import TYPE_CHECKING
 
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
 from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.durable.applications import application_of
 from littlehorse.durable.definitions import AnyDefinition, AnyTask, AnyWorkflow
 from littlehorse.durable.deploying.check import borders
 from littlehorse.durable.deploying.check.borders import Schemas
+from littlehorse.durable.deploying.check.exceptions import Caught, exception_changes, raised_by
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.options import RESULT
@@ -100,10 +102,16 @@ class Callees:
     """The functions of other programs that one workflow calls, apart from the `skipped` ones. Raises grpc.RpcError."""
 
     def __init__(
-        self, call: Call, caller: AnyWorkflow, compiled: CompiledWorkflow, skipped: Container[AnyDefinition] = ()
+        self,
+        call: Call,
+        caller: AnyWorkflow,
+        compiled: CompiledWorkflow,
+        caught: Caught,
+        skipped: Container[AnyDefinition],
     ) -> None:
         self._call = call
         self._caller = caller
+        self._caught = caught
         self._tasks = [task for task in compiled.tasks if is_foreign(task, caller) and task not in skipped]
         self._children = [child for child in compiled.children if is_foreign(child, caller) and child not in skipped]
         self._expected = schemas_of(compiled.request) if self._tasks or self._children else {}
@@ -147,6 +155,7 @@ class Callees:
         of_inputs = differences(expected["inputs"], deployed["inputs"])
         of_result = result_differences(deployed, expected)
         texts = list(_texts(of_inputs, of_result, harmless=(Kind.RENAMED, Kind.UNTYPED)))
+        texts += borders.lost_defaults(expected, deployed)
         # A program without a name may always have declared a task loosely, and must go on working.
         is_loose = task.is_external and not self._caller.application
         if texts and is_loose and not (borders.may_be_misread(of_inputs) or borders.may_be_misread(of_result)):
@@ -161,8 +170,21 @@ class Callees:
             recorded["owner_options"] = sorted(
                 _OWNER_OPTIONS.difference(task.given_options if task.is_external else ())
             )
+        if task.is_external and self._caught:
+            recorded["caught"] = list(self._caught)
+        self._compare_exceptions(task, deployed)
         self._binding.tasks[task.name] = recorded
         self._deployed_tasks[task.name] = deployed
+
+    def _compare_exceptions(self, callee: AnyDefinition, deployed: Schemas) -> None:
+        """Finds the exceptions of an imported copy that the caller catches, and that the owner has changed since."""
+        if self._caught and "exceptions" in deployed and not callee.is_external:
+            known = self._in_force.schemas.get("caught", {})  # the owner's deployments have checked these
+            copied = {
+                name: cls for name, cls in raised_by(callee).items() if application_of(name) == callee.application
+            }
+            problems = exception_changes(self._caught, copied, deployed["exceptions"], known.__contains__)
+            self._binding.problems += [problem._replace(advice=_ADVICE) for problem in problems]
 
     def _find_lost_fields(self, defaulted: borders.Defaulted) -> None:
         """Finds the fields that the caller would drop between two functions, unless its latest version does so too."""
@@ -187,6 +209,7 @@ class Callees:
         texts = "; ".join(self._child_texts(child, latest, defaulted))
         if not texts:
             self._binding.major_versions[child.name] = latest.id.major_version
+            self._compare_exceptions(child, schemas_of(latest))
             return
         for started in self._in_force.children():
             earlier = self._find_workflow(child.name, started.major_version) if started.name == child.name else None
@@ -204,6 +227,7 @@ class Callees:
             return
         expected = self._expected["children"][child.name]
         of_result = result_differences(deployed, expected)
+        yield from borders.lost_defaults(expected, deployed)
         # No worker stands between a parent and its child, so nothing would rename a field.
         yield from _texts(differences(expected["inputs"], deployed["inputs"]), of_result, harmless=(Kind.UNTYPED,))
         yield from (problem.text for problem in borders.passed_on_problems(child.name, expected, deployed, defaulted))

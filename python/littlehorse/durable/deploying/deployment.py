@@ -10,8 +10,7 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.trouble import is_connection_failure
-from littlehorse.definitions.spec_extensions import PYTHON_RULES, class_name
-from littlehorse.definitions.spec_schemas import schemas_of
+from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_release import release_of_environment
 from littlehorse.durable.compat import BUILT_IN_STEPS, BUILT_IN_TASK
 from littlehorse.durable.definitions import (
@@ -25,9 +24,10 @@ from littlehorse.durable.definitions import (
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import is_foreign
 from littlehorse.durable.deploying.check._live_data import record_live_data
+from littlehorse.durable.deploying.check.exceptions import raised_by
 from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.check.names import needed_of_task, reached_classes, record_live, record_raised
-from littlehorse.durable.deploying.events import register_event_or_form
+from littlehorse.durable.deploying.check.names import needed_of_task, record_live, record_raised
+from littlehorse.durable.deploying.events import register_events_and_forms
 from littlehorse.durable.deploying.job_options import update_jobs
 from littlehorse.durable.deploying.limits import DeclaredLimits, SourceModule
 from littlehorse.durable.deploying.plan import Plan
@@ -200,6 +200,7 @@ class Deployment:
         """
         from littlehorse.durable.deploying.check.comparison import DeploymentCheck  # workers do not need it
 
+        self._describe_exceptions()
         findings = Findings()
         try:
             plan = Plan(self, config, prunes)
@@ -241,10 +242,21 @@ class Deployment:
             function = self.tasks.get(task.name, task).function
             if needed := needed_of_task(code.bundle, function, self.package):
                 workflow.raised[task.name] = needed
-            if workflow.compiled.exceptions and is_foreign(task, workflow.definition):
-                reached = reached_classes([function], self.package)
-                if caught := sorted(class_name(cls) for cls in workflow.compiled.exceptions if id(cls) in reached):
-                    workflow.caught[task.name] = caught
+
+    def _describe_exceptions(self) -> None:
+        """Notes what the workflows raise for other applications, and what they catch from them."""
+        for workflow in self._workflows.values():
+            if workflow.compiled.code is None:
+                continue
+            caller = workflow.definition
+            callees: list[AnyDefinition] = []
+            for member in (workflow, *self._descendants(workflow)):
+                callees += [*member.compiled.tasks, *member.compiled.children]
+            foreign = [callee for callee in callees if is_foreign(callee, caller)]
+            if caller.application:
+                workflow.exceptions = raised_by(caller, (callee for callee in callees if callee not in foreign))
+            if any(callee.application for callee in foreign):
+                workflow.record_caught(has_declarations=any(callee.is_external for callee in foreign))
 
     def task_functions(self) -> TaskFunctions:
         """Returns all functions that workers execute, by the names of their TaskDefs."""
@@ -263,6 +275,7 @@ class Deployment:
 
         The tasks in `replaced` may get another signature. Raises CompileError, DeploymentError and grpc.RpcError.
         """
+        self._describe_exceptions()
         plan = Plan(self, config)
         for workflow in self._workflows.values():
             workflow.check(config)
@@ -278,9 +291,7 @@ class Deployment:
             else:
                 plan.is_current = False
         for workflow in self._workflows.values():
-            events = schemas_of(workflow.compiled.request).get("events", {})
-            for request in workflow.compiled.definitions:
-                register_event_or_form(call, request, request.name in events)
+            workflow.form_versions = register_events_and_forms(call, workflow.compiled)
             plan.bind(workflow)
             workflow.register(config)
         for workflow in reversed(self._workflows.values()):

@@ -2,24 +2,58 @@
 
 from __future__ import annotations
 
-from littlehorse.connection.reads import find
-from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest
+from typing import TYPE_CHECKING
+
+from littlehorse.connection.reads import PERMISSION_DENIED, find
+from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
     ExternalEventDef,
     ExternalEventDefId,
+    GetLatestWfSpecRequest,
     PutExternalEventDefRequest,
     PutUserTaskDefRequest,
     PutWorkflowEventDefRequest,
+    UserTaskDef,
+    UserTaskDefId,
     WorkflowEventDefId,
 )
 from littlehorse.runs.story.run_data import Call
+from littlehorse.runs.versions import Version
+
+if TYPE_CHECKING:
+    from littlehorse.durable.compiler import CompiledWorkflow
 
 
-def register_event_or_form(call: Call, request: DefinitionRequest, has_schema: bool) -> None:
-    """Registers a definition. An event that `has_schema` but no type has one that the contract cannot declare."""
-    if isinstance(request, PutUserTaskDefRequest):
-        call("PutUserTaskDef", request)
-    elif isinstance(request, PutWorkflowEventDefRequest):
+def register_events_and_forms(call: Call, workflow: CompiledWorkflow) -> dict[str, int]:
+    """Registers them, and returns the versions of the forms by their names. Raises grpc.RpcError."""
+    with_schemas = schemas_of(workflow.request).get("events", {})
+    versions = {}
+    for request in workflow.definitions:
+        if isinstance(request, PutUserTaskDefRequest):
+            form = _unchanged_form(call, workflow.request.name, request) or call("PutUserTaskDef", request)
+            versions[request.name] = form.version
+        else:
+            _register_event(call, request, request.name in with_schemas)
+    return versions
+
+
+def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -> UserTaskDef | None:
+    """Returns the form that a workflow already uses, if unchanged. A later version may be another's (02/E-4261)."""
+    latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow), PERMISSION_DENIED)
+    for node in Version(latest).nodes if latest else ():
+        if node.user_task.user_task_def_name == request.name:
+            id = UserTaskDefId(name=request.name, version=node.user_task.user_task_def_version)
+            stored: UserTaskDef | None = find(call, "GetUserTaskDef", id, PERMISSION_DENIED)
+            if stored and (stored.fields, stored.description) == (request.fields, request.description):
+                return stored
+    return None
+
+
+def _register_event(
+    call: Call, request: PutExternalEventDefRequest | PutWorkflowEventDefRequest, has_schema: bool
+) -> None:
+    """Registers an event. One that `has_schema` but no type has a type that the contract cannot declare."""
+    if isinstance(request, PutWorkflowEventDefRequest):
         if find(call, "GetWorkflowEventDef", WorkflowEventDefId(name=request.name)) is None:  # it cannot be changed
             call("PutWorkflowEventDef", request)
     else:

@@ -9,14 +9,14 @@ from dataclasses import dataclass
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
-from littlehorse.definitions.limit_numbers import have_same_rules, set_subjects, subjects_of
+from littlehorse.definitions.limit_numbers import have_same_rules, rules_text, set_subjects, subjects_of
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.declarers import declarer, has_declared, kind_of
 from littlehorse.durable.deploying.registration import DeploymentError
 from littlehorse.durable.discovery import module_level_definitions
 from littlehorse.durable.limit import Limit
-from littlehorse.model import GetLatestWfSpecRequest, TaskDefId
+from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, TaskDefId
 
 Subject = tuple[str, str]
 """The kind and the name of a task or a workflow."""
@@ -30,6 +30,8 @@ class SourceModule:
     application: str = ""
     limits: Sequence[Limit] = ()
     built: Sequence[Subject] = ()
+    requests: Sequence[PutWfSpecRequest] = ()
+    """The built workflows."""
 
 
 def stored_limits(call: Call) -> dict[str, admin.Limit]:
@@ -123,14 +125,39 @@ class DeclaredLimits:
                     advice = f"Give yours another name, or run `lh limits delete {stored.name}` first"
                     yield Problem(f"limit {stored.name}", text, advice)
 
+    def _request(self, call: Call, owners: Owners, name: str, stored: admin.Limit | None) -> admin.Limit:
+        """Returns a declared limit with the other functions that stay in its pool."""
+        request = copy(self.by_name[name])
+        if stored is not None:
+            others = [subject for subject in self._sharing(stored, owners) if _exists(call, *subject)]
+            set_subjects(request, subjects_of(request) + others)
+        return request
+
+    def resulting(self, call: Call, owners: Owners) -> Iterator[admin.Limit]:
+        """Yields all limits of the tenant as they are after the deployment."""
+        stored = stored_limits(call)
+        for name in self.by_name:
+            yield self._request(call, owners, name, stored.pop(name, None))
+        for limit in stored.values():
+            owner = owners.of("limit", limit.name)
+            if staying := [subject for subject in subjects_of(limit) if not self._has_left(limit, owner, subject)]:
+                set_subjects(limit, staying)
+                yield limit
+
+    def describe_changes(self, call: Call, verb: str) -> Iterator[str]:
+        """Yields a sentence for each limit whose stored rules, which may be an operator's, differ from the code."""
+        for stored in stored_limits(call).values() if self.by_name else ():
+            declared = self.by_name.get(stored.name)
+            if declared is not None and not have_same_rules(stored, declared):
+                change = f"from {rules_text(stored)} to {rules_text(declared)}"
+                yield f"The limit {stored.name} {verb} {change}, as in the code."
+
     def store(self, call: Call, owners: Owners, *, of_variables: bool) -> None:
         """Stores the limits of the decorators, or those of the variables. Raises grpc.RpcError."""
-        requests = [copy(limit) for limit in self.by_name.values() if limit.is_variable == of_variables]
-        stored = stored_limits(call) if requests else {}
-        for request in requests:
-            if request.name in stored:
-                others = [subject for subject in self._sharing(stored[request.name], owners) if _exists(call, *subject)]
-                set_subjects(request, subjects_of(request) + others)
+        names = [name for name, limit in self.by_name.items() if limit.is_variable == of_variables]
+        stored = stored_limits(call) if names else {}
+        for name in names:
+            request = self._request(call, owners, name, stored.get(name))
             if not owners.are_supported:  # earlier servers refuse unknown fields
                 request = Limit.from_message(request).to_message()
             call("PutLimit", request)

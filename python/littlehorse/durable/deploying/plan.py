@@ -18,6 +18,7 @@ from littlehorse.connection.reads import find
 from littlehorse.definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import Binding, Callees, missing_masks, task_def_conflict
+from littlehorse.durable.deploying.check.deadlocks import WaitGraph
 from littlehorse.durable.deploying.check.findings import Findings, Harm
 from littlehorse.durable.deploying.declarers import kind_of
 from littlehorse.durable.deploying.limits import remove_subjects
@@ -96,7 +97,7 @@ class Plan:
         deployed = {(kind_of(definition), definition.name) for definition in self._deployment.definitions}
         skipped = [callee for callee in self._deployment.callees if (kind_of(callee), callee.name) in deployed]
         return {
-            workflow.name: Callees(self._call, workflow.definition, workflow.compiled, skipped).bind()
+            workflow.name: Callees(self._call, workflow.definition, workflow.compiled, workflow.caught, skipped).bind()
             for workflow in self._deployment.registrations
         }
 
@@ -106,13 +107,34 @@ class Plan:
         return {name: find(self._call, "GetTaskDef", TaskDefId(name=name)) for name in external}
 
     def _conflicts(self) -> list[str]:
-        found = [] if self._deployment.is_local else [*self._claims.conflicts(), *self._limit_conflicts()]
+        found = self._deadlocks()
+        if not self._deployment.is_local:
+            found += [*self._claims.conflicts(), *self._limit_conflicts(), *self._ownerless()]
         for name, task_def in self._external_task_defs.items():
             if conflict := task_def_conflict(self._deployment.tasks[name], task_def):
                 found.append(conflict)
         for binding in self._bindings.values():
             found += binding.conflicts
         return list(dict.fromkeys(found))
+
+    def _deadlocks(self) -> list[str]:
+        requests = {workflow.name: workflow.compiled.request for workflow in self._deployment.registrations}
+        requests |= {request.name: request for request in self._deployment.source.requests}
+        limits = self._limits.resulting(self._call, self.owners) if requests else ()
+        return list(WaitGraph(self._call, requests, limits).deadlocks())
+
+    def _ownerless(self) -> Iterator[str]:
+        """Yields the functions that an application would deploy and serve without owning them (02/E-4263)."""
+        applications = self._deployment.applications
+        for definition in self._deployment.definitions if applications else ():
+            if not definition.application:
+                kind = kind_of(definition)
+                yield (
+                    f"The {kind} {definition.name} has no application, so every program that imports it would replace "
+                    f'and serve it. If {definition.__module__} is yours, write application("{min(applications)}") in '
+                    "it. If teams share it, deploy it by itself, and either give it an application or declare it with "
+                    f"@external_{kind}."
+                )
 
     def _limit_conflicts(self) -> Iterator[str]:
         for limit in self._limits.by_name.values():
@@ -137,6 +159,7 @@ class Plan:
         replaced = self.replaced_schedules
         staying = [row for row in self._stored_schedules if row.schedule.id.id not in replaced]
         findings.notes += self._schedules.describe_abandoned(staying, self.owners)
+        findings.changes += self._limits.describe_changes(self._call, "would change")
         findings.changes += [f"The schedule {id} would end." for id in self._ended_schedules]
         for limit, subjects in self._limits.removed(self._call, self.owners):
             findings.changes += [f"The limit {limit.name} would end for {name}." for _, name in subjects]
@@ -157,7 +180,9 @@ class Plan:
         """Binds a workflow to the functions of other applications, including those that were just registered."""
         later = self._deployment.registrations[self._deployment.registrations.index(workflow) :]
         ancestors = [child for child in workflow.compiled.children if child.name in {other.name for other in later}]
-        workflow.binding = Callees(self._call, workflow.definition, workflow.compiled, ancestors).bind()
+        workflow.binding = Callees(
+            self._call, workflow.definition, workflow.compiled, workflow.caught, ancestors
+        ).bind()
         if workflow.binding.conflicts:
             raise DeploymentError("\n".join(workflow.binding.conflicts))
 
@@ -165,6 +190,7 @@ class Plan:
         """Stores the limits of the decorators, and ends those that are no longer declared."""
         if not self.is_current:
             return
+        self.changes += self._limits.describe_changes(self._call, "has changed")
         removed = list(self._limits.removed(self._call, self.owners))
         # A renamed limit ends after its successor has begun, unless it sets the order, which only one limit may do.
         ordering = [entry for entry in removed if _orders_work(entry[0])]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from functools import partial
+from functools import cached_property, partial
 
 import grpc
 
@@ -11,23 +11,27 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
 from littlehorse.definitions.retention import set_failed_retention
-from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
+from littlehorse.definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
 from littlehorse.definitions.workflow_release import is_outdated, is_transferred, set_release
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.applications import application_of
 from littlehorse.durable.compat import task_of_workflow
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import Binding
+from littlehorse.durable.deploying.check.exceptions import Caught, Raised
+from littlehorse.durable.deploying.check.names import words_of_bundle
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers, put_with_code, put_without_code
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 from littlehorse.runs.fallback.refusals import refusal_reason
+from littlehorse.values.raised.writer import attributes_of
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.task_registration import ExplainedRefusal
 from littlehorse.workflow import Workflow, create_task_def
@@ -48,8 +52,12 @@ class Registration(Workflow):
         self.source = compiled.source
         self.raised: dict[str, object] = {}
         """What it needs of the exceptions of its tasks, by the names of these (04/E-1547)."""
-        self.caught: dict[str, list[str]] = {}
-        """The exception classes that it names, by the tasks of other applications that may raise them."""
+        self.exceptions: Raised = {}
+        """In an application, the exceptions that it may raise."""
+        self.caught: Caught = {}
+        """If it depends on other programs, the exceptions that it names."""
+        self.form_versions: dict[str, int] = {}
+        """The versions of its UserTaskDefs, by their names."""
         self.binding = Binding()
 
     def compile(self) -> PutWfSpecRequest:
@@ -68,6 +76,9 @@ class Registration(Workflow):
             for start in (node.run_child_wf for node in thread.nodes.values()):
                 if start.wf_spec_name in self.binding.major_versions:
                     start.major_version = self.binding.major_versions[start.wf_spec_name]
+            for form in (node.user_task for node in thread.nodes.values()):
+                if form.user_task_def_name in self.form_versions:
+                    form.user_task_def_version = self.form_versions[form.user_task_def_name]
         if self.compiled.code is not None:
             self._complete_schemas(request)
         return request
@@ -78,8 +89,10 @@ class Registration(Workflow):
         tasks |= {name: dict(expected) for name, expected in self.binding.tasks.items()}
         for name, needed in self.raised.items():
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
-        for name, classes in self.caught.items():
-            tasks[name]["caught"] = classes
+        if self.exceptions:
+            schemas["exceptions"] = self.exceptions
+        if self.caught:
+            schemas["caught"] = self.caught
         for name in self.binding.major_versions:
             schemas["children"][name]["external"] = True
         if self.release is not None and self.definition.application:
@@ -90,18 +103,35 @@ class Registration(Workflow):
         """Returns the same, because compiling is always repeatable."""
         return self.compile()
 
+    @cached_property
+    def _named_classes(self) -> list[type]:
+        """The classes in its code, including those of installed packages. Raises CompileError."""
+        code = self.compiled.code
+        assert code is not None
+        try:
+            return list(Program(code.bundle, code, shares_classes=False).classes.values())
+        except CannotExecute as error:
+            function = inspect.unwrap(self.definition.function).__code__
+            reason = f"workers of later versions could not continue the runs of this workflow. {error}"
+            raise CompileError(reason, Location(function.co_filename, function.co_firstlineno)) from error
+
+    def record_caught(self, has_declarations: bool) -> None:
+        """Notes the exceptions of other programs that it names. Next to declarations, its own may stand for them."""
+        assert self.compiled.code is not None
+        installed = [cls for cls in self._named_classes if application_of(cls.__module__)]
+        classes = [cls for cls in (*installed, *self.compiled.exceptions) if issubclass(cls, BaseException)]
+        if not has_declarations:
+            classes = [cls for cls in classes if application_of(cls.__module__) != self.definition.application]
+        words = words_of_bundle(self.compiled.code.bundle) if classes else set()
+        self.caught = {class_name(cls): sorted(attributes_of(cls) & words) for cls in sorted(classes, key=class_name)}
+
     def check(self, config: LHConfig) -> None:
         """Raises CompileError unless a worker of a later version can load the code."""
         code = self.compiled.code
         if code is None:
             return
         self._check_awaits(code.bundle, config)
-        try:
-            Program(code.bundle, code, shares_classes=False)
-        except CannotExecute as error:
-            function = inspect.unwrap(self.definition.function).__code__
-            reason = f"workers of later versions could not continue the runs of this workflow. {error}"
-            raise CompileError(reason, Location(function.co_filename, function.co_firstlineno)) from error
+        _ = self._named_classes  # loads the code
         place = self.compiled.worker_location
         if place is None:
             return

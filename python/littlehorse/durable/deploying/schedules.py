@@ -100,9 +100,8 @@ class DeclaredSchedules:
             has_moved = owners.of("schedule", id) and is_own_module(row.declared_by, self._definitions)
             if not has_moved:
                 text = f"it would be taken from {target}, which this deployment does not contain"
-                yield Problem(
-                    f"schedule {id}", text, f"Give yours another key, or run `lh schedules delete {id}` first"
-                )
+                advice = f"Give yours another key, or run `lh schedules delete {id}` first"
+                yield Problem(f"schedule {id}", text, advice)
 
     def describe_abandoned(self, stored: Iterable[admin.Schedule], owners: Owners) -> list[str]:
         """Returns a warning for each schedule that this program seems to have declared, and that stays."""

@@ -15,6 +15,7 @@ from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaReq
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import AnyTask
+from littlehorse.durable.deploying.check.exceptions import raised_by
 from littlehorse.durable.deploying.job_workflow import stored_options
 from littlehorse.model import TaskDefId
 from littlehorse.values.converter.json_schema import Schema
@@ -50,6 +51,7 @@ def put_with_schemas(
         known["release"] = release
     if task.application:
         known["application"] = task.application
+        known["exceptions"] = raised_by(task)
     known |= stored_options(task.job_options, with_defaults=bool(task.application))
     try:
         _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)

@@ -60,6 +60,8 @@ class Code(Interface):
     """Everything that determines what a version does, except for its computed constants."""
 
     shortcuts: StoredShortcuts
+    declares_children: NotRequired[bool]
+    """Present if its exception classes may stand for those of an `@external_workflow`."""
     unchecked_events: NotRequired[list[str]]
     """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
     calls: NotRequired[dict[str, StoredCallRules]]

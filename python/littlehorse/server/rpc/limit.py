@@ -82,7 +82,7 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         if request.declared_by:
             _require_owner(services, call, request, change)
         elif not has_same_subjects:
-            _require_unowned(services, call, request.name, change)
+            _require_unowned(services, call, request.name, former, change)
         elif former.declared_by:  # an operator changes its numbers, until the next deployment
             limit.declared_by = former.declared_by
             limit.is_variable = former.is_variable
@@ -119,10 +119,14 @@ def _require_owner(services: Services, call: Call, limit: Limit, change: Metadat
         require_owner(services, call, Ownership(kind=kind, name=name, application=limit.application), change)
 
 
-def _require_unowned(services: Services, call: Call, name: str, change: MetadataChange[Limit]) -> None:
+def _require_unowned(services: Services, call: Call, name: str, stored: Limit, change: MetadataChange[Limit]) -> None:
     """Raises FAILED_PRECONDITION if only the code of an application says which functions have a limit."""
     if owner := owner_of(services, call, "limit", name, change):
-        advice = f"To change its numbers, name all the functions that `lh limits get {name}` shows"
+        (kind, first), *others = subjects_of(stored)
+        flags = " ".join([f"--{kind} {first}", *(f"--shared-with {other}" for _, other in others)])
+        advice = (
+            f"To change its numbers, name all its functions: {flags}" if first else "Deploy it to restore the limit"
+        )
         raise RpcError(Code.FAILED_PRECONDITION, f"The limit {name} belongs to the application {owner}. {advice}.")
 
 

@@ -31,10 +31,7 @@ def list_runs(
     It is as of about a second ago, so that open pages cause no work for the shards. If no index covers the filters, a
     page ends after SCANNED_MAX runs, however few match, so that its cost does not depend on the number of runs.
     """
-    workflows = None
-    if request.wf_spec_name.startswith(APPLICATION_PREFIX):
-        workflows = _workflows_of(services, call, request.wf_spec_name.removeprefix(APPLICATION_PREFIX))
-        request.wf_spec_name = ""
+    workflows = take_application(services, call, request)
     wf_spec = require_legal(services, call, request)
     if title := title_in(request):
         with open_index(services, call.tenant, is_exact=False) as index:
@@ -65,8 +62,12 @@ def list_runs(
     return response
 
 
-def _workflows_of(services: DataServices, call: Call, application: str) -> set[str]:
-    """Returns the workflows of an application, including those of its jobs (07/E-4240)."""
+def take_application(services: DataServices, call: Call, request: SearchWfRunRequest) -> set[str] | None:
+    """Removes an application from a request, and returns its workflows with those of its jobs (07/E-4240)."""
+    if not request.wf_spec_name.startswith(APPLICATION_PREFIX):
+        return None
+    application = request.wf_spec_name.removeprefix(APPLICATION_PREFIX)
+    request.wf_spec_name = ""
     stored = (Ownership.FromString(entry.value) for entry in services.definitions.all(Kind.OWNERSHIP, call.tenant))
     owned = [(definition.kind, definition.name) for definition in stored if definition.application == application]
     generated = [companion for definition in owned for companion in companions(*definition)]

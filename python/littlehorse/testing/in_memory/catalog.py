@@ -6,16 +6,32 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import Any
 
-from littlehorse.definitions.calls import is_omitted
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.replacements import record_fakes, task_behind
+from littlehorse.model import ThreadSpec, VariableValue
 from littlehorse.testing.in_memory.execution import Executor
 from littlehorse.testing.in_memory.results import KnownResults, is_closed
 from littlehorse.testing.patches import PatchedTasks, variables_of_program
+from littlehorse.text.class_names import class_name
 from littlehorse.values.passing.conditions import has_own_code
+from littlehorse.values.passing.sending import default_value
+from littlehorse.worker.task_definition import input_name
+
+
+def _omissions(workflow: AnyWorkflow, thread: ThreadSpec) -> dict[str, VariableValue]:
+    """Returns the values that the server gives to the inputs that a caller leaves out."""
+    declared = {variable.var_def.name: variable.var_def for variable in thread.variable_defs}
+    values = {}
+    for parameter in workflow.signature.parameters.values():
+        variable = declared[input_name(parameter)]
+        if variable.HasField("default_value"):
+            values[variable.name] = variable.default_value
+        elif workflow.application and type(parameter.default) in (bool, int, float, str):  # 03/E-1404, 04/E-4265
+            values[variable.name] = default_value(parameter.default, parameter.annotation, variable.type_def)
+    return values
 
 
 class Version:
@@ -36,9 +52,8 @@ class Version:
         thread = compiled.request.thread_specs[compiled.request.entrypoint_thread_name]
         self.nodes = thread.nodes
         self.masked = {variable.var_def.name for variable in thread.variable_defs if variable.var_def.type_def.masked}
-        defaults = {variable.var_def.name: variable.var_def.default_value for variable in thread.variable_defs}
-        self.omissions = {name: default for name, default in defaults.items() if is_omitted(default)}
-        """The values that the server gives to omitted inputs whose defaults the worker fills in."""
+        self.omissions = _omissions(workflow.in_python, thread)
+        self.caught = list(map(class_name, compiled.exceptions))
         self.targets = {node["target"] for node in self.program.facts["nodes"].values()}
         """The names of the tasks, workflows, events and forms that it uses."""
         self._source = compiled.source

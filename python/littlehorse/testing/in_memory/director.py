@@ -24,6 +24,7 @@ from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
 from littlehorse.text.run_ids import run_id_of
+from littlehorse.worker.calling.expected_schemas import add_namesakes
 
 STEPS_MAX = 100_000
 """Number of activations and attempts in one call of a world, after which its runs count as endless."""
@@ -200,6 +201,8 @@ class Director:
             raise execution.error
         if execution.has_returned:
             self.effects.append(Effect(attempt.task, attempt.key, execution))
+        if isinstance(outcome, ReportTaskRun) and attempt.task.is_external and attempt.task.application:
+            add_namesakes(outcome, run.version.caught)
         return outcome
 
     def report(self, attempt: Attempt, outcome: VariableValue | ReportTaskRun | Failure | None) -> None:

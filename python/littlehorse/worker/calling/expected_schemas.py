@@ -7,12 +7,13 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from littlehorse.model.service_pb2 import ScheduledTask
+from littlehorse.connection.admin.admin_pb2 import ReportExtension
+from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.text.class_names import loaded_class
 from littlehorse.utils import extract_value
-from littlehorse.values.classes import former_names
+from littlehorse.values.classes import former_names, is_installed
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.raised.writer import attributes_of
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
@@ -59,6 +60,7 @@ class Caller:
             self._misread.append(
                 f"its parameters have other names than {' and '.join(unclear)}, so they may be mixed up"
             )
+        self.caught: list[str] = expected.get("caught", [])
         self._inputs = _renaming(expected["inputs"], own["inputs"], inputs)
         self.renames_inputs = self._inputs is not None
         self._result = _renaming(own["result"], expected["result"], result)
@@ -82,6 +84,15 @@ class Caller:
         """Gives the result of the function the caller's field names."""
         if self._result is not None:
             self._result.apply(output, self._result.writer, self._result.reader)
+
+
+def add_namesakes(report: ReportTaskRun, caught: list[str]) -> None:
+    """Adds the names by which a caller that has declared a task knows its exception (02/E-4262)."""
+    raised = ReportExtension.FromString(report.SerializeToString()).exception.classes
+    own = [name for name in raised if (cls := loaded_class(name)) and not is_installed(cls)]
+    unknown = {name.rpartition(".")[2] for name in own if name not in caught}
+    if namesakes := [name for name in caught if name.rpartition(".")[2] in unknown]:
+        report.MergeFromString(ReportExtension(exception={"classes": namesakes}).SerializeToString())
 
 
 def _lacking(raised: Mapping[str, list[list[str]]]) -> Iterator[str]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+import grpc
+
 from littlehorse.cli.access.connection import Connection, credentials
 from littlehorse.cli.commands.runs.filters import add_filters, add_span, search_request
 from littlehorse.cli.display.output import CommandResult, Sentences, Table, struct_of
@@ -40,13 +42,19 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     if arguments.limit < 1:
         raise CliError("--limit must be at least 1.", exit_code=2)
     search = search_request(connection, arguments)
-    # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
-    connection.call("SearchWfRun", SearchWfRunRequest(wf_spec_name=search.wf_spec_name, limit=1))
     if arguments.application:
         if search.wf_spec_name or arguments.failed_handlers:
             raise CliError("--application excludes a WORKFLOW and --failed-handlers.", exit_code=2)
         owners_with(connection, arguments.application)
         search.wf_spec_name = APPLICATION_PREFIX + arguments.application
+    # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
+    flush = SearchWfRunRequest(wf_spec_name="" if arguments.application else search.wf_spec_name, limit=1)
+    try:
+        connection.call("SearchWfRun", flush)
+    except grpc.RpcError as refusal:
+        if refusal.code() is not grpc.StatusCode.PERMISSION_DENIED or not arguments.application or arguments.title:
+            raise
+        return _ids_of_application(connection, search, arguments)
     if arguments.failed_handlers:
         return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search
@@ -64,9 +72,30 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
             | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
         )
     message = struct_of({"runs": content, "before": place or None})
-    older = f"There may be older runs. To see them, add --before={place}" if place else ""
     ids = Sentences([row["id"] for row in rows])
-    return CommandResult(message, [ids if arguments.ids else table], next_page=older)
+    return CommandResult(message, [ids if arguments.ids else table], next_page=_next_page(place))
+
+
+def _next_page(place: str) -> str:
+    return f"There may be older runs. To see them, add --before={place}" if place else ""
+
+
+def _ids_of_application(
+    connection: Connection, search: SearchWfRunRequest, arguments: argparse.Namespace
+) -> CommandResult:
+    """Lists the runs for a deployer, who may search those of its application, but may not read their values."""
+    search.limit = arguments.limit
+    if arguments.before:
+        try:
+            search.bookmark = bytes.fromhex(arguments.before)
+        except ValueError as error:
+            raise CliError("--before is not a position in the list.") from error
+    found = connection.call("SearchWfRun", search)
+    ids = list(map(run_name, found.results))
+    place = found.bookmark.hex()
+    message = struct_of({"runs": [{"id": id} for id in ids], "before": place or None})
+    note = "" if arguments.ids else "Anything beyond the ids needs the right workflow:read."
+    return CommandResult(message, [Sentences(ids)], note, next_page=_next_page(place))
 
 
 def _failed_handlers(

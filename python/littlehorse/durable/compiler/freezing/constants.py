@@ -11,10 +11,12 @@ from __future__ import annotations
 import ast
 import re
 import typing
+from contextvars import ContextVar
+from dataclasses import replace
 from inspect import Parameter
 from types import BuiltinFunctionType, ModuleType
 
-from littlehorse.definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules
+from littlehorse.definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules, null_selects_default
 from littlehorse.durable.compiler.freezing._variables import CODE_CLASSES, Global, is_record_class, items_of
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -36,6 +38,9 @@ from littlehorse.worker.task_definition import input_name
 
 _STATEFUL_CLASSES = ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper")
 """A run can store instances of these, but as globals they belong to the worker."""
+
+compiled_application: ContextVar[str | None] = ContextVar("compiled_application", default=None)
+"""The application of the workflow that is being compiled."""
 
 _HOLDING_DEPTH_MAX = 3
 """Number of levels of containers in which coroutine functions are looked for."""
@@ -74,7 +79,23 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
 
 def call_rules(definition: AnyDefinition) -> CallRules:
     """Returns the rules for calling a task or a workflow in the form that is being compiled."""
-    return PLAIN_CALLS if stores_settings.get() else definition.call_rules
+    rules = PLAIN_CALLS if stores_settings.get() else definition.call_rules
+    is_imported = definition.application and compiled_application.get() not in (None, definition.application)
+    if definition.is_external or not is_imported:
+        return rules
+    # The owner may have deployed other defaults than this copy has (04/E-4265).
+    optional = [it.name for it in definition.signature.parameters.values() if _can_be_omitted(it, definition)]
+    return replace(rules, owner_defaults=tuple(optional))
+
+
+def _can_be_omitted(parameter: Parameter, definition: AnyDefinition) -> bool:
+    """Returns False without a default, and if the server may require the input of a child nevertheless (03/E-1400)."""
+    if parameter.default is parameter.empty:
+        return False
+    if isinstance(definition, TaskDefinition) or parameter.default is None or null_selects_default(parameter):
+        return True
+    may_be_masked = parameter.name in definition.options.masked or hasattr(parameter.annotation, "__metadata__")
+    return type(parameter.default) in (bool, int, float, str) and not may_be_masked
 
 
 def _stand_in(definition: AnyDefinition) -> operations.Definition:

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
 from littlehorse.durable.compiler import shortcuts
-from littlehorse.durable.compiler.freezing.constants import call_rules
+from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
@@ -47,6 +47,7 @@ from littlehorse.durable.compiler.syntax.templates import statements
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.format.nodes import ASK, CHILD, RECEIVE
 from littlehorse.durable.format.shortcuts import StoredPoint, StoredShortcuts
+from littlehorse.values.classes import is_installed
 
 
 class NeedsWorker(Exception):
@@ -71,7 +72,20 @@ class ShortcutsResult(NamedTuple):
 def may_stand_alone(table: UnitTable) -> bool:
     """Returns whether a workflow has only external tasks, so that a Python worker may exist for nothing else."""
     tasks = [callee for callee in table.definitions.values() if isinstance(callee, TaskDefinition)]
-    return shortcuts.IS_ENABLED and all(task.is_external for task in tasks)
+    return shortcuts.IS_ENABLED and all(task.is_external for task in tasks) and not _may_catch_namesakes(table)
+
+
+def _may_catch_namesakes(table: UnitTable) -> bool:
+    """Returns whether another program's child may raise a class of the code from another module (02/E-4262).
+
+    The server compares whole names, so only a worker would match them.
+    """
+    own = ("", compiled_application.get())
+    children = [callee for callee in table.definitions.values() if not isinstance(callee, TaskDefinition)]
+    if not any(child.is_external or child.application not in own for child in children):
+        return False
+    classes = [unit.value for unit in table.units if isinstance(unit.value, type)]
+    return any(issubclass(cls, BaseException) and not is_installed(cls) for cls in classes)
 
 
 def add_shortcuts(

@@ -164,7 +164,9 @@ class Interfaces:
         for name in (*masked_defaults(workflow), *call_rules(workflow).worker_defaults):
             schemas["inputs"]["properties"][input_name(workflow.signature.parameters[name])].pop("default", None)
         for callee in sorted(self._table.definitions.values(), key=lambda callee: callee.name):
-            schemas["tasks" if isinstance(callee, TaskDefinition) else "children"][callee.name] = _expected(callee)
+            omitted = [input_name(callee.signature.parameters[name]) for name in call_rules(callee).owner_defaults]
+            expected = _expected(callee) | ({"omitted": omitted} if omitted else {})
+            schemas["tasks" if isinstance(callee, TaskDefinition) else "children"][callee.name] = expected
         of_variables: dict[str, Schema] = {name: {"format": "decimal"} for name in decimals}
         of_variables |= {name: schema_of(annotation, has_defaults=False) for name, annotation in variables.items()}
         of_events = {

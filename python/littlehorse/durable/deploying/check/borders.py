@@ -109,6 +109,13 @@ def task_problems(
         yield Problem(subject, text, OF_LOST_FIELD)
 
 
+def lost_defaults(expected: Schemas, new: Schemas) -> Iterator[str]:
+    """Describes the inputs that a caller may leave to the owner's default, which no longer exists (04/E-4265)."""
+    for name in expected.get("omitted", ()):
+        if name in new["inputs"]["required"]:
+            yield f"{name} has no default any more, but the caller may omit it"
+
+
 def with_input_names(expected: Schemas, task_def: TaskDef) -> Schemas:
     """Gives the parameters of a declaration the names that they have in its TaskDef, because they pass by position."""
     inputs = expected["inputs"]
@@ -160,6 +167,16 @@ def sent_events(spec: WfSpec | PutWfSpecRequest) -> set[str]:
     """Returns the names of the events that a version sends to other runs."""
     nodes = [node for thread in spec.thread_specs.values() for node in thread.nodes.values()]
     return {node.throw_event.event_def_id.name for node in nodes if SENDING in _marks(node)}
+
+
+def awaited_children(spec: WfSpec | PutWfSpecRequest) -> set[str]:
+    """Returns the names of the workflows for whose runs a version waits."""
+    names = set()
+    for thread in spec.thread_specs.values():
+        awaited = {node.wait_for_child_wf.child_wf_run_source_node for node in thread.nodes.values()}
+        starts = (node.run_child_wf for name, node in thread.nodes.items() if name in awaited)
+        names |= {start.wf_spec_name or start.wf_spec_var.literal_value.str for start in starts}
+    return names - {""}
 
 
 def sent_differences(old: Schema, new: Schema) -> list[Difference]:

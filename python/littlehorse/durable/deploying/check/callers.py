@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 from typing import TYPE_CHECKING
 
+from littlehorse.connection.admin.definition_owners_pb2 import WorkflowCalls
 from littlehorse.connection.admin.owners import Owners, latest_calls
 from littlehorse.connection.reads import Call, find
 from littlehorse.definitions.spec_schemas import external_children, schemas_of, task_of_jobs
 from littlehorse.durable.deploying.check import borders
+from littlehorse.durable.deploying.check.shared_events import new_receivers
 from littlehorse.model import WfSpec
 
 if TYPE_CHECKING:
@@ -26,10 +28,13 @@ def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: C
     for application in deployment.applications:
         tasks.update(owners.names("task", application))
         workflows.update(owners.names("workflow", application))
-    events: set[str] = set()
+    events = {receiver.event for receiver in new_receivers(deployment)}
     for request in requests.values():
         events |= borders.sent_events(request) | borders.received_events(schemas_of(request))
-    for caller in latest_calls(call):
+    callers = latest_calls(call)
+    if deployment.applications:  # an exception may pass through several workflows before one catches it
+        workflows = _with_callers(workflows, tasks, callers)
+    for caller in callers:
         name = caller.id.name
         called = tasks.intersection(caller.tasks)
         started = workflows.intersection(caller.children)
@@ -42,3 +47,11 @@ def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: C
         declares = any("external" in expected.get(task, ()) for task in called) or started & external_children(spec)
         if declares or deployment.applications or owners.of("workflow", name):
             yield spec
+
+
+def _with_callers(workflows: set[str], tasks: set[str], callers: list[WorkflowCalls]) -> set[str]:
+    """Returns some workflows, and all that call them or the tasks, at any depth."""
+    found = workflows | {caller.id.name for caller in callers if tasks.intersection(caller.tasks)}
+    while parents := {caller.id.name for caller in callers if found.intersection(caller.children)} - found:
+        found |= parents
+    return found

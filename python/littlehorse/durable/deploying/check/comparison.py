@@ -24,11 +24,13 @@ from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.borders import Defaulted, Schemas
 from littlehorse.durable.deploying.check.callers import latest_callers
 from littlehorse.durable.deploying.check.defaults import Path, keeps_default
+from littlehorse.durable.deploying.check.exceptions import Raised, exception_changes, raised_by
 from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
 from littlehorse.durable.deploying.check.frozen_code import CodeCheck
 from littlehorse.durable.deploying.check.names import ProgramNames, has_left_module
 from littlehorse.durable.deploying.check.passed_tasks import remaining_calls
 from littlehorse.durable.deploying.check.removals import RemovalCheck
+from littlehorse.durable.deploying.check.shared_events import check_receivers, new_receivers
 from littlehorse.durable.deploying.check.task_defs import TaskDefCheck
 from littlehorse.durable.deploying.plan import Plan
 from littlehorse.durable.deploying.task_schemas import function_id
@@ -126,11 +128,13 @@ class DeploymentCheck:
         for name in self._outdated:
             del self._workflows[name]
         self._renewing = list(filter(borders.renews, in_use.versions))
+        self._check_shared_events(in_use.versions)
+        uncaught = self._exception_problems(in_use.versions)
         for version in in_use.versions:
             owner = self._plan.owners.of("workflow", version.workflow)
             self._findings.conflicts += self._removals.conflicts(version)
             self._note_pinned_children(version)
-            for problem in self._problems_ahead(version):
+            for problem in dict.fromkeys([*self._problems_ahead(version), *uncaught[version]]):
                 self._findings.harms.append(
                     Harm(
                         version.workflow,
@@ -145,6 +149,37 @@ class DeploymentCheck:
         for row in in_use.following:
             self._findings.harms += self._schedule_harms(row.schedule)
         self._findings.notes = list(dict.fromkeys(self._findings.notes))
+
+    def _check_shared_events(self, in_use: list[Version]) -> None:
+        new = [receiver for receiver in new_receivers(self._deployment) if receiver.workflow not in self._outdated]
+        names = sorted({receiver.workflow for receiver in new})
+        replaced = (find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name)) for name in names)
+        specs = [*filter(None, replaced), *(version.spec for version in in_use)]
+        check_receivers(new, specs, self._plan.owners, self._findings)
+
+    def _exception_problems(self, in_use: list[Version]) -> dict[Version, list[Problem]]:
+        """Returns what each version outside the deployment would no longer catch, also through its children."""
+        problems: dict[Version, list[Problem]] = {version: [] for version in in_use}
+        for caller in in_use:
+            lineage = [caller]
+            for member in lineage:
+                lineage += [parent for parent in member.parents if parent not in lineage]
+            catchers = [it for it in lineage if "caught" in it.schemas and it.workflow not in self._requests]
+            for old, new in self._raised_for(caller) if catchers else ():
+                for catcher in catchers:
+                    problems[catcher] += exception_changes(
+                        catcher.schemas["caught"], old, new, self._names.has_exception
+                    )
+        return problems
+
+    def _raised_for(self, caller: Version) -> Iterator[tuple[Raised, Raised]]:
+        """Yields the old and the new exceptions of each function of the deployment that a version calls."""
+        for task in caller.queues:
+            if task in self._tasks and (old := self._stored.schemas.get(task, {}).get("exceptions")):
+                yield old, raised_by(self._definitions[task])
+        for child in caller.children():
+            if self._is_replaced(child) and (latest := self._replaced(child.name)):
+                yield schemas_of(latest).get("exceptions", {}), self._workflows[child.name].get("exceptions", {})
 
     def _versions_in_use(self) -> tuple[VersionsInUse, bool]:
         """Returns them, and whether they include those of other workflows."""
@@ -236,6 +271,7 @@ class DeploymentCheck:
         foreign = self._tasks_of_other_programs(compared)
         yield from self._foreign_task_problems(compared, foreign)
         yield from self._renamed_event_problems(version)
+        yield from self._default_problems(version)
         defaulted = self._defaulted_fields(version, compared, foreign)
         for event, receiver, found in self._sent(version):
             defaulted |= borders.defaulted_in(found, f"the receiver of the event {event}")
@@ -264,6 +300,14 @@ class DeploymentCheck:
                 "was deployed by an earlier release, which stored neither schemas nor code. Its check is partial: its "
                 "runs use the present helper functions and classes, so keep these compatible",
             )
+
+    def _default_problems(self, version: Version) -> Iterator[Problem]:
+        """Yields the removed defaults that a version of another application relies on."""
+        children = {child.name: self._workflows[child.name] for child in version.children() if self._is_replaced(child)}
+        for kind, part, new in (("task", "tasks", self._tasks), ("workflow", "children", children)):
+            for name, expected in version.schemas.get(part, {}).items():
+                for text in borders.lost_defaults(expected, new[name]) if new.get(name) else ():
+                    yield Problem(f"{kind} {name}", text, "Keep a default until its callers have the new signature")
 
     def _is_own(self, version: Version) -> bool:
         """Returns whether the workers of this program execute a version: it is of its workflows, or a former child."""
@@ -356,7 +400,6 @@ class DeploymentCheck:
             )
         is_kept = partial(self._keeps_default, name)
         is_harmless = partial(self._is_harmless, version, name)
-        yield from self._names.caught_problems(expected.get("caught", ()), expected.get("raised", {}))
         if "external" not in expected:
             yield from borders.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
             return

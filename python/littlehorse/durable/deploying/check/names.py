@@ -16,6 +16,7 @@ from typing import cast
 
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
 from littlehorse.durable.activation.live import is_settings_class, needed_settings, parameters_of, signature_of
+from littlehorse.durable.applications import application_of
 from littlehorse.durable.compiler.freezing.live import Reach
 from littlehorse.durable.compiler.freezing.settings.origins import Origins
 from littlehorse.durable.compiler.freezing.sources import Project
@@ -32,9 +33,10 @@ _words_of_library: dict[tuple[str, str], set[str]] = {}
 
 
 def reached_classes(functions: Iterable[object], package: str) -> dict[int, type]:
-    """Returns the classes of a project that the source of some functions leads to, by their ids."""
-    project = Project(package)
+    """Returns the classes that the source of some functions leads to, in a project and their applications, by id."""
     unbound = [getattr(function, "__func__", function) for function in functions]
+    modules = {str(getattr(function, "__module__", "")) for function in unbound}
+    project = Project(package, {module.partition(".")[0] for module in modules if application_of(module)})
     return Reach(unbound, project, Origins(project)).classes
 
 
@@ -62,7 +64,7 @@ def words_in(data: object) -> set[str]:
     return {text.replace(":", ".").rpartition(".")[2] for text in texts}
 
 
-def _words_of_bundle(bundle: Bundle) -> set[str]:
+def words_of_bundle(bundle: Bundle) -> set[str]:
     """Does the same for a bundle of this process. Most of a typical bundle is `library/`, which is read only once."""
     words = words_in([{**bundle.code, "units": None}, bundle.data])
     for number, unit in enumerate(bundle.code["units"]):
@@ -84,12 +86,12 @@ def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[o
     if raised := sorted(class_name(cls) for cls in named if id(cls) in reached):
         bundle.lines["raised"] = raised
     if classes := _exceptions_with_parts(reached.values(), package):
-        words = _words_of_bundle(bundle) | {cls.__name__ for cls in named}
+        words = words_of_bundle(bundle) | {cls.__name__ for cls in named}
         bundle.lines[RELIED_ON] = {class_name(cls): _relied_on(cls, words) for cls in classes}
 
 
 def _relied_on(cls: type, words: set[str]) -> ReliedOn:
-    bases = [name for name in class_names(cls)[1:] if _without_module(name) in words]
+    bases = [name for name in class_names(cls)[1:] if without_module(name) in words]
     return ReliedOn(bases=bases, attributes=sorted(attributes_of(cls) & words))
 
 
@@ -128,7 +130,7 @@ def record_live(bundle: Bundle, package: str) -> None:
     if parameters:
         bundle.lines[LIVE_PARAMETERS] = parameters
     if attributes := _service_attributes(bundle):
-        words = _words_of_bundle(bundle)
+        words = words_of_bundle(bundle)
         bundle.lines["service_attributes"] = {name: sorted(names & words) for name, names in attributes.items()}
 
 
@@ -140,7 +142,8 @@ def _service_attributes(bundle: Bundle) -> dict[str, set[str]]:
     return attributes_in([space.get(unit["name"]) for unit in variables for space in _namespaces(unit["module"])])
 
 
-def _without_module(name: str) -> str:
+def without_module(name: str) -> str:
+    """Returns the last part of the name of a class."""
     return name.rpartition(".")[2]
 
 
@@ -153,18 +156,18 @@ def _takes(signature: inspect.Signature, positional: Sequence[str], named: Seque
     return parameters_of(signature)[0][: len(positional)] == list(positional)
 
 
-def _last_names(cls: type) -> set[str]:
+def last_names(cls: type) -> set[str]:
     """Returns the name and the aliases of a class, without its module."""
-    return {_without_module(name) for name in (class_name(cls), *other_class_names(cls))}
+    return {without_module(name) for name in (class_name(cls), *other_class_names(cls))}
 
 
 def _class_problems(name: str, cls: type, relied_on: ReliedOn, defaulted: Mapping[str, str]) -> Iterator[Problem]:
     """Yields what the successor of a class has lost of its bases and attributes (03/E-1362)."""
     is_exception = issubclass(cls, BaseException)
     subject = f"exception {name}" if is_exception else f"class {name} in an exception"
-    inherited = {base_name for base in cls.__mro__ for base_name in _last_names(base)}
+    inherited = {base_name for base in cls.__mro__ for base_name in last_names(base)}
     for base in relied_on["bases"]:
-        if _without_module(base) not in inherited:
+        if without_module(base) not in inherited:
             text = f"it no longer inherits from {base}, so the run would not catch it as one"
             yield Problem(subject, text, "Keep that base class")
     present = attributes_of(cls)
@@ -183,7 +186,7 @@ def _class_problems(name: str, cls: type, relied_on: ReliedOn, defaulted: Mappin
 
 def _namespaces(module: str) -> list[dict[str, object]]:
     """Returns the variables of a module by its stable name, if it was imported."""
-    similar = [name for name in list(sys.modules) if _without_module(name) in (_without_module(module), "__main__")]
+    similar = [name for name in list(sys.modules) if without_module(name) in (without_module(module), "__main__")]
     return [vars(sys.modules[name]) for name in similar if module in (name, stable_module_name(name))]
 
 
@@ -211,7 +214,7 @@ class ProgramNames:
         """The classes that the functions know, by their names and aliases without modules."""
         found: dict[str, list[type]] = {}
         for cls in reached_classes(self._functions, self._package).values():
-            for name in _last_names(cls):
+            for name in last_names(cls):
                 found.setdefault(name, []).append(cls)
         return found
 
@@ -220,7 +223,7 @@ class ProgramNames:
         """The classes that the functions know."""
         return {cls for namesakes in self._classes.values() for cls in namesakes}
 
-    def _has_exception(self, name: str) -> bool:
+    def has_exception(self, name: str) -> bool:
         """Returns whether a class is still in its module, or has moved."""
         module, _, last = name.rpartition(".")
         return any(last in namespace for namespace in _namespaces(module)) or last in self._classes
@@ -230,22 +233,15 @@ class ProgramNames:
         namespaces = _namespaces(module)
         return (module, name) in self._live or not namespaces or any(name in namespace for namespace in namespaces)
 
-    def caught_problems(self, caught: Iterable[str], read: Mapping[str, list[list[str]]]) -> Iterator[Problem]:
-        """Yields the exception classes that a version names, and the attributes it may `read`, if they are gone."""
-        for name in caught:
-            if not self._has_exception(name):
-                text = "no class has this name any more, so the run would not catch its successor"
-                advice = f"Keep the old name beside the class: `{_without_module(name)} = NewName`"
-                yield Problem(f"exception {name}", text, advice)
-            for cls in self._classes.get(_without_module(name), []) if name in read else ():
-                attributes = [names[0] for names in read[name]]
-                yield from _class_problems(name, cls, ReliedOn(bases=[], attributes=attributes), {})
-
     def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
         """Yields what a version needs of exceptions, and this process lacks. It does not pass on `defaulted` fields."""
-        yield from self.caught_problems(bundle.lines.get("raised", ()), {})
+        for name in bundle.lines.get("raised", ()):
+            if not self.has_exception(name):
+                text = "no class has this name any more, so the run would not catch its successor"
+                advice = f"Keep the old name beside the class: `{without_module(name)} = NewName`"
+                yield Problem(f"exception {name}", text, advice)
         for name, relied_on in bundle.lines.get(RELIED_ON, {}).items():
-            namesakes = self._classes.get(_without_module(name), [])
+            namesakes = self._classes.get(without_module(name), [])
             successors = [cls for cls in namesakes if class_name(cls) == name] or namesakes
             for cls in successors:
                 yield from _class_problems(name, cls, relied_on, defaulted)

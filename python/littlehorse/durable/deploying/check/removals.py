@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from littlehorse.durable.deploying.deployment import Deployment
 
 _UNSERVED = "the new code does not have it, so no new worker executes it"
-_ADVICE = "Keep its function until nothing calls it"
+_ADVICE = "Keep its function until nothing calls it. `lh deploy --prune` deletes it together with its schedules"
 
 
 class RemovalCheck:

@@ -75,9 +75,11 @@ class TaskDefCheck:
         if need is None:
             self._findings.replaced_tasks.append(name)
             return
+        is_owned = "application" in self.schemas[name]
+        pruning = " If its caller has left your code, add --prune." if is_owned else ""
         self._findings.conflicts.append(
             f"The task {name} cannot change its signature, because {need}. {'; '.join(changes)}. Add parameters at "
-            "the end with a default, or give the changed task a new name and keep the old function for now."
+            f"the end with a default, or give the changed task a new name and keep the old function for now.{pruning}"
         )
 
     def _needs(self, name: str, in_use: Sequence[Version], sees_all_runs: bool) -> Iterator[str]:

@@ -1,0 +1,67 @@
+"""Protects the exceptions that one application raises and another catches (02/E-4262).
+
+Neither can read the code of the other, so both describe their side in their schemas. A function has the `exceptions`
+that its source leads to, and a caller has those that it names, as `caught`. A run matches classes by their names
+without modules (03/E-1311), and so does this check.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import TypedDict
+
+from littlehorse.definitions.spec_extensions import class_name
+from littlehorse.durable.definitions import AnyDefinition
+from littlehorse.durable.deploying.check.findings import Problem
+from littlehorse.durable.deploying.check.names import last_names, reached_classes, without_module
+from littlehorse.values.raised.writer import attributes_of
+
+
+class RaisedClass(TypedDict):
+    """What a caller may rely on in an exception class."""
+
+    names: list[str]
+    """Its name, those of its bases, and all their aliases, without modules."""
+    attributes: list[str]
+
+
+Raised = Mapping[str, RaisedClass]
+"""The exceptions of a function, by the names of their classes."""
+
+Caught = Mapping[str, list[str]]
+"""The attributes that a workflow may read, by the exception classes that it names."""
+
+
+def raised_by(definition: AnyDefinition, callees: Iterable[AnyDefinition] = ()) -> Raised:
+    """Describes the exceptions that the source of a function, or of its `callees`, leads to."""
+    functions = [member.function for member in (definition, *callees)]
+    classes = reached_classes(functions, str(definition.__module__).partition(".")[0]).values()
+    return {
+        class_name(cls): _described(cls) for cls in sorted(classes, key=class_name) if issubclass(cls, BaseException)
+    }
+
+
+def _described(cls: type) -> RaisedClass:
+    names = {name for base in cls.__mro__ if base.__module__ != "builtins" for name in last_names(base)}
+    return RaisedClass(names=sorted(names), attributes=sorted(attributes_of(cls)))
+
+
+def exception_changes(caught: Caught, old: Raised, new: Raised, exists: Callable[[str], bool]) -> Iterator[Problem]:
+    """Yields what a caller would no longer catch or read. A class that still `exists` need not be raised any more."""
+    for catcher, read in caught.items():
+        word = without_module(catcher)
+        for name, before in old.items():
+            if word not in before["names"]:
+                continue
+            subject = f"exception {name}"
+            successors = [after for after in new.values() if without_module(name) in after["names"]]
+            if not successors and without_module(name) == word and not exists(name):
+                text = "no class has this name any more, so the run would not catch its successor"
+                yield Problem(subject, text, f"Keep the old name beside the class: `{word} = NewName`")
+            for after in successors:
+                if word not in after["names"]:
+                    text = f"it is no longer a {word}, so the run would not catch it"
+                    yield Problem(subject, text, "Keep that base class or alias")
+                for attribute in sorted(set(read).intersection(before["attributes"]).difference(after["attributes"])):
+                    text = f"it no longer has the attribute {attribute}, which the run may read"
+                    yield Problem(subject, text, "Keep setting it")
