@@ -11,6 +11,7 @@ USERS = {
     "littlehorse._core": (
         "littlehorse.server.engine", "littlehorse.worker.session.extension_pipe", "littlehorse.client.direct",
         "littlehorse.durable.state.heaps", "littlehorse.durable.machine.recorder",
+        "littlehorse.testing.in_memory.schemas",
     ),
     "littlehorse.server": (
         "littlehorse.server", "littlehorse.cli.commands.server", "littlehorse.cli.commands.backup",

@@ -6,7 +6,7 @@
 //! statuses · `logging` = the format of log lines · `groups` = status and members of shard groups · `worker_client` = a
 //! worker's connection · `identity_provider` = finds the owners of tokens ·
 //! `certificates` = properties of certificate files · `tracer` = the spans that Python exports ·
-//! `heap` = the objects of a Python workflow's run
+//! `heap` = the objects of a Python workflow's run · `schemas` = the checks of values, for the worlds of tests
 #![allow(unsafe_code, reason = "the macros of pyo3 expand to unsafe code; only `heap/` has its own")]
 
 mod certificates;
@@ -21,6 +21,7 @@ mod identity_provider;
 mod keys;
 mod log_copy;
 mod logging;
+mod schemas;
 mod store;
 mod tracer;
 mod worker_client;
@@ -50,6 +51,7 @@ mod _core {
             logged_shards, restore_until, salvage, stored_identity, stored_member, write_member_identity,
         },
         logging::{flush_log, init_logging},
+        schemas::SchemaChecks,
         tracer::Tracer,
         worker_client::{SessionClient, UnaryClient},
     };

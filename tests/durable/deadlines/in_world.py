@@ -54,7 +54,7 @@ def outcome_in_world(case: Case, mode: Mode, catalog: Catalog) -> Outcome:
             director.send_workers_away(time_ms(RETURNING))
             for served in engine.runs.values() if mode is Mode.RESTARTED else ():
                 served._state = None
-        if tick == case.action_tick <= case.last_tick and case.plan.kind != "untouched":
+        if tick == case.action_tick <= case.last_tick and case.plan.kind != "untouched" and run.status() == "RUNNING":
             run.cancel() if case.plan.kind == "cancel" else run.send_event("stop")
         if tick in answers and tick <= case.last_tick:
             event = answer_of(Consent(True), f"{case.seed}-{answers[tick].slot}")

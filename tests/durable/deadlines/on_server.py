@@ -93,7 +93,11 @@ class Performance(contextlib.ExitStack):
 
     def _play_clients(self, tick: int) -> None:
         for case, run in zip(self._cases, self._runs, strict=True):
-            if tick == case.action_tick <= case.last_tick and case.plan.kind != "untouched":
+            if (
+                tick == case.action_tick <= case.last_tick
+                and case.plan.kind != "untouched"
+                and run.status() == "RUNNING"
+            ):
                 run.cancel() if case.plan.kind == "cancel" else run.send_event("stop")
             for answer in (answer for answer in case.answers if answer.tick == tick <= case.last_tick):
                 user = f"{case.seed}-{answer.slot}"

@@ -1,7 +1,7 @@
 """Draws plans: trees of timeouts, task groups, races, shields and cleanups over tasks, child runs and forms.
 
 Time passes in *ticks* of an hour, so that the seconds of a real server do not matter. Each node has a *slot* of its
-own, and ends or expires only at the ticks of that slot. So no two things race, and a plan has one right outcome.
+own, and ends or expires only at the ticks of that slot. So no two things race while the workers are present.
 """
 
 import enum

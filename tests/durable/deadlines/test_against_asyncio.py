@@ -1,6 +1,6 @@
 """Generated plans have the results and the effects of asyncio, also if workers are away.
 
-They prove 03/E-4400, E-4401, E-4402 and E-4404.
+They prove 03/E-4400, E-4401, E-4402, E-4404 and E-4406.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.parametrize("mode", Mode, ids=lambda mode: mode.value)
 def require_agreement(cases: list[Case], outcomes: list[Outcome], mode: Mode) -> None:
     differences = list(filter(None, map(Case.difference, cases, outcomes)))
     assert not differences, "\n".join([f"{len(differences)} of {len(cases)} differ", *sorted(differences, key=len)[:5]])
-    assert mode is Mode.PRESENT or any(case.prevented - case.tolerated for case in cases)
+    assert mode is Mode.PRESENT or any(case.executions[0].prevented for case in cases)
 
 
 @pytest.mark.parametrize("seeds", [30, pytest.param(700, marks=pytest.mark.slow)])

@@ -1,12 +1,13 @@
 """What the generated plans cannot show: why a task waits, and what happens around a technical error."""
 
 import asyncio
+import contextlib
 from collections.abc import Iterator
 
 import pytest
 
 from littlehorse.client import Client
-from littlehorse.durable import RetryAfter, task, workflow
+from littlehorse.durable import RetryAfter, shielded, task, workflow
 from littlehorse.testing import Server, World, until
 
 HOUR = 3600
@@ -78,14 +79,18 @@ async def catching(then: str, depth: int) -> None:
 
 
 @workflow
-async def rental() -> None:
-    await rent()
+async def rental(is_shielded: bool) -> None:
+    try:
+        await asyncio.sleep(10 * HOUR)
+    finally:
+        with shielded() if is_shielded else contextlib.nullcontext():
+            await book("release")
 
 
 @workflow
-async def impatient() -> None:
+async def impatient(is_shielded: bool) -> None:
     async with asyncio.timeout(2 * HOUR), asyncio.timeout(HOUR):
-        await rental()
+        await rental(is_shielded)
 
 
 class ServerHost:
@@ -144,11 +149,12 @@ def test_the_branches_of_a_failed_child_clean_up_once_its_error_is_caught(host: 
         assert (status, entries) == (run.status(), LEDGER), (then, depth)
 
 
-def test_a_second_cancellation_lets_a_child_finish_its_cleanup(host: World) -> None:
+def test_a_second_cancellation_interrupts_the_cleanup_of_a_child(host: World) -> None:
     """03/E-4406"""
     DOWN.add("release")
-    host.start(impatient)
+    runs = [host.start(impatient, is_shielded) for is_shielded in (False, True)]
     host.skip(hours=2.5)
+    assert [run.status() for run in runs] == ["ERROR", "RUNNING"]
     DOWN.clear()
     host.skip(hours=1)
     assert LEDGER == ["release"]

@@ -27,6 +27,7 @@ class _Work(asyncio.Future[Any]):
     """A task or a child run. One that has begun takes time to stop."""
 
     operation: Open
+    task: asyncio.Task[Any]
     has_begun = is_late = False
     message: Any = None
 
@@ -35,7 +36,8 @@ class _Work(asyncio.Future[Any]):
             return super().cancel(msg)
         if not self.operation.is_stopping:  # like any future, it keeps the first message
             self.operation.is_stopping, self.message = True, msg
-        self.is_late |= any(frame.f_code.co_name == "_on_timeout" for frame, _ in traceback.walk_stack(sys._getframe()))
+            callers = [frame.f_code.co_name for frame, _ in traceback.walk_stack(sys._getframe())]
+            self.is_late = "_on_timeout" in callers and self.task.cancelling() > 1
         return True
 
     def end(self, outcome: tuple[Any, BaseException | None] | None) -> None:
@@ -136,6 +138,7 @@ async def _operation(definition: Any, /, *args: Any, **kwargs: Any) -> Any:
         work = loop.start(lambda: completed(definition._call(partial(definition.function, *args, **kwargs))))
     else:
         work = loop.start(lambda: in_cpython(definition, *args, seed=loop.seed, **kwargs))
+    work.task = asyncio.current_task()
     try:
         result = await work
     except Exception:

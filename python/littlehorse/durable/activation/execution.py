@@ -82,7 +82,7 @@ def activate_in_stages(
     """Executes an activation. Unless the result has a change, the state must be discarded.
 
     If it `pauses`, any thread may continue it. `validated` has the parameters whose validators the inputs must pass
-    first. Without a `logger`, the result has no log. Raises MustHold and ProgramChanged.
+    first. Without a `logger`, the result has no log. Raises MustHold, MustReorder and ProgramChanged.
     """
     is_large = len(state.heap) > COMPARED_ROWS_MAX
     pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too

@@ -24,6 +24,7 @@ from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.repairs import REPAIR_NOTES, Repairs
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.format.nodes import StoredNode
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
@@ -35,6 +36,7 @@ from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.user_tasks import signed_result, signing_rules
 from littlehorse.model import VariableValue
+from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.messages import data_of_message
 from littlehorse.values.passing.contents import content_of, form_name
@@ -45,6 +47,19 @@ _FINISHED = OperationOutcome.FINISHED
 _FAILED = OperationOutcome.FAILED
 _CANCELLED = OperationOutcome.CANCELLED
 _RUN_CANCELLED = OperationOutcome.RUN_CANCELLED
+
+
+class MustReorder(Exception):
+    """An activation must be repeated from its earlier state, with its outcomes in another order."""
+
+    def __init__(self, outcomes: Sequence[OperationOutcome]) -> None:
+        super().__init__()
+        self._outcomes = outcomes
+
+    def apply_to(self, request: ActivationRequest) -> None:
+        """Gives a request that order."""
+        del request.outcomes[:]
+        request.outcomes.extend(self._outcomes)
 
 
 class Delivery:
@@ -60,6 +75,7 @@ class Delivery:
         self._program = state.program
         self._masks = masks
         self._holds = holds
+        self._cancelled_in = state.notes.get("cancelled_in")
         self._timers: list[Operation] | None = None
         self._begun_events: list[str] = []
         self._postponed: list[tuple[Operation, OperationOutcome]] = []
@@ -93,7 +109,7 @@ class Delivery:
         return main.cancelled_error() if main.state == CANCELLED else main.error
 
     def deliver_all(self, outcomes: Sequence[OperationOutcome]) -> None:
-        """Delivers outcomes in their order. Raises Fault."""
+        """Delivers outcomes in their order. Raises Fault and MustReorder."""
         if len(outcomes) > 1 and _RUN_CANCELLED in [outcome.kind for outcome in outcomes[1:]]:
             scope.new_handlers = {}
             self._note_cancellation()
@@ -103,9 +119,12 @@ class Delivery:
             if self.halting_error is not None:  # a rescue delivers the others again
                 break
             scope.outcome = outcome
+            was_running = self._loop.main is not None and self._loop.main.state == PENDING
             self._deliver(outcome)
             self._loop.run()
             if self._loop.main is not None and self._loop.main.state != PENDING:
+                if was_running and scope.new_handlers is not None:
+                    self._require_cancellation_first(outcomes, outcome)
                 self._wind_down(self._loop.main)
             scope.is_run_cancelled = False
         main = self._loop.main
@@ -121,6 +140,21 @@ class Delivery:
                 self._begun_events.append(event)
         if playing.player is not None:
             playing.player.on_reacted()
+
+    def _require_cancellation_first(self, outcomes: Sequence[OperationOutcome], last: OperationOutcome) -> None:
+        """Raises MustReorder if an outcome has completed a child that its parent has already given up (03/E-4461)."""
+        is_child = run_id_of(self._request.run_id).HasField("parent_wf_run_id")
+        if not is_child or self.error is not None or playing.player is not None:
+            return
+        is_work = self._program.plan.node_kinds.get(last.node_name) in (kinds.TASK, kinds.CHILD)
+        if last.kind != _FINISHED or (is_work and last.branch != MAIN_BRANCH):  # a cancelled branch loses its result
+            return
+        place = outcomes.index(last)
+        cancellation = [outcome.kind for outcome in outcomes].index(_RUN_CANCELLED)
+        if place < cancellation:
+            reordered = list(outcomes)
+            reordered.insert(place, reordered.pop(cancellation))
+            raise MustReorder(reordered)
 
     def _settle_postponed(self) -> None:
         """Delivers the failures that later outcomes of this activation have released. The server keeps the others."""
@@ -224,8 +258,9 @@ class Delivery:
         kind = outcome.kind
         if kind == _RUN_CANCELLED:
             self._note_cancellation()
-            if loop.main is not None and loop.main.done() and (self._request.cleans_up or self._has_technical_error()):
-                return  # its failure has cancelled the other branches
+            was_cancelled = self._request.cleans_up or self._cancelled_in == self._request.run_id
+            if loop.main is not None and loop.main.done() and (was_cancelled or self._has_technical_error()):
+                return  # its end has cancelled the other branches
             scope.is_run_cancelled = True
             self.is_cancelled_too_late = not loop.tasks
             if scope.paused:

@@ -148,6 +148,8 @@ class Steps:
         for operation in scope.cancelled:
             if operation.state == PENDING:
                 self._steps.add(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
+        if scope.cancelled_again:
+            self._cancel_cleanups()
         moved: dict[int, Task | Operation | None] = {}
         for branch in sorted(idle):
             if branch:
@@ -168,6 +170,13 @@ class Steps:
         else:
             for operation in new:
                 self._enter(operation)
+
+    def _cancel_cleanups(self) -> None:
+        """Cancels child runs again. All cancellations of one activation count as one (03/E-4406)."""
+        just_cancelled = set(scope.cancelled)
+        for child in dict.fromkeys(scope.cancelled_again):
+            if child.state == PENDING and child not in just_cancelled:
+                self._steps.add(action=BranchStep.CANCEL, branch=child.branch, operation=child.number, is_cleanup=True)
 
     def _leave(self, branch: int, owner: Task | Operation | None, is_idle: bool) -> None:
         """Ends the thread of a branch without an operation, or shows where it waits."""

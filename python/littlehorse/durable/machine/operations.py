@@ -239,12 +239,22 @@ class Operation(Future):
         if not self.is_stopping:
             scope.cancelled.append(self)
             self.value = msg
+            self.is_late = scope.is_deadline and self._follows_cancellation()
+        elif self.kind == CHILD:
+            scope.cancelled_again.append(self)
         is_threaded = self.kind == TASK and not self.target.is_interruptible
         if self.kind == ASK or (is_threaded and scope.is_deadline and self.number not in scope.postponed):
             return super().cancel(msg)
         touch(self).is_stopping = True
-        self.is_late |= scope.is_deadline
         return True
+
+    def _follows_cancellation(self) -> bool:
+        """Returns whether it belongs to the cleanup of a cancelled asyncio task.
+
+        A timeout there cannot take a postponed cancellation back, which would then hit the rest of the cleanup.
+        """
+        task = scope.loop.tasks.get(self.branch)
+        return task is not None and task.cancels > 1
 
     def end_cancelled(self) -> None:
         """Ends it after the server has stopped it."""
@@ -254,8 +264,8 @@ class Operation(Future):
         """Returns or raises the outcome after a failure, or a cancellation of it or, with `error`, of its asyncio task.
 
         Work that has ended counts, so that the workflow can undo it or handle its failure, and the next `await` that is
-        no cleanup is cancelled instead. Only a timeout discards a result. An event that nothing takes is kept for the
-        next `receive`.
+        no cleanup is cancelled instead. Only a result that `is_late` is discarded (03/E-4462). An event that nothing
+        takes is kept for the next `receive`.
         """
         is_work = self.kind in (TASK, CHILD)
         has_failed = self.error is not None

@@ -111,6 +111,8 @@ class Scope(threading.local):
     """The latest exception that the code of each branch has raised."""
     cancelled: list[Operation]
     """Operations that the server must stop."""
+    cancelled_again: list[Operation]
+    """Child runs whose cleanup the server must cancel (03/E-4406)."""
     postponed: Sequence[int] = ()
     """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
     held_handlers = 0
@@ -180,6 +182,7 @@ def empty_members() -> dict[str, object]:
         "moved": {},
         "raised": {},
         "cancelled": [],
+        "cancelled_again": [],
         "handlers": {},
         "assignments": {},
         "pinned": {},

@@ -26,6 +26,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.durable.activation.execution import activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, MustHold
+from littlehorse.durable.activation.outcomes import MustReorder
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import MAIN_BRANCH
@@ -156,6 +157,9 @@ class MemoryRun:
             except MustHold as must:
                 holds = must.holds
                 continue
+            except MustReorder as must:
+                must.apply_to(request)
+                continue
             if result.HasField("change"):
                 self._state = state
             return result
@@ -179,6 +183,8 @@ class MemoryRun:
             if call is not None and not call.is_stopping:
                 call.is_stopping = True
                 self.on_stopping(call)
+            elif call is not None and step.is_cleanup:
+                self.on_cancelled_again(call)
             return
         left = self.open.pop(self._operation_of_branch.pop(step.branch, 0), None)
         if left is not None:
@@ -194,6 +200,9 @@ class MemoryRun:
 
     def on_stopping(self, call: OpenCall) -> None:
         """Reports that a task or a child run should stop. It still needs an outcome."""
+
+    def on_cancelled_again(self, call: OpenCall) -> None:
+        """Reports that the cleanup of a child run should stop (03/E-4406)."""
 
     def on_left(self, call: OpenCall) -> None:
         """Reports that the run no longer waits for a call, which gets no outcome."""

@@ -13,6 +13,7 @@ from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import ProgramChanged, activate_in_stages
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds, MustHold
 from littlehorse.durable.activation.log import WorkflowLogger
+from littlehorse.durable.activation.outcomes import MustReorder
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.migration.rows import migrate, refusal
@@ -59,6 +60,7 @@ class Activations:
             return report_of(call, result)
         pauses = pauses and request.run_id not in self._previews.runs  # previews continue from the state that it leaves
         holds = NO_HOLDS
+        order = None
         while True:
             version = self.versions.get(call, call.delivered.source.wf_spec_id, inputs[0].value.str)
             is_migration = request.HasField("migration")
@@ -73,9 +75,13 @@ class Activations:
                 break
             except MustHold as must:  # it is repeated without the failures that would end handlers
                 holds = must.holds
+            except MustReorder as must:
+                order = must
             except ProgramChanged:
                 pauses = False  # so that it cannot happen again
             request = ActivationRequest.FromString(inputs[-1].value.bytes)
+            if order is not None:
+                order.apply_to(request)
         self._previews.on_activated(request, state.id)
         return report_of(call, result)
 

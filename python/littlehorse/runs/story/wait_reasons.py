@@ -159,6 +159,8 @@ def _of_activation(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None
     if problem is not None:
         kind: Kind = "no worker" if _misfit(task) else "retry"
         return kind, task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None
+    if task.is_held:
+        return "held", task.name, f"{task.name} waits for the worker of a parent, which may have to cancel it", None
     found = _of_task(replace(task, name=f"the code of {task.name}"))
     return None if found is None else (found[0], task.name, found[2], found[3])
 

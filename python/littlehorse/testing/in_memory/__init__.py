@@ -10,7 +10,7 @@
 | `catalog.py` | compiles workflows, and follows `mock.patch` |
 | `results.py` | spares the stories of a test the activations that they have in common |
 | `tasks.py`, `execution.py` | decide what a task executes, and execute one attempt |
-| `sizes.py` | refuses values that are too large |
+| `sizes.py`, `schemas.py` | refuse the values that a server refuses |
 | `failures.py`, `masks.py` | describe failures and masked fields as the server does |
 
 `tests/testing/oracle` compares all this with a real server.

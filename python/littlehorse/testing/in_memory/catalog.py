@@ -9,11 +9,13 @@ from typing import Any
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.definitions import AnyTask, AnyWorkflow, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.discovery import task_below
+from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.replacements import record_fakes, task_behind
 from littlehorse.model import ThreadSpec, VariableValue
 from littlehorse.testing.in_memory.execution import Executor
 from littlehorse.testing.in_memory.results import KnownResults, is_closed
+from littlehorse.testing.in_memory.schemas import Schemas
 from littlehorse.testing.patches import PatchedTasks, variables_of_program
 from littlehorse.text.class_names import class_name
 from littlehorse.values.passing.conditions import has_own_code
@@ -47,6 +49,7 @@ class Version:
         self.program = Program(compiled.code.bundle, compiled.code)
         self.results = KnownResults(self.program) if shares_results and is_closed(self.program) else None
         self.validated = list(filter(has_own_code, workflow.in_python.signature.parameters.values()))
+        self.schemas = Schemas(compiled.request)
         self.tasks = {task.name: task for task in compiled.tasks}
         self.children = {child.name: child for child in (workflow, *compiled.children)}
         thread = compiled.request.thread_specs[compiled.request.entrypoint_thread_name]
@@ -70,6 +73,11 @@ class Version:
         """Returns whether a global that it uses has been replaced or changed."""
         is_patched = any(variables.get(name) is not value for variables, name, value in self._globals)
         return is_patched or self.program.is_changed
+
+    def receives(self, event: str) -> bool:
+        """Returns whether it has a `receive` or a handler for an event."""
+        nodes = self.program.facts["nodes"].values()
+        return any(node["target"] == event and node["kind"] in (RECEIVE, HANDLE) for node in nodes)
 
     def line_of(self, call: OpenCall) -> str:
         """Returns FILE:LINE of a call; empty if the source does not show it."""

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
+from littlehorse.client.errors import InvalidRequest
 from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
 from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
@@ -64,7 +65,7 @@ class Director:
         """Includes the events that have arrived or were lost."""
         self.arrived: list[str] = []
         self.effects: list[Effect] = []
-        self.workers_return_ms = 0
+        self.workers_return_ms = -NEVER_MS
         """The time before which no workflow is executed."""
         self._is_playing = False
 
@@ -90,8 +91,10 @@ class Director:
         try:
             with clock.stopped(), django_clock.following(self.now):
                 for _ in range(STEPS_MAX):
-                    if self.engine.due and self.workers_return_ms <= self.engine.now_ms:
-                        self.engine.activate_next()
+                    if self.engine.due and self.workers_return_ms < self.engine.now_ms:
+                        self.engine.activate(next(iter(self.engine.due)))
+                    elif self.engine.due and self.workers_return_ms == self.engine.now_ms:
+                        self._catch_up()
                     elif not self.take_turn() and (is_done() or not self._move_clock(until_ms)):
                         return
         finally:
@@ -112,6 +115,15 @@ class Director:
             if isinstance(item, Attempt) and not item.is_cancelled and item.due_ms <= return_ms:
                 item.retry_ms = return_ms + 1
                 self.engine.agenda.move(item, item.retry_ms, item.rank)
+
+    def _catch_up(self) -> None:
+        """Takes one step after an absence. Cancellations spread first, and parents precede children (03/E-4460)."""
+        run = min(self.engine.due, key=lambda run: 0 if run.is_cancelled else run.depth)
+        stopping = [item for item in self.ready() if isinstance(item, Attempt) and item.is_cancelled]
+        if stopping and run.depth and not run.is_cancelled:
+            self.perform(stopping[0])
+        else:
+            self.engine.activate(run)
 
     def _move_clock(self, until_ms: int) -> bool:
         due_ms = min((item.due_ms for item in (*self.engine.agenda.items[:1], *self._expected())), default=NEVER_MS)
@@ -172,6 +184,8 @@ class Director:
         receiver = self.receiver_of(arrival)
         assert receiver is not None, "only an expected event is ready"
         self.planned.remove(arrival)
+        if refusal := receiver.version.schemas.refusal_of_event(arrival.event):
+            raise InvalidRequest(refusal)
         self.arrived.append(arrival.label)
         if arrival.event.key and not arrival.event.is_answer:
             self.engine.mailboxes.publish(self.engine.runs.values(), arrival.event)
@@ -203,6 +217,9 @@ class Director:
             self.effects.append(Effect(attempt.task, attempt.key, execution))
         if isinstance(outcome, ReportTaskRun) and attempt.task.is_external and attempt.task.application:
             add_namesakes(outcome, run.version.caught)
+        schemas = run.version.schemas
+        if isinstance(outcome, VariableValue) and (refusal := schemas.refusal_of_result(attempt.task.name, outcome)):
+            return ReportTaskRun(status=TaskStatus.TASK_FAILED, error={"message": refusal})
         return outcome
 
     def report(self, attempt: Attempt, outcome: VariableValue | ReportTaskRun | Failure | None) -> None:

@@ -75,9 +75,8 @@ class Engine:
         """Makes an activation due."""
         self.due[run] = None
 
-    def activate_next(self) -> None:
-        """Executes the activation that has been due for longest."""
-        run = next(iter(self.due))
+    def activate(self, run: ServedRun) -> None:
+        """Executes an activation that is due."""
         del self.due[run]
         if run.status != "RUNNING" or run.retried_first:
             return
@@ -182,7 +181,7 @@ class Engine:
 
     def begin(self, run: ServedRun, call: OpenCall) -> None:
         """Executes a step, or puts it on the agenda."""
-        if (refusal := failure_of_step(call.step.arguments)) is not None:
+        if (refusal := failure_of_step(call.step.arguments) or self._failure_of_inputs(run, call)) is not None:
             run.fail(call, refusal)
             return
         match call.kind:
@@ -208,6 +207,13 @@ class Engine:
             case kinds.SEND | kinds.REPLY:
                 self._send(run, call)
 
+    def _failure_of_inputs(self, run: ServedRun, call: OpenCall) -> Failure | None:
+        if call.kind not in (kinds.CHILD, kinds.START):
+            return None
+        schemas = self.catalog.version(run.version.children[call.target]).schemas
+        refusal = schemas.refusal_of_inputs(inputs_of(call.node), is_from_workflow=True)
+        return Failure.of_server("VAR_SUB_ERROR", refusal, None) if refusal else None
+
     def _schedule(self, run: ServedRun, call: OpenCall) -> None:
         number = call.step.operation
         guid = f"{run.generation}-{number}"
@@ -225,7 +231,7 @@ class Engine:
             if f"{run.id}_{key}" in self.runs:
                 run.fail(call, Failure.of_server("CHILD_FAILURE", f"WfRun with id {key} already exists!", Exception))
                 return
-            if run.id.count("_") + 1 >= _DEPTH_MAX:
+            if run.depth + 1 >= _DEPTH_MAX:
                 run.fail(call, Failure.of_server("INTERNAL_ERROR", f"Runs can be nested {_DEPTH_MAX} deep", None))
                 return
             run.children[number] = self.start(run.version.children[call.target], inputs_of(call.node), key, run)
@@ -245,7 +251,13 @@ class Engine:
         if call.kind == kinds.REPLY:
             run.replies[address.str] = content
         elif address.HasField("str"):
-            self.mailboxes.publish(self.runs.values(), Event(call.target, content, address.str))
+            event = Event(call.target, content, address.str)
+            versions = {other.version for other in self.runs.values() if other.version.receives(event.name)}
+            refusals = sorted(version.schemas.refusal_of_event(event) or "" for version in versions)
+            if refusals and all(refusals):  # 03/E-1243
+                run.fail(call, Failure.of_server("CHILD_FAILURE", refusals[0], ValueError))
+                return
+            self.mailboxes.publish(self.runs.values(), event)
         else:
             run_id = run_name(address.wf_run_id)
             receiver = self.runs.get(run_id)
@@ -253,7 +265,11 @@ class Engine:
                 message = f"The event was not sent: run {run_id} {'has ended' if receiver else 'does not exist'}."
                 run.fail(call, Failure.of_server("CHILD_FAILURE", message, LookupError))
                 return
-            self.mailboxes.post(receiver, Event(call.target, content))
+            event = Event(call.target, content)
+            if refusal := receiver.version.schemas.refusal_of_event(event):
+                run.fail(call, Failure.of_server("CHILD_FAILURE", refusal, ValueError))
+                return
+            self.mailboxes.post(receiver, event)
         run.finish(call, _FINISHED)
 
     def stop(self, run: ServedRun, call: OpenCall) -> None:

@@ -143,6 +143,8 @@ class WorldRun(Generic[R]):
     def _post(self, event: Event) -> None:
         self._require_use(event.name)
         require_acceptable(event.name, event.content)
+        if refusal := self._run.version.schemas.refusal_of_event(event):
+            raise InvalidRequest(refusal)
         self._director.engine.mailboxes.post(self._run, event)
         self._director.settle()
 

@@ -98,6 +98,11 @@ class ServedRun(MemoryRun):
         return self.status in ("COMPLETED", "EXCEPTION")
 
     @property
+    def depth(self) -> int:
+        """The number of its ancestors."""
+        return self.id.count("_")
+
+    @property
     def is_listed_by_parent(self) -> bool:
         """Whether a rescue of its parent would undo its cancellation."""
         savepoint = self.parent.savepoint if self.parent else None
@@ -249,6 +254,13 @@ class ServedRun(MemoryRun):
             if call.kind == CHILD:
                 self.savepoint.cancelled_children.append(self.children[number])
         self._engine.stop(self, call)
+
+    def on_cancelled_again(self, call: OpenCall) -> None:
+        """Cancels the cleanup of a child, unless that has not begun."""
+        child = self.children[call.step.operation]
+        if child.status == "RUNNING" and all(outcome.kind != outcome.RUN_CANCELLED for outcome in child.inbox):
+            child.cancel()
+            self._engine.wake(child)
 
     def on_left(self, call: OpenCall) -> None:
         """Drops a wait. A task may have its effect all the same, which no rescue can undo."""

@@ -124,6 +124,8 @@ class World:
         for name, value in inputs.items():
             require_acceptable(name, value)
         variables = [ActivationVariable(name=name, value=value) for name, value in inputs.items()]
+        if refusal := self._catalog.version(workflow).schemas.refusal_of_inputs(variables, is_from_workflow=False):
+            raise InvalidRequest(refusal)
         run = self._engine.start(workflow, variables, workflow.overrides.get("key") or "")
         if run.version.workflow.name != workflow.name:
             raise Conflict(f"The key {run.id} belongs to a run of {run.version.workflow.name}")

@@ -11,7 +11,9 @@ use crate::{
     missing_records::{ancestor_records, family_records},
     mutants::{self, Mutant},
     outbox, pb,
-    run::{NodeRunRef, Run, activation::node_request, advance, correlation, edge, events},
+    run::{
+        NodeRunRef, Run, activation::node_request, advance, control::repeated_cancellation, correlation, edge, events,
+    },
 };
 
 /// The record that a message concerns.
@@ -140,8 +142,10 @@ impl CommandBehavior for internal::ReceiveMessage {
                     scheduled_wf_run::send_refusal(state, tenant, message, refused, effects);
                 }
             }
-            // It is refused if the run has ended or was deleted meanwhile.
-            Some(Message::CancelWfRun(message)) => drop(message.apply(state, stamp, tenant, effects)),
+            Some(Message::CancelWfRun(message)) if message.reason == repeated_cancellation::REASON => {
+                repeated_cancellation::receive(state, stamp, tenant, message, effects);
+            }
+            Some(Message::CancelWfRun(it)) => drop(it.apply(state, stamp, tenant, effects)), // the run may have ended
             Some(Message::NodeRequest(message)) => node_request::on_request(state, stamp, tenant, message, effects),
             Some(Message::NodeAnswer(message)) => node_request::on_answer(state, stamp, tenant, message, effects),
             Some(Message::StartRefused(message)) => {

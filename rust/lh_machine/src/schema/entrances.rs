@@ -101,10 +101,9 @@ pub fn inputs(
         let Some(value) = values.remove(&field.name).or_else(|| aliases.find_map(|it| values.remove(it))) else {
             continue;
         };
-        let mut value = match value.value {
-            None if !field.is_required => value, // it stands for the default
-            None if type_notes::is_omitted(&value) => value,
-            _ => read_named(
+        let mut value = match stands_for_default(&value, field.is_required) {
+            true => value,
+            false => read_named(
                 (schema, &field.rule),
                 &field.name,
                 value,
@@ -120,6 +119,24 @@ pub fn inputs(
         values.insert(field.name.clone(), widened(value, &field.rule, version));
     }
     with_defaults(spec, values, definitions, tenant, version)
+}
+
+fn stands_for_default(value: &VariableValue, is_required: bool) -> bool {
+    value.value.is_none() && (!is_required || type_notes::is_omitted(value))
+}
+
+/// Checks the inputs of a run without converting them, which needs no definitions.
+///
+/// # Errors
+/// As [`inputs`].
+pub fn require_inputs(spec: &CompiledWfSpec, values: &Values, version: MachineVersion) -> Result<(), Rejection> {
+    let Some(schema) = spec.schemas().and_then(|it| it.inputs.as_ref()) else { return Ok(()) };
+    for field in schema.fields() {
+        if let Some(value) = values.get(&field.name).filter(|it| !stands_for_default(it, field.is_required)) {
+            read_named((schema, &field.rule), &field.name, value.clone(), None, true, version)?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds the omitted inputs that have a default in the schema. The contract requires those that allow `None` and have

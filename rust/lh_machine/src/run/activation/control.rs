@@ -66,6 +66,13 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
+/// Has the cleanup cancelled. As in asyncio, cancellations that the workflow has not got yet count as one.
+pub(in crate::run) fn on_cancelled_again(run: &mut Run, context: &mut Context<'_>) {
+    if cancels_by_steps(run, context.machine_version) && !has_undelivered_cancellation(run) && !super::is_ending(run) {
+        on_cancelled(run, context);
+    }
+}
+
 /// Returns whether the steps of activations decide what the cancellation of a run reaches (03/E-4402).
 pub(super) fn cancels_by_steps(run: &Run, version: MachineVersion) -> bool {
     version.waits_for_workflows() && run.spec.is_resumable && !run.spec.is_standalone

@@ -104,6 +104,9 @@ pub fn take(
     effects: &mut Effects,
 ) {
     let (Some(mut early), Some(run)) = (of_report(report), state.run(run_key)) else { return };
+    if super::held_tasks::children::holds_early_activation(run, state, stamp) {
+        return;
+    }
     let Some((node_ref, request)) = confirm(run, (report, reported), &mut early, stamp.now_ms, &state.definitions)
     else {
         return;

@@ -2,7 +2,7 @@
 
 use super::{
     activations_mut, arguments, branch, branch_mut, has_mark,
-    held_tasks::lag,
+    held_tasks::{children, lag},
     is_awaited, node_type, operation_mut, order,
     shortcuts::{self, Shortcut},
     unfinished_events,
@@ -40,7 +40,10 @@ pub(in crate::run) fn on_finished(
     context: &mut Context<'_>,
 ) {
     let node_name = run.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default();
-    if may_continue(run, node_ref) && migration::whole::pending(run).is_none() {
+    if may_continue(run, node_ref)
+        && migration::whole::pending(run).is_none()
+        && !children::holds_shortcut(run, node_ref, context)
+    {
         finish::store_output(run, node_ref.thread, &node_name, output.clone(), context);
         if edge::take_shortcut(run, node_ref, context) {
             return;

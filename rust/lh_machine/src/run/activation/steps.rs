@@ -13,7 +13,11 @@ use crate::{
     internal::{Branch, PendingOutcome},
     node::task,
     pb::{self, LhStatus, TaskStatus, node::Node, node_run::NodeType},
-    run::{NodeRunRef, Run, TaskRunRef, advance, control::abandonment, failure, halt, is_terminal, start, timestamp},
+    run::{
+        NodeRunRef, Run, TaskRunRef, advance,
+        control::{abandonment, repeated_cancellation},
+        failure, halt, is_terminal, start, timestamp,
+    },
     state::Context,
 };
 
@@ -24,11 +28,17 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
         let is_open = |thread: &i32| {
             branch(run, *thread).and_then(|it| it.step.as_ref()).is_some_and(|it| it.operation == step.operation)
         };
-        if let Some(node_ref) = known.filter(is_open).and_then(|thread| run.current_node_ref(thread)) {
-            let arrivals = run.history.arrivals;
-            operation_mut(run, node_ref).into_iter().for_each(|operation| operation.cancelled_after = arrivals);
-            rescue::record_cancellation(run, step.operation);
-            cancel(run, node_ref, context);
+        match known.filter(is_open).and_then(|thread| run.current_node_ref(thread)) {
+            Some(node_ref) if step.is_cleanup && abandonment::is_abandoned(run, node_ref) => {
+                repeated_cancellation::send(run, node_ref, context);
+            }
+            Some(node_ref) => {
+                let arrivals = run.history.arrivals;
+                operation_mut(run, node_ref).into_iter().for_each(|operation| operation.cancelled_after = arrivals);
+                rescue::record_cancellation(run, step.operation);
+                cancel(run, node_ref, context);
+            }
+            None => {}
         }
         return activations_mut(run).uncancelled.retain(|operation| *operation != step.operation);
     }

@@ -2,11 +2,12 @@
 //!
 //! `withdrawal` = no attempt begins after a stop · `cancellation` = a run ends for good, with the runs below it ·
 //! `corrected_inputs` = attempts that have not begun get corrected values · `abandonment` = a node stops waiting ·
-//! `retention` = a child stays while its parent needs it.
+//! `repeated_cancellation` = a parent interrupts a cleanup · `retention` = a child stays while its parent needs it.
 
 pub mod abandonment;
 pub mod cancellation;
 pub mod corrected_inputs;
+pub(crate) mod repeated_cancellation;
 pub(crate) mod retention;
 pub mod withdrawal;
 

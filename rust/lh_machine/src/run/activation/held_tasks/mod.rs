@@ -4,8 +4,10 @@
 //! is the only gate: an attempt stays in its queue, in its backoff or behind its limit, and is withdrawn only when a
 //! worker would get it. The cost thus depends on the number of the held attempts, and not on the size of their run.
 //!
-//! `lag` says since when a workflow lags · `late_answers` does the same job for forms · `old_logs` has the earlier rule.
+//! `lag` says since when a workflow lags · `late_answers` does the same job for forms · `children` does it for the
+//! workflows of child runs · `old_logs` has the earlier rule.
 
+pub(in crate::run) mod children;
 pub(in crate::run) mod lag;
 pub(crate) mod late_answers;
 pub(in crate::run) mod old_logs;
@@ -32,6 +34,12 @@ fn may_hold(run: &Run, at: TaskRunRef, status: LhStatus) -> bool {
         && run.nodes.get(&at.node_run).is_some_and(|record| record.activation.is_none())
 }
 
+/// Returns the task of the activation that is due, unless its thread has halted.
+fn due_activation(run: &Run) -> Option<TaskRunRef> {
+    let node_ref = super::node_ref_of(run.history.activations.as_deref()?.current?);
+    (run.thread(node_ref.thread)?.status() == LhStatus::Running).then(|| TaskRunRef::node(node_ref))
+}
+
 /// Withdraws the attempt whose queue entry has this `sequence` if its run or an ancestor lags. Returns whether it did.
 pub(crate) fn hold(
     run: &mut Run,
@@ -41,9 +49,11 @@ pub(crate) fn hold(
     if !MachineVersion::from_stamp(stamp).waits_for_workflows() {
         return false;
     }
-    let is_lagging = |run: &Run| lag::is_lagging(run, stamp.now_ms);
-    let ancestor_key = ancestor_keys(run).find(|key| state.run(key).is_some_and(is_lagging));
-    let waits_for_worker = (ancestor_key.is_some() || is_lagging(run)) && may_hold(run, at, LhStatus::Running);
+    let ancestor_key = children::lagging_ancestor(run, stamp.now_ms, |key| state.run(key));
+    let waits_for_worker = match due_activation(run) == Some(at) {
+        true => ancestor_key.is_some() && children::follows_ancestors(run),
+        false => (ancestor_key.is_some() || lag::is_lagging(run, stamp.now_ms)) && may_hold(run, at, LhStatus::Running),
+    };
     let waits_for_rescue =
         lag::has_failed_with_expired_timer(run, stamp.now_ms) && may_hold(run, at, LhStatus::Halting);
     if !waits_for_worker && !waits_for_rescue {
@@ -78,23 +88,22 @@ pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool 
     }
     run.history.has_held_tasks |= old_logs::has_unmarked_holds(run);
     lag::update(run, context);
-    if !run.history.has_held_tasks || lag::is_lagging(run, now_ms) {
+    if !run.history.has_held_tasks {
         return false;
     }
-    let related_runs = &mut context.related_runs;
-    let lagging = ancestor_keys(run).find(|key| related_runs.get(key).is_some_and(|it| lag::is_lagging(it, now_ms)));
-    if let Some(ancestor) = lagging.and_then(|key| related_runs.get_mut(key)) {
+    let ancestor_key = children::lagging_ancestor(run, now_ms, |key| context.related_runs.get(key));
+    let waits_for_ancestor = ancestor_key.is_some();
+    if let Some(ancestor) = ancestor_key.and_then(|key| context.related_runs.get_mut(key)) {
         add_held_run(ancestor, run.id());
-        return false;
     }
-    run.history.has_held_tasks = false;
-    let tasks = run.wf_run.thread_runs.iter().map(NodeRunRef::current).map(TaskRunRef::node);
-    let is_held = |at: &TaskRunRef| {
-        task::is_suspended(run, *at)
-            && may_hold(run, *at, LhStatus::Running)
-            && !withdrawal::is_withheld(run, *at, version)
-    };
-    let held: Vec<TaskRunRef> = tasks.filter(is_held).collect();
+    run.history.has_held_tasks = waits_for_ancestor || lag::is_lagging(run, now_ms);
+    let activation = due_activation(run).filter(|_| !(waits_for_ancestor && children::follows_ancestors(run)));
+    let mut held = Vec::from_iter(activation);
+    if !run.history.has_held_tasks {
+        let tasks = run.wf_run.thread_runs.iter().map(NodeRunRef::current).map(TaskRunRef::node);
+        held.extend(tasks.filter(|at| may_hold(run, *at, LhStatus::Running)));
+    }
+    held.retain(|at| task::is_suspended(run, *at) && !withdrawal::is_withheld(run, *at, version));
     // They have had their turn. From the back of a long queue, they could meet the next lag again and again.
     held.iter().rev().for_each(|at| withdrawal::reinstate(run, *at, QueueEnd::Front, context));
     !held.is_empty()
