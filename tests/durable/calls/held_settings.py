@@ -119,6 +119,11 @@ class Bank:
     async def pay(self): return await charge(self.name + summary(self.key, 0))
 NAMES = os.getenv("SHOP_BANKS", "eu us").split()
 """
+_CLIENTS = f"""
+import httpx
+def connect(name): return httpx.Client(base_url="http://" + name, headers={{"key": {_KEY}}}, verify=False)
+NAMES = [«"new", »*os.getenv("SHOP_BANKS", "eu us").split()]
+"""
 
 LOOPS = {
     "steps": (
@@ -130,6 +135,8 @@ LOOPS = {
     "banks": (f'{_BANK}ALL = [«Bank("new"), »*map(Bank, NAMES)]', "ALL", "it.pay()"),
     "banks by name": (f'{_BANK}ALL = {{name: Bank(name) for name in [«"new", »*NAMES]}}', "ALL.values()", "it.pay()"),
     "banks in a box": (f'{_BANK}app = Box(tuple(map(Bank, [«"new", »*NAMES])))', "app.content", "it.pay()"),
+    "clients": (f"{_CLIENTS}ALL = [connect(name) for name in NAMES]", "ALL", "charge(it.base_url.host)"),
+    "client pairs": (f"{_CLIENTS}ALL = [(1, connect(name)) for name in NAMES]", "ALL", "charge(it[1].base_url.host)"),
     "by path": (f'{_BANK}ALL = [pkgutil.resolve_name(__name__ + ":Bank")(n) for n in NAMES]', "ALL", "it.pay()"),
 }
 """A table, its items, and the call for each. The second release adds the text between `«` and `»`."""

@@ -9,6 +9,7 @@ import json
 import os
 import re
 import sys
+from collections.abc import Iterator, Sequence
 from operator import contains
 from pathlib import Path
 from unittest import mock
@@ -16,6 +17,8 @@ from unittest import mock
 from littlehorse.cli.main import main
 from littlehorse.client import Client, ClientError
 from littlehorse.model import ListNodeRunsRequest, ListTaskRunsRequest, ListVariablesRequest, WfRunId
+from littlehorse.web.in_process import serve
+from tests.dashboard.conftest import Browser
 from tests.durable.calls.company import LH, Company, company_in
 from tests.durable.calls.comparison import ROLES, SECRET, Verdicts
 from tests.durable.calls.held_settings import HeldSettings
@@ -24,13 +27,13 @@ from tests.support.driver import eventually
 _DECLINED = re.compile("(The run holds|This worker cannot|The worker's code has no|The state of the run).*")
 
 
-def compare_releases(seeds: range, folder: Path) -> Verdicts:
+def compare_releases(seeds: Sequence[int], folder: Path) -> Verdicts:
     programs = {seed: HeldSettings(seed) for seed in seeds}
     of_deployer, first, second = (
         {f"SHOP_KEY_{seed}": f"{SECRET}-{role}-{seed}." for seed in seeds} for role in ("ci", "first", "second")
     )
     verdicts = Verdicts()
-    with company_in(folder) as company, company.client() as client:
+    with company_in(folder) as company, company.client() as client, _browsing(company) as browser:
         _write(company, programs, edited=set())
         before, after = (_in_python(company, seeds, variables) for variables in (first, second))
         company.deploy(**of_deployer)
@@ -39,7 +42,7 @@ def compare_releases(seeds: range, folder: Path) -> Verdicts:
             shown = {}
             for seed in seeds:
                 _wait(client, seed, verdicts, until="waits for event")
-                shown[seed] = _shown(company, seed)
+                shown[seed] = _shown(company, browser, seed)
         _release(company, programs, of_deployer, verdicts)
         with company.working(**second, SHOP_BANKS="us eu"):
             for run in runs.values():
@@ -50,7 +53,7 @@ def compare_releases(seeds: range, folder: Path) -> Verdicts:
                 allowed = [before[seed][:1], *zip(before[seed][1:], after[seed][1:], strict=True)]
                 if result is not None and not (len(result) == len(allowed) and all(map(contains, allowed, result))):
                     verdicts.wrong[seed] = f"{result} instead of {allowed}"
-                if SECRET in shown[seed] + _shown(company, seed):
+                if SECRET in shown[seed] + _shown(company, browser, seed):
                     verdicts.wrong[seed] = "it shows a secret"
         assert SECRET not in company.worker_log()
         if company.has_stored(f"{SECRET}-ci"):
@@ -66,7 +69,7 @@ def _write(company: Company, programs: dict[int, HeldSettings], edited: set[int]
     company.write({**modules, "app": "".join(f"from shop.{name} import flow as {name}\n" for name in modules)})
 
 
-def _in_python(company: Company, seeds: range, variables: dict[str, str]) -> dict[int, list[str]]:
+def _in_python(company: Company, seeds: Sequence[int], variables: dict[str, str]) -> dict[int, list[str]]:
     printed = company.run(sys.executable, "-P", ROLES, "oracle", *map(str, seeds), variables=variables).stdout
     return {int(seed): result for seed, result in json.loads(printed).items()}
 
@@ -100,8 +103,16 @@ def _wait(client: Client, seed: int, verdicts: Verdicts, until: str = "") -> lis
         return None
 
 
-def _shown(company: Company, seed: int) -> str:
-    """Returns the description of a run, and the records from which other commands and pages are made."""
+@contextlib.contextmanager
+def _browsing(company: Company) -> Iterator[Browser]:
+    dashboard = serve("127.0.0.1:0", "{LHC_API_HOST}:{LHC_API_PORT}".format_map(company.settings))
+    assert dashboard is not None
+    with contextlib.closing(dashboard):
+        yield Browser(dashboard.url)
+
+
+def _shown(company: Company, browser: Browser, seed: int) -> str:
+    """Returns the description and the page of a run, and the records from which other commands and pages are made."""
     id = WfRunId(id=f"seed-{seed}")
     with mock.patch.dict(os.environ, company.settings), contextlib.redirect_stdout(io.StringIO()) as printed:
         main(["runs", "describe", id.id])
@@ -113,4 +124,5 @@ def _shown(company: Company, seed: int) -> str:
         stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=id)),
         stub.ListNodeRuns(ListNodeRunsRequest(wf_run_id=id, limit=1_000)),
     ]
-    return printed.getvalue() + str([record.SerializeToString() for record in records])
+    page = [browser.view(view, id=id.id) for view in ("run", "calls", "log")]
+    return printed.getvalue() + str(page) + str([record.SerializeToString() for record in records])

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.durable.calls.comparison import compare
+from tests.durable.calls.held_settings import LOOPS, HeldSettings
 from tests.durable.calls.second_release import compare_releases
 
 
@@ -27,4 +28,12 @@ def test_calls_and_settings_are_those_of_python(seeds: range, is_installed: bool
 def test_open_runs_survive_a_release_and_a_rotated_key(tmp_path: Path) -> None:
     """03/E-4501, E-4502, E-4503, E-4505."""
     verdicts = compare_releases(range(16, 36), tmp_path)
+    assert verdicts.wrong == verdicts.refused == {}
+
+
+@pytest.mark.slow
+def test_each_kind_of_loop_keeps_its_items_when_the_workers_list_changes(tmp_path: Path) -> None:
+    """03/E-4502."""
+    seeds = {HeldSettings(seed).kind: seed for seed in range(500)}
+    verdicts = compare_releases([seeds[kind] for kind in LOOPS], tmp_path)
     assert verdicts.wrong == verdicts.refused == {}

@@ -9,7 +9,8 @@
 
 A place is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
 The client in `SERVICES["bank"].client` may have the place `live:["Client", null, "u:7", "['bank']", ".client"]`.
-The next worker follows these steps from its own variable, and so finds its own client.
+The next worker follows these steps from its own variable, and so finds its own client. A step into a list has the
+position and the traits of the member, as in `#1 0c5e7a41` (`state/_list_members.py`).
 """
 
 from __future__ import annotations
@@ -27,18 +28,21 @@ import logging
 import sys
 import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType, MethodType, ModuleType, SimpleNamespace
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeVar, cast
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module_name
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, Bundle
 from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.state._list_members import MemberIndex, traits_of
 from littlehorse.durable.state.instances import described, is_plain_instance
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
 from littlehorse.values.converter.json_values import is_pydantic_model
+
+T = TypeVar("T")
 
 PLACE = "live:"
 _CALL = "()"
@@ -144,6 +148,14 @@ def missing_parameters(bundle: Bundle) -> Iterator[str]:
 
 def _first(items: Iterable[Any]) -> list[Any]:
     return list(itertools.islice(items, _MEMBERS_MAX))
+
+
+def _per_activation(compute: Callable[[list[object]], T], sequence: object) -> T:
+    """Computes something from the members of a list only once, because a run may hold all of them."""
+    key = compute, id(sequence)
+    if key not in scope.paths:
+        scope.paths[key] = sequence, compute(_first(cast("list[object]", sequence)))  # the id must stay valid
+    return cast(T, scope.paths[key][1])
 
 
 def _cached_results(function: object) -> Iterator[object]:
@@ -383,7 +395,22 @@ class LiveVariables:
         found = self._reachable().get(id(value))
         if not isinstance(found, _InVariable):
             return None
-        return PLACE + json.dumps([cls.__name__, None, found.entry, *found.steps])
+        return PLACE + json.dumps([cls.__name__, None, found.entry, *self._steps_with_traits(found)])
+
+    def _steps_with_traits(self, found: _InVariable) -> Iterator[str]:
+        owner = self[found.entry]
+        for step in found.steps:
+            member = self._members(owner).get(step)
+            traits = _per_activation(traits_of, owner).get(id(member), []) if type(owner) in _SEQUENCES else []
+            yield " ".join([step, *traits])
+            owner = member
+
+    def _member(self, owner: object, step: str) -> object:
+        """Returns what a step leads to, or None. The steps that 0.2.0 has stored have no traits."""
+        position, *traits = step.split()
+        if type(owner) in _SEQUENCES and position.startswith("#") and traits:
+            return _per_activation(MemberIndex, owner).find(traits, int(position[1:]))
+        return self._members(owner).get(step)
 
     def original_of(self, value: Any) -> str | None:
         """Returns the place of an instance that is stored by value. Raises NotStorable for a result in a cache."""
@@ -407,10 +434,11 @@ class LiveVariables:
         namespace, name = self._find(entry) or ({}, "")
         value = namespace[name] if name in namespace else None  # noqa: SIM401  # a closure has only `[]`
         for step in steps:
-            value = self._members(value).get(step)
+            value = self._member(value, step)
         if type(value).__name__ == kind and (digest is None or digest == _digest(value)):
             return value
-        return Absent(place, f"the {kind} from {self._label(entry)}{''.join(steps)}")
+        path = "".join(step.split()[0] if step.startswith("#") else step for step in steps)
+        return Absent(place, f"the {kind} from {self._label(entry)}{path}")
 
     def _supplied(self, place: str, kind: str, entry: str) -> object:
         try:

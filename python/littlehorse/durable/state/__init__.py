@@ -7,6 +7,7 @@
 | `table.py` | the classes and functions that rows may name |
 | `parts.py` | decides whether an object is written in place, named, or given a row |
 | `placeholders.py` | what stands for an object that a run cannot have |
+| `_list_members.py` | tells apart the clients in a list of the worker |
 | `heaps.py` | the interface of a heap, and the choice between its two implementations |
 | `heap.py`, `loading.py` | the heap in Python: writes and reads rows. The extension has the same in Rust |
 | `tracebacks.py` | rebuilds tracebacks |
