@@ -11,16 +11,16 @@ from pathlib import Path
 from littlehorse.integrations import LIBRARIES
 from tests.durable.calls.company import company_in
 
-PACKAGES = ("backoff", "dateutil", "loguru", "opentelemetry", "pytz", "stamina", "structlog", "tenacity")
-"""Those without native code of which a version or a waiting run stores something."""
-
 APP = """
 from datetime import datetime
 
-import backoff, pytz, stamina, structlog
+import backoff, httpx, httpx2, numpy, pandas, pendulum, pytz, requests, stamina, stripe, structlog
 from dateutil import relativedelta, tz
+from django.conf import settings
+from django.utils import timezone
 from loguru import logger
 from opentelemetry import trace
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from tenacity import *
 
 from littlehorse.durable import emit, receive, task, workflow
@@ -30,6 +30,25 @@ async def call_bank(attempt: int) -> str:
     if attempt < 12:
         raise ConnectionError("busy")
     return "paid"
+
+settings.configure(USE_TZ=True)
+
+class Base(DeclarativeBase): ...
+
+class Account(Base):
+    __tablename__ = "account"
+    id: Mapped[int] = mapped_column(primary_key=True)
+
+@task
+async def load():
+    return (
+        Account(id=7),
+        numpy.array([1, 2]),
+        pandas.DataFrame({"day": [pandas.Timestamp("2027-01-31")], "cents": [5]}),
+        pendulum.datetime(2027, 1, 31, tz="Europe/Berlin"),
+        stripe.PaymentIntent.construct_from({"id": "pi_1", "object": "payment_intent", "amount": 9}, "key"),
+        [cls({"Age": "4"}) for cls in (httpx.Headers, httpx2.Headers, requests.structures.CaseInsensitiveDict)],
+    )
 
 WAIT = wait_exponential_jitter(0.01, max=0.02) + wait_chain(wait_fixed(0), wait_random(0, 0.01))
 
@@ -58,8 +77,13 @@ async def pay() -> str:
     month = relativedelta.relativedelta(months=1)
     due = datetime(2027, 1, 31, tzinfo=tz.gettz("Europe/Berlin"))
     zone = pytz.timezone("Asia/Tokyo")
+    timezone.activate("Europe/Paris")
+    account, array, frame, day, intent, headers = await load()
     result = await attempt_all([])
-    return f"{result} {(due + month).astimezone(zone)} {structlog.contextvars.get_contextvars()['user']}"
+    parts = [result, (due + month).astimezone(zone), structlog.contextvars.get_contextvars()["user"]]
+    parts += [timezone.get_current_timezone(), account.id, array.sum(), frame.day[0].day, frame.cents.sum()]
+    parts += [day.add(months=1).day, intent.amount, *(each["AGE"] for each in headers)]
+    return " ".join(map(str, parts))
 """
 
 
@@ -82,12 +106,12 @@ def cross(folder: Path, begins_with: str, visits: str) -> str:
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="lh-libraries-") as folder:
         oldest = f"{folder}/site-packages"
-        pins = [f"{LIBRARIES[package].distribution}=={LIBRARIES[package].oldest}" for package in PACKAGES]
+        pins = [f"{library.distribution}=={library.oldest}" for library in LIBRARIES.values() if library.distribution]
         pins.append("opentelemetry-sdk")  # the installed one needs a later API
-        subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--target", oldest, *pins], check=True)
+        subprocess.run([sys.executable, "-m", "pip", "install", "-q", "--no-compile", "-t", oldest, *pins], check=True)
         results = cross(Path(folder, "up"), oldest, ""), cross(Path(folder, "down"), "", oldest)
     print(*results, sep="\n")
-    sys.exit(set(results) != {"paid 2027-02-28 08:00:00+09:00 ada"})
+    sys.exit(set(results) != {"paid 2027-02-28 08:00:00+09:00 ada Europe/Paris 7 3 31 5 28 9 4 4 4"})
 
 
 if __name__ == "__main__":
