@@ -321,7 +321,8 @@ class Dispatcher:
         if any(cancelled) and self.running:
             await asyncio.wait(self.running, timeout=settings.HAND_BACK_SECONDS / 2)
         for attempt in self.open_attempts():
-            reason = "it has no retries" if attempt.cancellation is None else "it did not stop"
+            uncancelled = "no server can take it back" if attempt.delivered.has_retry_left else "it has no retries"
+            reason = uncancelled if attempt.cancellation is None else "it did not stop"
             _log.about(attempt.task).warning("%s; the worker waits until it ends or times out", reason)
         while self.open_attempts():
             await asyncio.wait(self.running, timeout=settings.WATCH_INTERVAL_SECONDS)
@@ -358,7 +359,7 @@ class Dispatcher:
                 if has_retries(await self._reports.read_task_run(attempt)):
                     return False
         except (grpc.RpcError, TimeoutError) as error:
-            _log.about(attempt.task).info("its retries cannot be read: %s", error)
+            _log.about(attempt.task).debug("its retries cannot be read: %s", error)
         return self._watch.is_supported
 
     def open_attempts(self) -> list[RunningAttempt]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from littlehorse.cli.main import main
 from littlehorse.client import Client
 from tests.sdk.worker.outages import programs
 from tests.sdk.worker.outages.sites import Site, outlast
@@ -114,6 +115,20 @@ def test_a_process_is_recycled_without_cancelling_a_task(tmp_path: Path, option:
         release(path)
         assert run.result(timeout=SECONDS) == "done"
         eventually(lambda: has_ended(old), "the old process has ended", SECONDS)
+
+
+@pytest.mark.usefixtures("lh_server")
+def test_a_successor_deploys_nothing(tmp_path: Path) -> None:
+    """09/E-2840: otherwise it would revert a newer release."""
+    source = "from littlehorse.durable import workflow\n@workflow\nasync def price() -> int:\n    return {}\n"
+    (tmp_path / "old.py").write_text(f"from {programs.__name__} import process_id\n{source.format(100)}")
+    (tmp_path / "new_price.py").write_text(source.format(120))
+    with lh_work(tmp_path, "old.py", "--deploy", "--max-tasks=1") as work, Client() as client:
+        work.wait_for("Working on")
+        assert main(["deploy", str(tmp_path / "new_price.py")]) == 0
+        client.run_task(programs.process_id).result(timeout=SECONDS)
+        work.wait_for("Working on", times=2)
+        assert client.start("price").result(timeout=SECONDS) == 120
 
 
 @pytest.mark.slow

@@ -27,6 +27,9 @@ from littlehorse.cli.commands.tasks.signals import program_signals, stop_signals
 if TYPE_CHECKING:
     from littlehorse.config import LHConfig
 
+IS_SUCCESSOR = "LH_IS_SUCCESSOR"
+"""Variable in the environment of a process. It is empty unless an earlier process of this command has worked."""
+
 _CHECK_SECONDS = 0.1
 """Interval at which the processes are checked."""
 
@@ -64,7 +67,8 @@ class Supervisor:
     ) -> None:
         # At a terminal, a single process stays in the foreground, so that Ctrl-Z and prompts for passwords work.
         has_own_session = sys.platform != "win32" and (count is not None or not os.isatty(0))
-        self._start_child = partial(ChildProcess, command, environment, config, has_own_session)
+        self._start_child = partial(ChildProcess, command, config=config, has_own_session=has_own_session)
+        self._environment = environment
         self._config = config
         self._calls = ThreadPoolExecutor(thread_name_prefix="lh-claims")
         self._watched_source = watched_source
@@ -127,7 +131,7 @@ class Supervisor:
                 self._end_attempts(child)
                 self._on_ended(place, child)
         elif not self._is_stopping and self._signals.empty() and time.monotonic() >= place.start_time:
-            place.child = self._start_child()
+            place.child = self._start_child({**self._environment, IS_SUCCESSOR: "1" if self._has_worked else ""})
             place.start_time = time.monotonic()
 
     def _end_attempts(self, child: ChildProcess) -> None:

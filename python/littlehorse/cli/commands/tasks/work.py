@@ -32,7 +32,7 @@ from littlehorse.cli.commands.tasks import signals
 from littlehorse.cli.commands.tasks.own_status import SUPERVISOR_PIPE, OwnStatus
 from littlehorse.cli.commands.tasks.probes import serving_probes
 from littlehorse.cli.commands.tasks.reload import DEV_ADDRESSES, POLL_SECONDS, WAITING, Reloader
-from littlehorse.cli.commands.tasks.supervisor import Supervisor
+from littlehorse.cli.commands.tasks.supervisor import IS_SUCCESSOR, Supervisor
 from littlehorse.cli.display.output import CommandResult, print_result
 from littlehorse.cli.errors import CliError, explain
 from littlehorse.cli.parser import whole_number
@@ -138,6 +138,8 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C may come from both the terminal and the supervisor
     elif _needs_supervisor(arguments):
         sys.exit(_supervise(connection, arguments))  # the processes have printed their results
+    if os.environ.pop(IS_SUCCESSOR, "") and not arguments.reload:
+        arguments.deploy = False  # that would revert whatever has been deployed since the command began
     status = OwnStatus(descriptor)
     reloader = Reloader(arguments.source) if arguments.reload else None
     with (
