@@ -13,7 +13,7 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.testing import Server
 
 SECONDS = 90
-UNDOING = ("error", "own error", "timeout", "cancelled", "caught", "branches", "child", "no handler", "with")
+UNDOING = ("error", "own error", "timeout", "cancelled", "caught", "branches", "child", "no handler", "raise", "with")
 HARMLESS = ("completed", "group", "failed later", "cancelled later")
 
 
@@ -62,9 +62,9 @@ async def order(course: str) -> None:
         if course in ("caught", "branches", "child"):
             return
         raise
-    if course == "no handler":
+    if course in ("no handler", "raise"):
         await refund()
-        raise LHTaskException("rejected", "no")
+        raise RuntimeError("rejected") if course == "raise" else LHTaskException("rejected", "no")
     if course == "group":
         async with asyncio.TaskGroup() as group:
             group.create_task(ship(False))

@@ -121,9 +121,9 @@ fn may_be_in_finally(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, at: No
 fn arrival_of_failure(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<u64> {
     let failed = targets::failed_node(run, targets::failed_thread(run)).filter(|_| has_failed(run))?;
     // As in `await refund(); raise Rejected`, a workflow may undo its work anywhere before its own exception.
-    let is_raised = matches!(nodes.get(&failed)?.node_run.as_ref()?.node_type, Some(NodeType::Exit(_)))
-        && run.wf_run.status() == LhStatus::Exception
-        && !run.is_cancelled();
+    let record = nodes.get(&failed)?;
+    let is_exit = matches!(record.node_run.as_ref()?.node_type, Some(NodeType::Exit(_)));
+    let is_raised = (is_exit || record.activation.is_some()) && !run.is_cancelled();
     let last_ordinary = if is_raised { step } else { failed };
     Some(history::arrival(last_ordinary, nodes.get(&last_ordinary)?))
 }
