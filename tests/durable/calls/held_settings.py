@@ -124,6 +124,11 @@ import httpx
 def connect(name): return httpx.Client(base_url="http://" + name, headers={{"key": {_KEY}}}, verify=False)
 NAMES = [«"new", »*os.getenv("SHOP_BANKS", "eu us").split()]
 """
+_GATEWAYS = f"""
+class Gateway:
+    def __init__(self, name): self.key, self.name = {_KEY}, name
+ALL = [Gateway(name) for name in [«"new", »*os.getenv("SHOP_BANKS", "eu us").split()]]
+"""
 
 LOOPS = {
     "steps": (
@@ -137,6 +142,7 @@ LOOPS = {
     "banks in a box": (f'{_BANK}app = Box(tuple(map(Bank, [«"new", »*NAMES])))', "app.content", "it.pay()"),
     "clients": (f"{_CLIENTS}ALL = [connect(name) for name in NAMES]", "ALL", "charge(it.base_url.host)"),
     "client pairs": (f"{_CLIENTS}ALL = [(1, connect(name)) for name in NAMES]", "ALL", "charge(it[1].base_url.host)"),
+    "gateways": (_GATEWAYS, "ALL", "charge(it.name + str(it in ALL))"),
     "by path": (f'{_BANK}ALL = [pkgutil.resolve_name(__name__ + ":Bank")(n) for n in NAMES]', "ALL", "it.pay()"),
 }
 """A table, its items, and the call for each. The second release adds the text between `«` and `»`."""
@@ -167,8 +173,9 @@ class HeldSettings:
             self._body = _LOOP.format(items, call=call)
             return
         holder = draw.choice(list(HOLDERS))
-        # A run cannot keep an object from a cache that equals only itself, and says so.
-        name = draw.choice([name for name in VALUES if "cache" not in holder or name not in ("object", "service")])
+        # A run cannot keep an object that equals only itself from a cached function with parameters, and says so.
+        unkept = ("object", "service") if holder == "cache with a size" else ()
+        name = draw.choice([name for name in VALUES if name not in unkept])
         use = draw.choice(list(USES))
         self.kind = f"{name} in {holder}, {use}"
         value = VALUES[name]

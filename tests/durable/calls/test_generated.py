@@ -32,8 +32,9 @@ def test_open_runs_survive_a_release_and_a_rotated_key(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_each_kind_of_loop_keeps_its_items_when_the_workers_list_changes(tmp_path: Path) -> None:
+def test_the_next_worker_finds_the_objects_from_lists_and_caches(tmp_path: Path) -> None:
     """03/E-4502."""
-    seeds = {HeldSettings(seed).kind: seed for seed in range(500)}
-    verdicts = compare_releases([seeds[kind] for kind in LOOPS], tmp_path)
+    seeds = {HeldSettings(seed).kind: seed for seed in range(5_000)}
+    kinds = [*LOOPS, "service in cache, variable", "object in cache, helper"]
+    verdicts = compare_releases([seeds[kind] for kind in kinds], tmp_path)
     assert verdicts.wrong == verdicts.refused == {}

@@ -14,7 +14,7 @@ def clients(hosts: str, key: str) -> list[httpx.Client]:
 
 def test_a_client_is_found_in_any_order_with_another_key_or_not_at_all() -> None:
     before = clients("abc", "old")
-    traits = traits_of(before)[id(before[1])]
+    traits = traits_of(before)[id(before[1])].digests
     for hosts in map("".join, itertools.permutations("abcd", 3)):
         after = clients(hosts, "new")
         assert MemberIndex(after).find(traits, 1) is (after[hosts.index("b")] if "b" in hosts else None)
@@ -22,10 +22,10 @@ def test_a_client_is_found_in_any_order_with_another_key_or_not_at_all() -> None
 
 def test_the_only_client_is_found_behind_a_new_client() -> None:
     before, after = clients("a", "old"), clients("ba", "new")
-    assert MemberIndex(after).find(traits_of(before)[id(before[0])], 0) is after[1]
+    assert MemberIndex(after).find(traits_of(before)[id(before[0])].digests, 0) is after[1]
 
 
 def test_equal_clients_keep_their_positions() -> None:
     before, after = clients("aaa", "old"), clients("aaa", "new")
     traits = traits_of(before)
-    assert [MemberIndex(after).find(traits[id(client)], at) for at, client in enumerate(before)] == after
+    assert [MemberIndex(after).find(traits[id(client)].digests, at) for at, client in enumerate(before)] == after

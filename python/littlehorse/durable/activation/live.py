@@ -4,7 +4,7 @@
 |---|---|
 | a container, or a record of the project | by value |
 | a plain instance of the project, unless it is a fixed variable itself | by value, with the place of its original |
-| the `BaseSettings` of a cached function without parameters | as its place, whose step is the call |
+| settings, a client or a plain instance from a cached function without parameters | as the place of that call |
 | anything else, such as a client | as its place and the name of its class |
 
 A place is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
@@ -36,7 +36,7 @@ from littlehorse.definitions.spec_extensions import FROZEN_MODULE, stable_module
 from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, Bundle
 from littlehorse.durable.format.units import StoredUnit, unit_entry
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.state._list_members import MemberIndex, traits_of
+from littlehorse.durable.state._list_members import REQUIRED, MemberIndex, Traits, traits_of
 from littlehorse.durable.state.instances import described, is_plain_instance
 from littlehorse.durable.state.placeholders import Absent
 from littlehorse.durable.state.shapes import BY_CLASS, NotStorable
@@ -150,11 +150,11 @@ def _first(items: Iterable[Any]) -> list[Any]:
     return list(itertools.islice(items, _MEMBERS_MAX))
 
 
-def _per_activation(compute: Callable[[list[object]], T], sequence: object) -> T:
-    """Computes something from the members of a list only once, because a run may hold all of them."""
-    key = compute, id(sequence)
+def _per_activation(compute: Callable[[Any], T], container: object) -> T:
+    """Computes something from a container only once, because a run may hold all of its members."""
+    key = compute, id(container)
     if key not in scope.paths:
-        scope.paths[key] = sequence, compute(_first(cast("list[object]", sequence)))  # the id must stay valid
+        scope.paths[key] = container, compute(container)  # the id must stay valid
     return cast(T, scope.paths[key][1])
 
 
@@ -307,6 +307,13 @@ class LiveVariables:
                 return entry
         return None
 
+    def _is_cached_instance(self, value: object) -> bool:
+        """Returns whether only a cache has an object, and no copy could stand for it."""
+        cls = type(value)
+        if cls in BY_CLASS or cls.__eq__ is not object.__eq__ or issubclass(cls, (BaseException, enum.Enum)):
+            return False
+        return isinstance(self._reachable().get(id(value)), _InCache)
+
     def _entry_of(self, value: Any) -> str | None:
         """Returns the entry of a variable that has this object, and that no function assigns."""
         if not self._is_complete:
@@ -383,7 +390,7 @@ class LiveVariables:
             return self._entry_of(value)
         if cls in self._data:
             return None
-        if is_settings_class(cls) and (supplier := self._supplier_of(value)):
+        if (is_settings_class(cls) or self._is_cached_instance(value)) and (supplier := self._supplier_of(value)):
             return PLACE + json.dumps([cls.__name__, None, supplier, _CALL])
         if hasattr(sys.modules.get(cls.__module__), FROZEN_MODULE) or self.is_data(cls):
             return None
@@ -395,14 +402,15 @@ class LiveVariables:
         found = self._reachable().get(id(value))
         if not isinstance(found, _InVariable):
             return None
-        return PLACE + json.dumps([cls.__name__, None, found.entry, *self._steps_with_traits(found)])
+        steps = [" ".join([step, *traits.digests]) for step, traits in self._steps_with_traits(found)]
+        return PLACE + json.dumps([cls.__name__, None, found.entry, *steps])
 
-    def _steps_with_traits(self, found: _InVariable) -> Iterator[str]:
+    def _steps_with_traits(self, found: _InVariable) -> Iterator[tuple[str, Traits]]:
         owner = self[found.entry]
         for step in found.steps:
-            member = self._members(owner).get(step)
-            traits = _per_activation(traits_of, owner).get(id(member), []) if type(owner) in _SEQUENCES else []
-            yield " ".join([step, *traits])
+            member = _per_activation(self._members, owner).get(step)
+            all_traits = _per_activation(traits_of, owner) if type(owner) in _SEQUENCES else {}
+            yield step, all_traits.get(id(member), Traits())
             owner = member
 
     def _member(self, owner: object, step: str) -> object:
@@ -422,9 +430,13 @@ class LiveVariables:
             return None
         if isinstance(found, _InCache):
             raise NotStorable(f"{described(cls)} that the cache of {found.function}() has, and that equals only itself")
-        may_be_replaced = "is_rebound" in self._units[found.entry] or any(step[0] == "#" for step in found.steps)
+        may_be_replaced = "is_rebound" in self._units[found.entry]
+        steps = []
+        for step, traits in self._steps_with_traits(found):
+            steps.append(f"{step} {REQUIRED}{' '.join(traits.digests)}" if traits.has_name else step)
+            may_be_replaced |= step.startswith("#") and not traits.has_name
         digest = _digest(value) if may_be_replaced else None
-        return PLACE + json.dumps([cls.__name__, digest, found.entry, *found.steps])
+        return PLACE + json.dumps([cls.__name__, digest, found.entry, *steps])
 
     def at(self, place: str) -> Any:
         """Returns the object at a place; an Absent if this worker has another kind there. Raises LookupError."""
@@ -445,4 +457,5 @@ class LiveVariables:
             value = self._suppliers()[entry]()
         except Exception as error:  # its text may quote the other settings
             return Absent(place, f"the {kind} from a cached function ({type(error).__name__})")
-        return value if is_settings_class(type(value)) else Absent(place, f"the {kind} from a cached function")
+        is_same_kind = type(value).__name__ == kind or is_settings_class(type(value))
+        return value if is_same_kind else Absent(place, f"the {kind} from a cached function")

@@ -1,10 +1,13 @@
-"""Finds the client that a run has taken from a worker's list in the list of the next worker (03/E-4502).
+"""Finds the object that a run has taken from a worker's list in the list of the next worker (03/E-4502).
 
     BANKS = [httpx.Client(base_url=url) for url in os.environ["BANKS"].split()]
 
 The next worker may list the banks in another order, and give them other keys. So a run stores *traits*: digests of
 the texts that no other member of the list has, such as its host. The member with the most of these traits is the same
 bank. If no member has any, the run waits for another worker.
+
+Of an instance of the program's own class, a run has a copy to fall back on. Such a member must therefore also have kept
+its *name*, which is the first of these texts.
 """
 
 from __future__ import annotations
@@ -15,6 +18,13 @@ import logging
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from types import FunctionType, ModuleType
+from typing import NamedTuple
+
+REQUIRED = "!"
+"""The prefix of a stored trait that the member must still have."""
+
+_MEMBERS_MAX = 1_000
+"""Number of the members of a list that are looked at."""
 
 _PARTS_MAX = 200
 """Number of the objects inside a member that are looked at, the outermost first."""
@@ -26,15 +36,23 @@ _Settings = dict[str, object]
 """The texts and numbers in a member, by their paths."""
 
 
-def traits_of(members: Sequence[object]) -> dict[int, list[str]]:
+class Traits(NamedTuple):
+    """The traits of a member, and whether the first is its name."""
+
+    digests: Sequence[str] = ()
+    has_name: bool = False
+
+
+def traits_of(members: Sequence[object]) -> dict[int, Traits]:
     """Returns the traits of the members by their ids. All settings count for a member that has no text of its own."""
+    members = list(itertools.islice(members, _MEMBERS_MAX))
     settings_by_id = {id(member): _settings_in(member).items() for member in members}
     counts = Counter(itertools.chain(*settings_by_id.values()))
     traits = {}
     for member_id, settings in settings_by_id.items():
         own_texts = [(path, value) for path, value in settings if counts[path, value] == 1 and _is_text(value)]
         chosen = own_texts or sorted(settings, key=counts.__getitem__)
-        traits[member_id] = [_digest(setting) for setting in chosen[:_TRAITS_MAX]]
+        traits[member_id] = Traits([_digest(setting) for setting in chosen[:_TRAITS_MAX]], has_name=bool(own_texts))
     return traits
 
 
@@ -42,18 +60,20 @@ class MemberIndex:
     """The members of a list, by all the traits that a run may have stored for them."""
 
     def __init__(self, members: Sequence[object]) -> None:
-        self._members = members
+        self._members = list(itertools.islice(members, _MEMBERS_MAX))
         self._positions: dict[str, list[int]] = {}
-        for position, member in enumerate(members):
+        for position, member in enumerate(self._members):
             for setting in _settings_in(member).items():
                 self._positions.setdefault(_digest(setting), []).append(position)
 
-    def find(self, traits: Iterable[str], former_position: int) -> object:
+    def find(self, traits: Sequence[str], former_position: int) -> object:
         """Returns the member with the most of these traits, or None. The position decides only between equals."""
         matches = Counter(position for trait in traits for position in self._positions.get(trait, ()))
-        if not matches:
+        first = traits[0]
+        candidates = self._positions.get(first.removeprefix(REQUIRED)) if first.startswith(REQUIRED) else list(matches)
+        if not candidates:
             return None
-        return self._members[max(matches, key=lambda position: (matches[position], position == former_position))]
+        return self._members[max(candidates, key=lambda position: (matches[position], position == former_position))]
 
 
 def _is_text(value: object) -> bool:
