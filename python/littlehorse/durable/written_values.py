@@ -155,14 +155,14 @@ def class_settings(cls: type) -> frozenset[str]:
     """Returns the fields of a record whose defaults do not follow from the source, or such members of an enum."""
     members = next((getattr(cls, mark) for mark in _MEMBER_TABLES if hasattr(cls, mark)), ())
     bases = [base for base in reversed(cls.__mro__) if members and not is_installed(base)]
-    values = {name: value for base in bases for name, value in _values_in(base)}
+    values = {name: value for base in bases for name, value in values_in(base)}
     return frozenset(name for name in members if name in values and not values[name].follows_from_source())
 
 
 _MEMBER_TABLES = ("__members__", "__pydantic_fields__", "__dataclass_fields__")
 
 
-def _values_in(cls: type) -> Iterator[tuple[str, _Expression]]:
+def values_in(cls: type) -> Iterator[tuple[str, _Expression]]:
     """Yields what the statement of a class assigns to each name."""
     variables = getattr(sys.modules.get(cls.__module__), "__dict__", {})
     statements = _definitions_in(_source(str(variables.get("__file__")), variables)).get(cls.__name__, [])

@@ -160,3 +160,35 @@ def test_a_worker_declines_a_version_without_its_decorator(company: Company) -> 
     with company.client() as client, company.working(STAGE="production"):
         run = client.start("pay")
         eventually(lambda: "shop.app.check another value" in run.explain() or None, "the worker's refusal", 120)
+
+
+OVERRIDES = """
+import os
+from littlehorse.durable import workflow
+from shop import kit
+
+FEE = 1
+TABLE = {"mode": "sandbox"}
+kit.override(TABLE, "mode", "MODE")
+class Config:
+    mode = "sandbox"
+kit.override_attribute(Config, "mode", "MODE")
+URL = "sandbox"
+try:
+    from shop.production import *
+except ImportError:
+    pass
+
+@workflow
+async def pay() -> str:
+    return " ".join([TABLE["mode"], Config.mode, URL, hex(FEE)])
+"""
+
+
+def test_a_worker_of_another_release_keeps_its_overrides(company: Company) -> None:
+    """03/E-3312: the edited constant is still that of the version."""
+    company.write({**SHARED_MODULES, "app": OVERRIDES})
+    company.deploy()
+    company.write({**SHARED_MODULES, "app": OVERRIDES.replace("FEE = 1", "FEE = 2"), "production": 'URL = "live"'})
+    with company.client() as client, company.working(MODE="live"):
+        assert client.start("pay").result(timeout=120) == "live live live 0x1"

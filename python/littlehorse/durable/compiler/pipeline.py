@@ -32,7 +32,7 @@ from littlehorse.durable.compiler.bundling import shared_caches, shared_classes,
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
 from littlehorse.durable.compiler.freezing.settings._stored import Setting, stored_settings, varying_data
 from littlehorse.durable.compiler.freezing.settings.choices import Choice, frozen_choices, settings_in_definitions
-from littlehorse.durable.compiler.freezing.settings.provenance import has_replaced_globals, provenance_of
+from littlehorse.durable.compiler.freezing.settings.provenance import provenance_of, replaced_globals
 from littlehorse.durable.compiler.freezing.settings.services import find_services
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.frozen_workflow import (
@@ -211,7 +211,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         event_names=events,
         reading_lines=freezer.reading_lines,
         global_names=freezer.global_names,
-        has_replaced_globals=has_replaced_globals(freezer),
+        replaced_globals=replaced_globals(freezer),
     )
     defaults = settings_in_definitions(definition, freezer, inlines_helpers=expansion is not None)
     return CompiledWorkflow(

@@ -47,8 +47,8 @@ class OwnCode:
     provenance: Provenance | None = None
     global_names: Mapping[tuple[str, str], tuple[Mapping[str, object], str]] = field(default_factory=dict)
     """The namespace and the name of each global that it reads, by the `module` and the `name` of a FrozenGlobal."""
-    has_replaced_globals: bool = False
-    """Whether this process has changed a global that its deployer may have taken for a constant."""
+    replaced_globals: frozenset[tuple[str, str]] = frozenset()
+    """The globals that this process has changed, and that its deployer may have taken for constants."""
     stored_data: tuple[Entry, ...] = ()
     """The computed constants that may differ between machines."""
     event_names: frozenset[str] = frozenset()

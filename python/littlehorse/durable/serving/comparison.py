@@ -1,7 +1,8 @@
-"""Compares a stored version with the program of this worker, if both have the same source (03/E-3312, E-3313).
+"""Compares a stored version with the program of this worker (03/E-3312, E-3313).
 
 The same source can differ between two machines only in its settings, however these were applied. So the worker's
 program decides: new runs get its data, and it declines a version for which the environment has chosen other code.
+With other source, the same holds for the globals that this process has overridden.
 """
 
 from __future__ import annotations
@@ -112,11 +113,14 @@ async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: 
 
 def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) -> Iterator[tuple[FrozenGlobal, object]]:
     """Yields each global of a version that this worker has otherwise, with the worker's object."""
-    if provenance is None or own.provenance is None or not _is_same_source(provenance, own.provenance):
+    if provenance is None or own.provenance is None:
         return
+    comparable = provenance["globals"]
+    if not _is_same_source(provenance, own.provenance):  # any other difference may be an edit
+        comparable = [frozen for frozen in comparable if (frozen["module"], frozen["name"]) in own.replaced_globals]
     # No signature covers the provenance, so it must not decide which object a name in the code gets.
     bound = {(space["module"], *pair) for space in stored.code["namespaces"] for pair in space["names"].items()}
-    for frozen in provenance["globals"]:
+    for frozen in comparable:
         namespace, name = own.global_names.get((frozen["module"], frozen["name"]), ({}, ""))
         if name not in namespace or (frozen["module"], frozen["name"], frozen["entry"]) not in bound:
             continue

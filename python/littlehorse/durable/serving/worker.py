@@ -46,7 +46,7 @@ class Activations:
     def __init__(self, own: OwnCode, validated: Sequence[Parameter] = (), package: str = "") -> None:
         self.versions = Versions(own)
         self._own = own
-        if own.has_replaced_globals:
+        if own.replaced_globals:
             VERSION_CHECKS[self.versions.workflow] = functools.partial(require_same_shortcuts, own)
         self._validated = validated
         self._logger_for = functools.cache(functools.partial(WorkflowLogger, package))

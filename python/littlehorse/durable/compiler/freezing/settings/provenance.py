@@ -21,7 +21,10 @@ from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import COMPILER, FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
+from littlehorse.durable.written_values import values_in
 from littlehorse.values.classes import declared_fields, is_installed, is_library_module
+
+_PLAIN_DATA = (bool, int, float, str, bytes, tuple, list, dict)
 
 
 def provenance_of(table: UnitTable, main: Unit, in_wf_spec: Set[str]) -> Provenance:
@@ -46,9 +49,22 @@ def provenance_of(table: UnitTable, main: Unit, in_wf_spec: Set[str]) -> Provena
     return Provenance(sources=sources, globals=found, compiler=COMPILER, services=table.service_code)
 
 
-def has_replaced_globals(table: UnitTable) -> bool:
-    """Returns whether this process has changed a global that looks like a constant."""
-    return any(map(Origins(table.project, VERIFIED).is_replaced, table.global_names.values()))
+def replaced_globals(table: UnitTable) -> frozenset[tuple[str, str]]:
+    """Returns the modules and names of the globals that look like constants, but that this process has changed."""
+    origins = Origins(table.project, VERIFIED)
+    return frozenset(
+        name
+        for name, variable in table.global_names.items()
+        if origins.is_replaced(variable) or _has_replaced_attribute(variable.value)
+    )
+
+
+def _has_replaced_attribute(value: object) -> bool:
+    """Returns whether a value is a class of the program with other plain data than its statement has."""
+    if type(value) is not type or is_installed(value):
+        return False
+    data = {name: member for name, member in vars(value).items() if type(member) in _PLAIN_DATA}
+    return bool(data) and any(name in data and contradicts(given.tree, data[name]) for name, given in values_in(value))
 
 
 def _parts(unit: Unit, value: object) -> Iterator[tuple[str, object]]:
