@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from littlehorse.connection.admin.task_queue_pb2 import FailingTask
 from littlehorse.server.notifications.channel import (
     ABSENCE_MS,
     InvalidChannel,
@@ -13,7 +14,7 @@ from littlehorse.server.notifications.channel import (
     check,
     sender_of,
 )
-from littlehorse.server.notifications.problems import Problem, Topic
+from littlehorse.server.notifications.problems import Problem, Topic, _failing_task
 
 HOUR_MS = 3_600_000
 SMTP = "smtps://ann%40example.com:top%20secret@mail.example.com"
@@ -107,3 +108,15 @@ def test_secrets_are_not_public() -> None:
     assert sender_of(mail) == "ann@example.com"
     assert mail.public_fields()["smtp"] == "smtps://mail.example.com"
     assert not [word for word in ("secret", "s1gn", "key") if word in str([mail.public_fields(), hook.public_fields()])]
+
+
+def test_each_outage_of_a_task_is_reported_once() -> None:
+    channel = NotificationChannel("on-call", "https://example.com/")
+    reported = []
+    for minute in (*range(60), *range(90, 120)):
+        present = [_failing_task(FailingTask(task="charge", runs=["a"]), minute * 60_000)]
+        if channel.new_problems(present):
+            channel.on_sent(present, minute * 60_000)
+            reported.append(minute)
+        channel.refresh(present)
+    assert reported == [0, 90]

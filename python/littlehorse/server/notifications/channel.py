@@ -97,7 +97,7 @@ class NotificationChannel(Receiver):
             problem
             for problem in problems
             if problem.topic in self.selected_topics
-            and problem.last_ms - self.reported.get(reported_key(problem), -(1 << 62)) > ABSENCE_MS[problem.topic]
+            and problem.last_ms - self.reported.get(reported_key(problem), -(1 << 62)) > _absence_ms(problem)
         ]
 
     def refresh(self, problems: Sequence[Problem]) -> bool:
@@ -107,7 +107,7 @@ class NotificationChannel(Receiver):
         """
         has_changed = False
         for problem in problems:
-            reported_ms, absence_ms = self.reported.get(reported_key(problem)), ABSENCE_MS[problem.topic]
+            reported_ms, absence_ms = self.reported.get(reported_key(problem)), _absence_ms(problem)
             if reported_ms is not None and absence_ms / 2 < problem.last_ms - reported_ms <= absence_ms:
                 self.reported[reported_key(problem)] = problem.last_ms
                 has_changed = True
@@ -129,6 +129,10 @@ class NotificationChannel(Receiver):
         """Forgets these problems, so that they cause new alerts if they return."""
         for alert in alerts:
             self.reported.pop("\n".join(alert), None)
+
+
+def _absence_ms(problem: Problem) -> int:
+    return problem.absence_ms or ABSENCE_MS[problem.topic]
 
 
 def reported_key(problem: Problem) -> str:

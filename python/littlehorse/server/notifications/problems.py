@@ -45,6 +45,8 @@ from littlehorse.server.services import Services
 from littlehorse.text.run_ids import run_name
 
 DAY_MS = 24 * 60 * 60 * 1000
+# A task that fails again after so long has a new outage. A shorter time would report each relapse.
+OUTAGE_ABSENCE_MS = 10 * 60 * 1000
 # Failures within this time, as on the start page of the dashboard.
 FAILURE_DAYS = 7
 # A task waits longer than this before its queue is a problem. Workers may restart meanwhile.
@@ -92,6 +94,8 @@ class Problem:
     first_ms: int
     last_ms: int
     after: str = ""
+    absence_ms: int | None = None
+    """The time after which it is a new problem if it returns, instead of the time of its topic."""
 
 
 def find_problems(services: Services, tenant: str, topic: Topic) -> Iterator[Problem]:
@@ -144,6 +148,7 @@ def _failing_task(failing: FailingTask, now_ms: int) -> Problem:
         _page("tasks", {"name": failing.task}),
         failing.first_ms,
         now_ms,
+        absence_ms=OUTAGE_ABSENCE_MS,
     )
 
 
