@@ -56,6 +56,8 @@ def test_a_person_holds_one_related_form_at_a_time(client: Client, lh_server_of_
         for fill_in in (second.save, second.complete):
             with pytest.raises(NotAllowed):
                 fill_in(user, {"amount": 1})
+    with pytest.raises(Conflict, match="claimed by ann"):
+        first.complete("bob", Vote(1))
     first.assign(group="a")
     assert offered(lh_server_of_session, run.id, "ann") == ["a", "b", "c"]
     second.complete("ann", Vote(1))

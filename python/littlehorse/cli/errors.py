@@ -70,4 +70,6 @@ def explain(error: grpc.RpcError, address: str) -> str:
     if reason.code == "MISSING_PERMISSION":
         right = right_name(reason.parameters["resource"], reason.parameters["action"])
         advice = f": an admin can give you {right} with `lh principals put`"
+        if right.startswith("user-task:"):
+            advice += ". That right covers the forms of all groups; staff use the inbox instead"
     return f"{details or 'The server gave no reason'} ({code.name}){advice}"

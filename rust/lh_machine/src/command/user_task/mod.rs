@@ -198,8 +198,12 @@ fn check_signer(run: &Run, node_ref: NodeRunRef, request: &Request, actor: &str)
                 && answer.results.iter().all(|(name, value)| task.results.get(name) == Some(value));
             if is_repeated { Ok(()) } else { Err(unavailable(task)) }
         }
-        Request::Complete(pb::CompleteUserTaskRunRequest { user_id, .. })
-        | Request::Save(pb::SaveUserTaskRunProgressRequest { user_id, .. })
+        Request::Complete(answer) => {
+            signers::require_eligible(run, node_ref, &answer.user_id, actor)?;
+            let is_free = task.user_id.as_ref().is_none_or(|holder| *holder == answer.user_id);
+            if is_free { Ok(()) } else { Err(unavailable(task)) }
+        }
+        Request::Save(pb::SaveUserTaskRunProgressRequest { user_id, .. })
         | Request::Assign(pb::AssignUserTaskRunRequest { user_id: Some(user_id), .. }) => {
             signers::require_eligible(run, node_ref, user_id, actor)
         }
