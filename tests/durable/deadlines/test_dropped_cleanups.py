@@ -13,7 +13,19 @@ from littlehorse.exceptions import LHTaskException
 from littlehorse.testing import Server
 
 SECONDS = 90
-UNDOING = ("error", "own error", "timeout", "cancelled", "caught", "branches", "child", "no handler", "raise", "with")
+UNDOING = (
+    "error",
+    "own error",
+    "timeout",
+    "cancelled",
+    "caught",
+    "branches",
+    "child",
+    "no handler",
+    "raise",
+    "flag",
+    "with",
+)
 HARMLESS = ("completed", "group", "failed later", "cancelled later")
 
 
@@ -65,6 +77,9 @@ async def order(course: str) -> None:
     if course in ("no handler", "raise"):
         await refund()
         raise RuntimeError("rejected") if course == "raise" else LHTaskException("rejected", "no")
+    if course == "flag" and any(await asyncio.gather(ship(True), return_exceptions=True)):
+        await refund()
+        return
     if course == "group":
         async with asyncio.TaskGroup() as group:
             group.create_task(ship(False))

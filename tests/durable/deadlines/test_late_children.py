@@ -143,3 +143,38 @@ def test_a_timeout_keeps_the_result_of_work_that_finishes_anyway(lh_server: Serv
         for run in runs:
             run.send_event("expire")
         assert [run.result(timeout=SECONDS) for run in runs] == ["paid", "paid"]
+
+
+@task
+async def refused_refund() -> None:
+    raise ConnectionError("the bank is down")
+
+
+@workflow
+async def booking() -> None:
+    try:
+        await asyncio.sleep(10 * HOUR)
+    finally:
+        await refused_refund()
+
+
+@workflow
+async def trip(seconds: float) -> str:
+    try:
+        async with asyncio.timeout(seconds):
+            await booking()
+    except OSError as error:
+        return type(error).__name__
+    return "booked"
+
+
+def test_the_parent_gets_the_error_of_a_cleanup(lh_server: Server) -> None:
+    """03/E-4463"""
+    assert asyncio.run(trip(0.01)) == "ConnectionError"
+    with World() as world:
+        world.allow(refused_refund)
+        assert world.run(trip, HOUR).result() == "ConnectionError"
+    with lh_server.workers(trip), Client() as client:
+        run = client.start(trip, HOUR)
+        lh_server.skip(hours=2, patience=SECONDS)
+        assert run.result(timeout=SECONDS) == "ConnectionError"

@@ -154,6 +154,8 @@ class Engine:
         is_uncaught = (run.parent is None or run.is_cancelled) and not run.is_abandoned
         if failure is not None and failure.is_technical and is_uncaught:
             self.errors.append((run, failure))
+            may_continue = run.is_listed_by_parent and not run.has_begun_cleanup
+            run.cleanup_error = failure if run.is_cancelled and not may_continue else None
         run.ending = CANCELLATION if run.is_cancelled else failure
         if run.ending is None:
             run.status = "COMPLETED"
@@ -174,6 +176,8 @@ class Engine:
         if child.status == "COMPLETED" and child.last_step is not None:
             result = Node.FromString(child.last_step.arguments).exit.return_content
             parent.finish(call, _FINISHED, value_of(result), is_masked=is_masked(result))
+        elif child.cleanup_error is not None:
+            parent.fail(call, child.cleanup_error.for_parent())
         elif child.ending is CANCELLATION and call.is_stopping:
             parent.finish(call, OperationOutcome.CANCELLED)
         elif child.ending is not None:

@@ -58,6 +58,9 @@ class ServedRun(MemoryRun):
         self.ending: Failure | None = None
         """The failure with which it has ended."""
         self.is_cancelled = False
+        self.has_begun_cleanup = False
+        self.cleanup_error: Failure | None = None
+        """What its parent gets instead of its cancellation (03/E-4463)."""
         self.is_abandoned = False
         """Whether it was cancelled after its failure, and cleans up (03/E-2420)."""
         self.needs_cleanup = False
@@ -243,6 +246,7 @@ class ServedRun(MemoryRun):
     def on_begun(self, call: OpenCall) -> None:
         """Gives the savepoint up, because the workflow would make the call again."""
         self.savepoint = None
+        self.has_begun_cleanup = self.is_cancelled
         self.calls[call.step.operation] = call
         self._engine.begin(self, call)
 

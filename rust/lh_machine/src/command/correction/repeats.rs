@@ -85,7 +85,8 @@ pub(super) fn of_cleanup(
     let interventions = run.history.interventions.iter().filter(|_| run.is_cancelled());
     let cancelled_ms =
         interventions.filter(|it| matches!(it.action, Some(Action::Cancellation(_)))).map(|it| it.time_ms).max();
-    let failed_at = arrival_of_failure(run, nodes, step);
+    let setback_at = run.spec.is_resumable.then(|| arrival_of_setback(nodes, step)).flatten();
+    let failed_at = arrival_of_failure(run, nodes, step).into_iter().chain(setback_at).min();
     // Shortcuts, graphs and earlier workers mark no steps, so whatever follows a failure or a cancellation counts too.
     let is_reaction = |at: NodeRunRef, record: &NodeRecord| {
         let began_ms = record.node_run.as_ref().and_then(|node_run| node_run.arrival_time.as_ref()).map(milliseconds);
@@ -126,6 +127,27 @@ fn arrival_of_failure(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, step:
     let is_raised = (is_exit || record.activation.is_some()) && !run.is_cancelled();
     let last_ordinary = if is_raised { step } else { failed };
     Some(history::arrival(last_ordinary, nodes.get(&last_ordinary)?))
+}
+
+/// Returns the place of the first call from `step` on that has failed or was given up, and has not succeeded since.
+/// A workflow may note that in a variable, undo its work anywhere later, and complete.
+fn arrival_of_setback(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<u64> {
+    let start = history::arrival(step, nodes.get(&step)?);
+    let mut latest_success: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut setbacks = Vec::new();
+    for (at, record) in nodes.iter().filter(|(_, record)| record.activation.is_none()) {
+        let Some(node_run) = record.node_run.as_ref() else { continue };
+        let arrival = history::arrival(*at, record);
+        let is_call = record.task_run.is_some() || record.user_task_run.is_some() || awaited_child(record).is_some();
+        if completion_ms(record).is_some() {
+            let latest = latest_success.entry(&node_run.node_name).or_default();
+            *latest = arrival.max(*latest);
+        } else if is_call && arrival >= start && (record.is_abandoned || !node_run.failures.is_empty()) {
+            setbacks.push((arrival, node_run.node_name.as_str()));
+        }
+    }
+    setbacks.retain(|(arrival, name)| latest_success.get(name).is_none_or(|latest| latest < arrival));
+    setbacks.into_iter().map(|(arrival, _)| arrival).min()
 }
 
 /// Stands for [`of_cleanup`] in old logs, which check only a rerun from the step that has `failed` its run.

@@ -196,11 +196,20 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
     activation::abandoned_children::cancel_remaining(run, context);
     let Some(mut failure) = run.history.cancellation.take() else { return };
     let abandoned = run.history.activations.as_ref().and_then(|activations| activations.abandoned_failure.as_ref());
+    let mut error = None;
     if let Some(ending) = ending.filter(|ending| ending.failure_name != CANCELLED && Some(&ending.message) != abandoned)
     {
         failure.message += &format!(" (its cleanup failed with {}: {})", ending.failure_name, ending.message);
+        if failure::status_of(&ending.failure_name) == LhStatus::Error {
+            error = run.threads.get(&0).and_then(|state| state.cause.clone());
+        }
     }
     cancel(run, *failure, context);
+    // As in asyncio, the caller gets the error, unless its rescue would undo the whole cancellation (03/E-4463).
+    let is_child = run.wf_run.parent_trigger.is_some() && run.spec.is_resumable;
+    if is_child && context.machine_version.waits_for_workflows() && !cancelled_children::may_continue(run) {
+        run.threads.entry(0).or_default().cause = error;
+    }
 }
 
 /// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
