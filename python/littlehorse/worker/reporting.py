@@ -22,6 +22,7 @@ from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.failover import UNREACHABLE_CODES, first_response
 from littlehorse.worker.hand_back import limit_hand_backs
 from littlehorse.worker.reports import ReportTooLarge, is_refused_for_its_size, without_result
+from littlehorse.worker.session.problem_log import describe
 from littlehorse.worker.session.worker_session import SessionEnded, WorkerSession
 
 if TYPE_CHECKING:
@@ -162,5 +163,5 @@ async def send_with_retries(
                 return False
             failures += 1
             if not is_outage or failures % _LOGGED_FAILURES == 0:
-                log.warning("sending the report failed, trying again: %s", error)
+                log.warning("sending the report failed, trying again: %s", describe(error))
         await asyncio.sleep(settings.REPORT_TASK_RETRIES_INTERVAL_SECONDS)

@@ -45,9 +45,10 @@ def origin_of(kind: str, name: str) -> tuple[OwnedKind, str] | None:
 
 def taken_text(kind: str, name: str, owner: str) -> str:
     """Explains why a program cannot deploy a definition of an application."""
+    sharing = " An admin can create a limit for several applications with `lh limits put --shared-with`."
     return (
         f"The {kind} {name} belongs to the application {owner}. Give yours another name, or move it with "
-        f"`lh applications transfer {kind} {name}`."
+        f"`lh applications transfer {kind} {name}`.{sharing if kind == 'limit' else ''}"
     )
 
 

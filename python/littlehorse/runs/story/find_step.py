@@ -29,7 +29,7 @@ def find_step(call: Call, wf_run_id: WfRunId, step: str) -> NodeRunId:
         return NodeRunId(wf_run_id=wf_run_id, thread_run_number=int(place[1]), position=int(place[2]))
     nodes = list_node_runs(call, wf_run_id)
     steps = _Steps(with_programs(call, RunData(call("GetWfRun", wf_run_id), nodes)))
-    found = steps.named(step) or steps.at_line(step)
+    found = steps.named(step) or steps.named(step.replace("_", "-")) or steps.at_line(step)
     if found is not None:
         id: NodeRunId = found.id
         return id
