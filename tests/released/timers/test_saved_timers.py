@@ -120,15 +120,19 @@ def test_waiting_jobs_are_executed_once_within_their_limits(saved: Saved) -> Non
     client.run("heartbeat-check").delete()  # otherwise the clock would stop at each of its reminders
     assert "2 wait before it" in client.run("limited-1").explain()
     assert "1 waits before it" in client.run("limited-3").explain()
-    with serving({name: function for job in program.JOBS for name, function in job.task_functions().items()}):
+    functions = {name: function for job in program.JOBS for name, function in job.task_functions().items()}
+    with serving(functions):
         unhindered = [*scenes.QUEUED, *scenes.URGENCIES]
         assert {client.run(key).wait(SECONDS) for key in unhindered} == {"COMPLETED"}
         assert sorted(program.EXECUTED) == sorted(unhindered)
         client.queue(program.paused_job).resume()
         assert client.run("paused").wait(SECONDS) == "COMPLETED"
-        for key in ("rated-1", "rated-2"):
-            assert key not in program.EXECUTED
-            clock.skip(saved.address, scenes.RATE_PERIOD + MARGIN, patience=0)
+    for key in ("rated-1", "rated-2"):
+        assert key not in program.EXECUTED
+        assert "waits for its turn" in client.run(key).explain()
+        # A worker could claim the job during the skip, whose remainder would then exceed the job's timeout.
+        clock.skip(saved.address, scenes.RATE_PERIOD + MARGIN, patience=0)
+        with serving(functions):
             assert client.run(key).wait(SECONDS) == "COMPLETED"
     assert program.EXECUTED[len(unhindered) :] == ["paused", "rated-1", "rated-2"]
     # The first job already had the permit. One grant in nine goes at random to the oldest request, whose urgency is 1.
