@@ -114,3 +114,12 @@ def test_the_rerun_and_its_dry_run_are_refused_alike(lh_server: Server, capsys: 
                 run.rerun("review")
             run.rerun("charge")
             run.rerun("review", force=True)
+
+
+def test_a_repeated_repair_by_key_needs_force(lh_server: Server) -> None:
+    with lh_server.workers(order), Client() as client:
+        assert client.workflow(order, key="k")("error").wait(SECONDS) == "ERROR"
+        assert client.run("k").rerun("charge", variables={"course": "completed"}).wait(SECONDS) == "COMPLETED"
+        with pytest.raises(Conflict, match="has taken over"):
+            client.run("k").rerun("charge")
+        assert client.run("k").rerun("charge", force=True).wait(SECONDS) == "COMPLETED"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from functools import wraps
 from typing import Any, TypeVar, cast
@@ -113,6 +113,17 @@ class AsyncRunOfKey(AsyncRun[R]):
             run = AsyncRun(self._connection, event.id.wf_run_id)
         return await run.request(name, content, reply=reply, key=key, timeout=timeout)
 
+    async def rerun(
+        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False, migrate: bool = False
+    ) -> AsyncRun[R]:
+        run = await self._latest()
+        # A repair script that is executed twice would otherwise rerun its own successful rerun.
+        if not force and run.wf_run_id != self._first and await run.status() not in ("ERROR", "EXCEPTION"):
+            history = await history_of(self._connection, run.wf_run_id)
+            if history.HasField("origin"):
+                raise Conflict(f"The rerun {run.id} has taken over this key. To repeat its steps, force the rerun.")
+        return await run.rerun(step, variables=variables, force=force, migrate=migrate)
+
     status = _of_latest(AsyncRun.status)
     waits_for = _of_latest(AsyncRun.waits_for)
     explain = _of_latest(AsyncRun.explain)
@@ -126,6 +137,6 @@ class AsyncRunOfKey(AsyncRun[R]):
     delete = _of_latest(AsyncRun.delete)
     rescue = _of_latest(AsyncRun.rescue)
     set_variable = _of_latest(AsyncRun.set_variable)
-    rerun = _of_latest(AsyncRun.rerun)
+    retry_now = _of_latest(AsyncRun.retry_now)
     migrate = _of_latest(AsyncRun.migrate)
     user_tasks = _iterating_over_latest(AsyncRun.user_tasks)

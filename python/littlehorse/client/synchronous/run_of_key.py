@@ -5,7 +5,7 @@ Made of `asynchronous/run_of_key.py` by `python -m tests.client.make_twin`: chan
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import wraps
 from typing import Any, TypeVar, cast
@@ -113,6 +113,17 @@ class RunOfKey(Run[R]):
             run = Run(self._connection, event.id.wf_run_id)
         return run.request(name, content, reply=reply, key=key, timeout=timeout)
 
+    def rerun(
+        self, step: str | int, *, variables: Mapping[str, Any] | None = None, force: bool = False, migrate: bool = False
+    ) -> Run[R]:
+        run = self._latest()
+        # A repair script that is executed twice would otherwise rerun its own successful rerun.
+        if not force and run.wf_run_id != self._first and run.status() not in ("ERROR", "EXCEPTION"):
+            history = history_of(self._connection, run.wf_run_id)
+            if history.HasField("origin"):
+                raise Conflict(f"The rerun {run.id} has taken over this key. To repeat its steps, force the rerun.")
+        return run.rerun(step, variables=variables, force=force, migrate=migrate)
+
     status = _of_latest(Run.status)
     waits_for = _of_latest(Run.waits_for)
     explain = _of_latest(Run.explain)
@@ -126,6 +137,6 @@ class RunOfKey(Run[R]):
     delete = _of_latest(Run.delete)
     rescue = _of_latest(Run.rescue)
     set_variable = _of_latest(Run.set_variable)
-    rerun = _of_latest(Run.rerun)
+    retry_now = _of_latest(Run.retry_now)
     migrate = _of_latest(Run.migrate)
     user_tasks = _iterating_over_latest(Run.user_tasks)
