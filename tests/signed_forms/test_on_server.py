@@ -97,7 +97,7 @@ def test_the_server_never_assigns_a_form_to_an_excluded_person(client: Client, l
     forms = [open_form(client.start(deputized, *case), case[1] or "") for case in cases]
     assert [form.user for form in forms] == ["", "ann", "ann", "ann"]
     lh_server_of_session.skip(days=1, seconds=1)
-    assert [client.user_task(form.id).user for form in forms] == ["", "", "ann", "bob"]
+    assert [client.user_task(form.id).user for form in forms] == ["bob", "", "ann", "bob"]
     with pytest.raises(RunFailed, match=r"rita is excluded from this form\. It has no group"):
         client.start(deputized, "rita", None, "bob").result(timeout=DEADLINE_SECONDS)
 

@@ -31,7 +31,7 @@ class SignedForms:
         form = self._forms[call] = SignedForm(rules)
         task = call.node.user_task
         refusal = form.assign(value_of(task.user_id).str, value_of(task.user_group).str, self._forms.values())
-        if form.holder and task.actions:
+        if task.actions and (form.holder or task.actions[0].reassign.HasField("user_id")):
             self._reassignments[call] = self._now_ms() + 1000 * value_of(task.actions[0].delay_seconds).int
         return refusal
 

@@ -3,6 +3,11 @@
 use super::MachineVersion;
 
 impl MachineVersion {
+    /// Returns whether `reassign_to` also takes a form from its group, or from a user who has claimed it (06/E-4708).
+    pub fn escalates_open_forms(self) -> bool {
+        self.0 >= 20
+    }
+
     /// Returns whether only a workflow cancels its work, and attempts and answers wait while it lags. Before version 20,
     /// the server guessed what a cancellation would reach, and ignored timeouts (03/E-4400 to E-4405).
     pub fn waits_for_workflows(self) -> bool {

@@ -106,6 +106,10 @@ pub fn run_action(
     let Some(action) = action else { return };
     let Some(task) = user_task(run, node_ref).filter(|task| is_open(task)) else { return };
     let same_epoch = task.epoch == trigger.epoch;
+    let is_still_held = same_epoch && task.status() == UserTaskRunStatus::Assigned;
+    // `reassign_to` of a Python workflow applies to any open form, also one of a group (06/E-4708).
+    let is_escalation =
+        action.hook() == UtHook::OnArrival && spec.is_resumable && context.machine_version.escalates_open_forms();
     match &action.action {
         Some(Action::Task(reminder)) => {
             let is_running = run.node_run(node_ref).is_some_and(|node_run| node_run.status() == LhStatus::Running);
@@ -113,7 +117,7 @@ pub fn run_action(
                 start_reminder(run, node_ref, (trigger.action, node), context);
             }
         }
-        Some(Action::Reassign(reassign)) if same_epoch && task.status() == UserTaskRunStatus::Assigned => {
+        Some(Action::Reassign(reassign)) if is_escalation || is_still_held => {
             reassign_to(run, node_ref, reassign, due_ms, context);
         }
         Some(Action::Cancel(_)) => {
