@@ -227,6 +227,8 @@ class StoryDirector(Director):
         parts += len(self.overrunning), max(self.workers_return_ms, self.engine.now_ms)
         for run in self.engine.runs.values():
             parts += run.history, run.status, run.is_cancelled, run.savepoint is None, len(run.retried_first)
+            # The first activation after a rescue restarts the timeouts.
+            parts.append(run.is_rescued and any(call.kind == DEADLINE for call in run.calls.values()))
             parts += map(summary_of, (*run.inbox, *run.postponed))
         items = self.engine.agenda.items
         for item in items:

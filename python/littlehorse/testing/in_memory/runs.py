@@ -9,6 +9,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationRequest,
     ActivationResult,
     ActivationVariable,
+    BranchStep,
     OperationOutcome,
     StateChange,
 )
@@ -242,6 +243,13 @@ class ServedRun(MemoryRun):
             self.savepoint.outcomes += outcomes
         for outcome in outcomes:
             self.history = hash((self.history, self._engine.now_ms, summary_of(outcome)))
+
+    def take(self, step: BranchStep) -> None:
+        """See `MemoryRun`. The workflow may repeat a cancellation that a rescue has undone."""
+        if step.action == step.CANCEL and step.operation in self.uncancelled and step.operation in self.open:
+            self.uncancelled.remove(step.operation)
+            self.open[step.operation].is_stopping = False
+        super().take(step)
 
     def on_begun(self, call: OpenCall) -> None:
         """Gives the savepoint up, because the workflow would make the call again."""
