@@ -5,7 +5,7 @@ use super::NodeProgress;
 use crate::{
     internal, key,
     pb::{self, LhStatus, node_run::NodeType, variable_value::Value},
-    run::{NodeRunRef, Run, control::cancellation::MESSAGE_START, failure, history, scope::RunScope},
+    run::{NodeRunRef, Run, failure, history, scope::RunScope},
     state::Context,
     value::{self, VarSubError},
 };
@@ -59,11 +59,7 @@ pub(super) fn progress(run: &Run, waiting: &pb::WaitForChildWfNodeRun, context: 
         LhStatus::Error | LhStatus::Exception => {
             let failure = child.failure.clone().unwrap_or_default();
             let message = format!("Child WfRun failed: {}", failure.message);
-            // A cancelled run has a cause only if its cleanup has failed (03/E-4463).
-            let has_failed_cleanup = child.cause.is_some()
-                && failure.message.starts_with(MESSAGE_START)
-                && context.machine_version.waits_for_workflows();
-            if child.status() == LhStatus::Error || has_failed_cleanup {
+            if child.status() == LhStatus::Error {
                 return NodeProgress::Failed(failure::technical("CHILD_FAILURE", message));
             }
             let (name, content) = (failure.failure_name, failure.content);

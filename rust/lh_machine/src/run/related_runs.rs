@@ -7,7 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeRunRef, Run, activation::abandoned_children, inherited_variables, is_terminal};
+use super::{
+    NodeRunRef, Run, activation::abandoned_children, control::cancellation::CANCELLED, inherited_variables, is_terminal,
+};
 use crate::{
     internal, key,
     mutants::{self, Mutant},
@@ -192,6 +194,12 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     child.has_masked_output = has_masked_output;
     child.failure = failure;
     child.cause = run.threads.get(&0).and_then(|thread| thread.cause.clone());
+    // A cancelled run keeps a cause only if its cleanup has failed, which is an error for its parent (03/E-4463).
+    if version.waits_for_workflows() && run.is_cancelled() && child.cause.is_some() {
+        for failure in child.failure.iter_mut().filter(|failure| failure.failure_name == CANCELLED) {
+            "CHILD_FAILURE".clone_into(&mut failure.failure_name);
+        }
+    }
     let outcome = run.threads.get(&0).and_then(|thread| thread.outcome.as_deref()).filter(|_| child.failure.is_some());
     child.original = outcome.and_then(|outcome| outcome.original.clone()).map(Box::new);
     child.awaits_inherited_variable = watches;
