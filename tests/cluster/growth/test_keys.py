@@ -30,6 +30,7 @@ def history(tmp_path_factory: pytest.TempPathFactory) -> KeyHistory:
             servers.command(servers.servers[1], "split", 0)
             eventually(lambda: servers.shards().get("1", {}).get("slots") == 512, "shard 1 has runs", JOIN_SECONDS)
             work()
+            callers.start_after_failure()
             servers.servers[0].kill()
             work()
             for server in servers.servers[1:]:

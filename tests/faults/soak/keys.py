@@ -133,6 +133,15 @@ class KeyCallers:
             run = starter(request=request.id)
         request.run, request.is_new = run.id, run.is_new
 
+    def start_after_failure(self) -> None:
+        """Lets the run of another key fail, and starts its successor. The callers rarely wait long enough for that."""
+        options = {"if_open": "refuse", "if_ended": "start-if-failed"}
+        failing, following = (Request(id, "key-of-failure", options, False) for id in ("failing", "following"))
+        self.history.requests.update(failing=failing, following=following)
+        _until_known(lambda: self._send(failing))
+        self._client.run(failing.key).wait(OUTAGE_SECONDS_MAX)
+        _until_known(lambda: self._send(following))
+
     def check(self) -> int:
         """Raises the error of a caller that has failed; returns the number of requests so far."""
         for caller in self._callers:
