@@ -11,7 +11,7 @@ import json
 import re
 import statistics
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -24,6 +24,10 @@ from bench.process import wait_until_idle
 from bench.server import Server, running_server
 from bench.setting import Setting
 from bench.summary import Summary, single_server
+from littlehorse.definitions.spec_extensions import COMPUTING_TASK
+
+WORKFLOW_WORKER = (f"checkout-{COMPUTING_TASK}",)
+TASK_SERVICES = (("reserve", "release"), ("charge", "book"), ("ship",), ("send-mail",))
 
 
 @dataclass(frozen=True)
@@ -36,7 +40,8 @@ class Application:
     worker_server: str | None
     server_process_ids: tuple[int, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
-    worker_processes: int = 1
+    workers: Sequence[Sequence[str]] = ((),)
+    """The tasks of each worker process. A process without any names executes all tasks."""
     tuning: Mapping[str, int] = field(default_factory=dict)
     """The settings that were chosen for it, which are reported with its figures."""
     metrics_urls: tuple[str, ...] = ()
@@ -49,8 +54,8 @@ class Application:
         options += [f"--metrics={url}" for url in self.metrics_urls]
         processes = {"server": self.server_process_ids}
         with contextlib.ExitStack() as stack:
-            for number in range(self.worker_processes if self.worker_server else 0):
-                command = [*program, "work", f"--server={self.worker_server}"]
+            for number, tasks in enumerate(self.workers if self.worker_server else ()):
+                command = [*program, "work", f"--server={self.worker_server}", *(f"--only={it}" for it in tasks)]
                 log = setting.out / f"{self.program}-worker-{number}.log"
                 worker = stack.enter_context(running(command, log, self.environment))
                 await_line(worker, log, "^ready$|^Working on ")
@@ -81,7 +86,14 @@ def order_variant(name: str, setting: Setting) -> Summary:
 def three_workers(setting: Setting) -> Summary:
     """Compares the order on three worker processes with the order on one."""
     with own_application(setting) as own:
-        return compare("order", {"own": replace(own, worker_processes=3), "one": own}, setting)
+        return compare("order", {"own": replace(own, workers=[()] * 3), "one": own}, setting)
+
+
+def services(setting: Setting) -> Summary:
+    """Compares the order on two workflow workers and four task services with the order on one process."""
+    workers = [WORKFLOW_WORKER, WORKFLOW_WORKER, *TASK_SERVICES]
+    with own_application(setting) as own:
+        return compare("order", {"own": replace(own, workers=workers), "one": own}, setting)
 
 
 def alone(load: str, setting: Setting) -> Summary:

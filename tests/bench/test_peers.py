@@ -13,8 +13,9 @@ from typing import Any
 
 import pytest
 
+from bench.peers.programs import variant
 from bench.peers.programs.load import measure_jobs, measure_runs
-from bench.peers.python import compare, own_application
+from bench.peers.python import TASK_SERVICES, WORKFLOW_WORKER, compare, own_application
 from bench.peers.tuning import best_value
 from bench.registry import CASES
 from bench.setting import FULL, QUICK, Setting
@@ -62,6 +63,16 @@ def test_the_real_order_runs_with_tls_and_tokens(name: str, servers: int, tmp_pa
     case = CASES[name].run(Setting(effort=QUICK, out=tmp_path))
     assert case["replication_factor"] == servers
     assert {figure.key for figure in CASES[name].figures} <= case.keys()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["plain", "unretried"])
+def test_a_variant_of_the_order_runs_on_separate_services(name: str, tmp_path: Path) -> None:
+    """Together, the services have all its tasks. The load checks each result."""
+    setting = Setting(effort=QUICK, out=tmp_path)
+    with own_application(setting) as own:
+        separate = replace(own, environment={variant.VARIABLE: name}, workers=[WORKFLOW_WORKER, *TASK_SERVICES])
+        assert separate.measure("order", setting)["runs_per_s"] > 0
 
 
 def test_sides_alternate_and_are_compared_within_each_round(tmp_path: Path) -> None:

@@ -64,6 +64,7 @@ def parse_arguments(*roles: str) -> argparse.Namespace:
     parser.add_argument("--single-runs", action="store_true", help="then measure single runs for as long")
     parser.add_argument("--processes", type=json.loads, default={}, help='whose time to report: {"worker": [PID]}')
     parser.add_argument("--metrics", action="append", default=[], metavar="URL", help="whose syncs to report")
+    parser.add_argument("--only", action="append", default=[], metavar="TASK", help="what our worker executes")
     show_log_lines()
     return parser.parse_args()
 

@@ -8,12 +8,12 @@ from typing import Any, NoReturn
 
 from bench.peers.programs.load import LENGTH, RESULT_SECONDS_MAX, measure_jobs, measure_runs, parse_arguments
 from bench.peers.programs.own_workflows import agent, batch, checkout, fan_out
-from bench.peers.programs.variant import HAS_WAITING_TASKS, WAITING_CONCURRENCY
+from bench.peers.programs.variant import HAS_WAITING_TASKS, RETRIES, WAITING_CONCURRENCY
 from littlehorse.client import AsyncClient, Client
 from littlehorse.durable import deploy, task, workflow
 
 
-@task
+@task(retries=RETRIES)
 async def increment(number: int) -> int:
     """Is a step, and a job."""
     return number + 1
@@ -30,11 +30,12 @@ async def chain(number: int) -> int:
 WORKFLOWS: dict[str, Any] = {"steps": chain, "order": checkout, "agent": agent, "batch": batch, "fan_out": fan_out}
 
 
-def work() -> NoReturn:
+def work(only: list[str]) -> NoReturn:
     """Becomes `lh work` for `own_worker.py`, which is how the README starts a worker."""
     # `make wheel` profiles this program before the command `lh` is installed.
     lh = [sys.executable, "-c", "from littlehorse.cli.main import main; raise SystemExit(main())"]
     options = [f"--concurrency={WAITING_CONCURRENCY}"] if HAS_WAITING_TASKS else []
+    options += [f"--only={name}" for name in only]
     os.execv(sys.executable, [*lh, "work", *options, "bench.peers.programs.own_worker"])
 
 
@@ -55,7 +56,7 @@ def main() -> None:
     os.environ["LHC_API_HOST"], _, os.environ["LHC_API_PORT"] = arguments.server.rpartition(":")
     if arguments.role == "work":
         deploy(*WORKFLOWS.values())
-        work()
+        work(arguments.only)
     elif arguments.role in WORKFLOWS:
         asyncio.run(start_runs(arguments))
     else:

@@ -4,23 +4,24 @@ import asyncio
 import logging
 from decimal import Decimal
 
-from bench.peers.programs import business
+from bench.peers.programs import business, plain_steps, variant
 from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from littlehorse.durable import each, task, workflow
 
 log = logging.getLogger("shop")
+order_steps = plain_steps if variant.HAS_PLAIN_STEPS else business
 
-reserve = task(business.reserve)
-release = task(business.release)
-charge = task(business.charge)
-ship = task(business.ship)
-send_mail = task(business.send_mail)
-book = task(business.book)
-ask_model = task(business.ask_model)
-call_tool = task(business.call_tool)
-read_page = task(business.read_page)
-read_record = task(business.read_record)
-import_record = task(business.import_record)
+reserve = task(retries=variant.RETRIES)(order_steps.reserve)
+release = task(retries=variant.RETRIES)(order_steps.release)
+charge = task(retries=variant.RETRIES)(order_steps.charge)
+ship = task(retries=variant.RETRIES)(order_steps.ship)
+send_mail = task(retries=variant.RETRIES)(order_steps.send_mail)
+book = task(retries=variant.RETRIES)(order_steps.book)
+ask_model = task(retries=variant.RETRIES)(business.ask_model)
+call_tool = task(retries=variant.RETRIES)(business.call_tool)
+read_page = task(retries=variant.RETRIES)(business.read_page)
+read_record = task(retries=variant.RETRIES)(business.read_record)
+import_record = task(retries=variant.RETRIES)(business.import_record)
 
 
 @workflow

@@ -8,11 +8,12 @@ from decimal import Decimal
 import httpx2
 import restate
 
-from bench.peers.programs import business
+from bench.peers.programs import business, plain_steps, variant
 from bench.peers.programs.business import BATCH_AT_ONCE, FAN_OUT_HELPERS, Message, Order
 from bench.peers.programs.load import LENGTH, measure_runs, parse_arguments
 
 log = restate.getLogger("shop")
+order_steps = plain_steps if variant.HAS_PLAIN_STEPS else business
 service = restate.Service("Bench")
 """A plain service does less than a `restate.Workflow`, which also keeps a state and a result under a key."""
 
@@ -34,17 +35,17 @@ async def chain(context: restate.Context, number: int) -> int:
 async def checkout(context: restate.Context, order: Order) -> str:
     """Is the real order: five steps, two of them at once."""
     total = sum((line.price * line.quantity for line in order.lines), Decimal(0)) * (1 - order.discount)
-    reservation = await context.run_typed("reserve", business.reserve, order=order)
+    reservation = await context.run_typed("reserve", order_steps.reserve, order=order)
     try:
-        receipt = await context.run_typed("charge", business.charge, customer=order.customer, amount=total)
+        receipt = await context.run_typed("charge", order_steps.charge, customer=order.customer, amount=total)
     except restate.TerminalError:
-        await context.run_typed("release", business.release, reservation=reservation)
+        await context.run_typed("release", order_steps.release, reservation=reservation)
         raise
     log.info("order %s is paid: %s", order.number, receipt)
-    shipped = context.run_typed("ship", business.ship, order=order, reservation=reservation)
-    mailed = context.run_typed("send_mail", business.send_mail, customer=order.customer, receipt=receipt)
+    shipped = context.run_typed("ship", order_steps.ship, order=order, reservation=reservation)
+    mailed = context.run_typed("send_mail", order_steps.send_mail, customer=order.customer, receipt=receipt)
     parcel, _ = [await it for it in await restate.gather(shipped, mailed)]
-    entry = await context.run_typed("book", business.book, number=order.number, amount=total)
+    entry = await context.run_typed("book", order_steps.book, number=order.number, amount=total)
     return f"order {order.number}: {total:.2f} EUR, {parcel}, {entry}"
 
 

@@ -12,6 +12,12 @@ HAS_RICH_MODELS = os.environ.get(VARIABLE) == "rich"
 HAS_WAITING_TASKS = os.environ.get(VARIABLE) == "waiting"
 """Whether each task of the order waits for WAIT_SECONDS, as for a call to another service."""
 
+HAS_PLAIN_STEPS = os.environ.get(VARIABLE) == "plain"
+"""Whether the order has the functions of `plain_steps.py`."""
+
+RETRIES = 0 if os.environ.get(VARIABLE) == "unretried" else 3
+"""Retries of our tasks. Restate repeats its steps by default, and our workers prefetch only what may be repeated."""
+
 WAIT_SECONDS = 0.05
 WAITING_IN_FLIGHT = 256
 WAITING_CONCURRENCY = 64
