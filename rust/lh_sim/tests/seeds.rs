@@ -14,7 +14,7 @@ const CLUSTERS: [(u64, u64); 2] = [(4, 2), (2, 3)];
 const SLOT_MOVES: [(u64, u64); 3] = [(1, 1), (2, 1), (1, 3)];
 
 /// Seeds with scripted workflows, as seed and number of servers. `make sim SCRIPTS=1` runs more of them.
-const SCRIPTS: [(u64, u64); 2] = [(4, 1), (4, 3)];
+const SCRIPTS: [(u64, u64); 4] = [(4, 1), (14, 1), (16, 1), (4, 3)];
 
 /// A seed in which several replicas move.
 const MOVING_SEED: u64 = 1;

@@ -33,7 +33,7 @@ use crate::{
     server::ServerProcess,
     simulation::Simulation,
     specs,
-    view::task_name,
+    view::{milliseconds, task_name},
 };
 
 /// Time without a task after which a worker withdraws its polls.
@@ -207,7 +207,7 @@ impl SettlingWorker {
                 continue;
             }
             if state.finished_streams.contains(&key.2) {
-                self.check_ended(&server, key, claim.task_run_id.clone().unwrap_or_default()).await;
+                self.check_ended(&server, key, claim.task_run_id.clone().unwrap_or_default(), None).await;
             }
             is_complete &= self.report_missing(&server, claim, random).await;
         }
@@ -217,7 +217,8 @@ impl SettlingWorker {
         let unlisted = before.held.into_iter().filter(|(key, _)| !claims.contains_key(key));
         for (key, id) in before.lost.into_iter().chain(unlisted) {
             self.state().lost.remove(&key);
-            self.check_ended(&server, &key, id).await;
+            let settled_ms = claims.get(&key).map(|claim| claim.claimed_ms);
+            self.check_ended(&server, &key, id, settled_ms).await;
         }
     }
 
@@ -261,7 +262,16 @@ impl SettlingWorker {
     }
 
     /// Records a claim that must not exist, if it does.
-    async fn check_ended(&self, server: &ServerProcess, (task, attempt, stream): &ClaimKey, id: pb::TaskRunId) {
+    ///
+    /// `settled_ms` is the time of the claim that has just been settled. Its attempt may have a later claim for the same
+    /// stream, because the server has not noticed that the stream is broken. The next round settles that claim.
+    async fn check_ended(
+        &self,
+        server: &ServerProcess,
+        (task, attempt, stream): &ClaimKey,
+        id: pb::TaskRunId,
+        settled_ms: Option<i64>,
+    ) {
         let Ok(Ok(Ok(found))) = timeout(READ_TIMEOUT, server.read(run_of(task), Read::TaskRun(id))).await else {
             return;
         };
@@ -269,7 +279,8 @@ impl SettlingWorker {
         let (worker, attempt) = (self.client_id(*stream), (*attempt).max(0) as usize);
         let is_claimed =
             |found: &pb::TaskAttempt| found.status() == pb::TaskStatus::TaskRunning && found.task_worker_id == worker;
-        if task_run.attempts.get(attempt).is_some_and(is_claimed) {
+        let Some(claimed) = task_run.attempts.get(attempt).filter(|found| is_claimed(found)) else { return };
+        if settled_ms.is_none() || settled_ms == claimed.start_time.as_ref().map(milliseconds) {
             self.simulation.record(HistoryEvent::Unsettled { worker, task: task.clone(), attempt });
         }
     }

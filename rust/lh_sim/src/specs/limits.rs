@@ -4,7 +4,7 @@
 
 use lh_machine::{
     admin::Limit,
-    pb::{VariableAssignment, VariableType, variable_value::Value},
+    pb::{TaskRun, VariableAssignment, VariableType, variable_value::Value},
 };
 
 use super::{OWN_GROUP, builders, spec_name, task_def};
@@ -36,20 +36,26 @@ pub fn group(run: &str) -> u64 {
     root.bytes().map(u64::from).sum::<u64>() % GROUPS
 }
 
-/// Returns the pools, as `limit/group`, in which a task of this run counts.
-pub fn pools_of_task(task_def: &str, run: &str) -> Vec<String> {
-    pools(run, |limit| limit.task == task_def)
+/// Returns the pools, as `limit/group`, in which a task counts. Its input has the group, which may differ from that of
+/// its root: a scripted workflow does not pass its group on to its children.
+pub fn pools_of_task(task: &TaskRun) -> Vec<String> {
+    let input = task.input_variables.iter().find(|input| input.var_name == OWN_GROUP);
+    let group = match input.and_then(|input| input.value.as_ref()?.value.as_ref()) {
+        Some(Value::Int(group)) => group.unsigned_abs(),
+        _ => 0,
+    };
+    pools(group, |limit| task.task_def_id.as_ref().is_some_and(|id| id.name == limit.task))
 }
 
 /// Returns the pools in which a run of this WfSpec counts.
 pub fn pools_of_run(spec: &str, run: &str) -> Vec<String> {
-    pools(run, |limit| limit.workflow == spec)
+    pools(group(run), |limit| limit.workflow == spec)
 }
 
-fn pools(run: &str, concerns: impl Fn(&Limit) -> bool) -> Vec<String> {
+fn pools(group: u64, concerns: impl Fn(&Limit) -> bool) -> Vec<String> {
     let name = |limit: Limit| match limit.by.as_str() {
         "" => limit.name,
-        _ => format!("{}/{}", limit.name, group(run)),
+        _ => format!("{}/{group}", limit.name),
     };
     limits().into_iter().filter(concerns).map(name).collect()
 }

@@ -151,7 +151,7 @@ pub fn task_name(id: Option<&pb::TaskRunId>) -> String {
     format!("{run}/{}", id.map_or("", |id| &id.task_guid))
 }
 
-fn milliseconds(time: &prost_types::Timestamp) -> i64 {
+pub(crate) fn milliseconds(time: &prost_types::Timestamp) -> i64 {
     time.seconds * 1_000 + i64::from(time.nanos) / 1_000_000
 }
 
@@ -205,11 +205,10 @@ fn node_view(node: &pb::NodeRun) -> NodeView {
 
 fn task_view(task: &pb::TaskRun) -> TaskView {
     let task_def = task.task_def_id.as_ref().map_or("", |id| &id.name);
-    let run = task.id.as_ref().and_then(|id| id.wf_run_id.as_ref()).map(run_name).unwrap_or_default();
     TaskView {
         task: task_name(task.id.as_ref()),
         is_activation: task_def == lh_scripted::definitions::ACTIVATION_TASK,
-        pools: limits::pools_of_task(task_def, &run),
+        pools: limits::pools_of_task(task),
         status: task.status().as_str_name().to_owned(),
         timeout_ms: i64::from(task.timeout_seconds) * 1_000,
         total_attempts: task.total_attempts.max(0) as usize,
