@@ -32,7 +32,7 @@ MEMORY_LIMIT = "64MiB"
 CONNECTIONS = 40
 # The process with Python and libraries takes some 130 MiB; the rest is for memory that the limit does not count.
 RESIDENT_BYTES_MAX = 384 * MIB
-# On a busy machine, an attack may end before its first response. It is then repeated for longer.
+# On a busy machine, an attack may end before it reaches a limit. It is then repeated for longer.
 ATTACK_SECONDS = (3, 12, 48)
 # Time to build the load driver first.
 pytestmark = pytest.mark.timeout(900)
@@ -115,7 +115,7 @@ def test_an_attack_does_not_affect_other_clients(
             runs += 1
         printed, _ = process.communicate()
         outcomes: dict[str, Any] = json.loads(printed)["outcomes"]
-        if outcomes:
+        if outcomes.get(expected):
             break
     assert runs > 0
     assert outcomes.get(expected, 0) > 0, outcomes

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pickle
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -13,6 +14,7 @@ from tests import programs
 from tests.faults.soak.keys import violations
 from tests.faults.soak.run import Outcome, Plan, Soak
 from tests.support.driver import ROOT
+from tests.support.shared_folder import shared_folder
 
 CHECKER = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/lh_sim"
 PLAN = Plan(seed=7, kills=6, operations=2_000, load_processes=2, runs=30, workers=16, doctor_every=3, serve_seconds=0.8)
@@ -21,9 +23,14 @@ Lines = list[dict[str, Any]]
 
 @pytest.fixture(scope="module")
 def soak(tmp_path_factory: pytest.TempPathFactory) -> Outcome:
-    """One soak for all tests of this file."""
-    programs.build("lh_sim")
-    return Soak(PLAN, tmp_path_factory.mktemp("soak")).run()
+    """One soak for all tests of this file, whichever processes execute them."""
+    with shared_folder(tmp_path_factory, "soak") as folder:
+        saved = folder / "soak.pickle"
+        if not saved.exists():
+            programs.build("lh_sim")
+            outcome = Soak(PLAN, tmp_path_factory.mktemp("soak")).run()
+            saved.write_bytes(pickle.dumps(outcome))
+    return pickle.loads(saved.read_bytes())
 
 
 def check(history: Path) -> "subprocess.CompletedProcess[str]":
