@@ -20,7 +20,6 @@ import tempfile
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, replace
 from pathlib import Path
 from subprocess import PIPE
 
@@ -29,7 +28,6 @@ from tests.released.operated import settings
 from tests.released.resumable.archives import CODE_KEY
 from tests.released.resumable.scenes import LARGE_STATE, SCENES, finish_runs, leave_runs
 from tests.released.workflows import waiting
-from tests.released.workflows.scenes import Scene
 from tests.support.driver import ROOT, ServerProcess
 
 TURN_SECONDS = 0.5
@@ -121,30 +119,9 @@ class Rollout:
             is_over = True
 
 
-@dataclass(frozen=True)
-class OneOf:
-    """Equals each of some texts."""
-
-    texts: tuple[str, ...]
-
-    def __eq__(self, other: object) -> bool:
-        return other in self.texts
-
-
-def objects_with_either_identity() -> Scene:
-    """Returns the scene `objects`, in which `seen is SEEN` may have either value.
-
-    Since 0.2.0, a container from a live global is stored by value. The run therefore has the global itself only while
-    it stays in the cache of one worker, which depends on the turns of the builds.
-    """
-    *others, cached = SCENES["objects"].outcome
-    reloaded = cached.replace("'office', True", "'office', False")
-    return replace(SCENES["objects"], outcome=[*others, OneOf((cached, reloaded))])
-
-
 async def serve_runs(scene: str, older_python: Path, folder: Path, address: str) -> None:
     """Takes a run of each workflow from its start to its end, and checks the outcomes and effects."""
-    scenes = SCENES | {"large-state": LARGE_STATE, "objects": objects_with_either_identity()}
+    scenes = SCENES | {"large-state": LARGE_STATE}
     waiting.EFFECTS.clear()
     async with (
         started("older", older_python, folder / "older.log") as older,
