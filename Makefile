@@ -20,8 +20,10 @@ PY := $(VENV)/bin/python
 PROTOS := $(wildcard proto/littlehorse/*.proto proto/admin/*.proto proto/internal/*.proto)
 RUST := $(shell find rust -name '*.rs' -o -name 'Cargo.toml' -o -name 'protoc.sh')
 # How the extension is built. `quick` is cargo's profile `dev`, which the Rust tests share: it compiles in minutes and keeps
-# all assertions. `release` is optimised like an installation from source, which takes several minutes more.
+# all assertions. `checked` is the same with a little optimisation, for the long tests. `release` is optimised like an
+# installation from source, which takes several minutes more.
 EXTENSION ?= quick
+CHECKED := --config .cargo/checked.toml
 # tokio/test-util is the feature set of the Rust tests, so that tokio's dependents are compiled once. extension-module keeps
 # maturin's build of pyo3 (for Python only) apart from the other one; otherwise they would replace each other in every build.
 QUICK_FEATURES := tokio/test-util,extension-module
@@ -56,7 +58,9 @@ SKIPPED_RUST = $(SLOW_RUST) $(if $(COSTLY),,$(COSTLY_RUST))
 # The parts of `make test-all`. It remembers each part that has passed, so none should be long.
 MAIN_PARTS := test-durable test-sdk test-cli test-web test-server test-wire
 SLOW_PARTS := $(addprefix test-slow-,durable sdk cli web server faults cluster)
-REST_PARTS := 'test-rust-slow&' $(SLOW_PARTS) check-peers docs test-packaging
+# A part with & runs beside those that follow it. The tests of faults and clusters need a calm machine, and come last.
+REST_PARTS := 'test-rust-slow&' test-slow-durable 'docs&' 'check-peers&' test-slow-cli 'test-packaging&' \
+	$(addprefix test-slow-,sdk server web faults cluster)
 .PHONY: $(SLOW_PARTS)
 # Number of concurrent Python tests: two more than processors, because tests often wait. Each process costs a collection.
 TOGETHER ?= -n $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2) --dist worksteal
@@ -87,6 +91,7 @@ build: $(STAMPS)/$(EXTENSION) ## build everything, quickly; leaves .venv/bin/lh
 release: $(STAMPS)/release ## build everything optimised, for real loads and measurements
 
 release-pgo: $(PROFILE) ## the same, optimised like `make wheel`: faster, but it builds everything twice, mostly on one core
+	@rm -f $(STAMPS)/checked
 	@$(BY_PROFILE) $(DEVELOP) --profile wheel
 	@$(PY) -m tools.pgo $(PROFILE) python/littlehorse/_core.abi3.so
 	@touch $(STAMPS)/quick $(STAMPS)/release
@@ -112,9 +117,10 @@ check: ## lints, types and the quick tests: for every change
 test: ## all cheap tests, and one whole journey through each feature; COSTLY=1 adds the other main cases
 	@MAKE="$(MAKE)" tools/parts.sh ready 'test-rust&' test-python test-wire
 
+test-all test-rest: export EXTENSION = checked
 test-all: export COSTLY = 1
 test-all: ready ## all checks and tests; continues after a failure, and the next call resumes if the source is unchanged
-	@MAKE="$(MAKE)" tools/parts.sh --resume $(STAMPS)/passed verify 'test-rust&' $(MAIN_PARTS) $(REST_PARTS)
+	@MAKE="$(MAKE)" tools/parts.sh --resume $(STAMPS)/passed 'verify&' 'test-rust&' $(MAIN_PARTS) $(REST_PARTS)
 
 test-rest: ready ## the slow half of `make test-all`: soaks, the kill walk, long browser tests, upgrades and packages
 	@MAKE="$(MAKE)" tools/parts.sh --resume $(STAMPS)/passed $(REST_PARTS)
@@ -293,9 +299,10 @@ check-python: ready
 
 test-rust-slow: build
 	@echo "== Slow Rust tests"
-	cargo test --locked --workspace --quiet --tests -- $(SLOW_RUST)
+	cargo test --locked --workspace --quiet --lib --bins -- $(SLOW_RUST)
+	cargo test $(CHECKED) --locked --workspace --quiet --test '*' -- $(SLOW_RUST)
 	cargo test --locked --workspace --quiet --doc
-	ALL_SEEDS=1 cargo test --locked --workspace --quiet --test machine -- $(SLOW_RUST:%=--skip %)
+	ALL_SEEDS=1 cargo test $(CHECKED) --locked --workspace --quiet --test machine -- $(SLOW_RUST:%=--skip %)
 
 test-python: $(STAMPS)/collected
 	@echo "== Python tests, our own SDK"
@@ -350,15 +357,22 @@ $(STAMPS)/model: $(PROTOS) proto/generate.py $(STAMPS)/requirements
 	@$(PY) proto/generate.py
 	@touch $@
 
-# Both builds write the extension to the same place. An optimised build that is up to date is not replaced by a slower one.
+# All builds write the extension to the same place. `quick` does not replace an optimised build that is up to date.
 $(STAMPS)/quick: $(RUST) Cargo.toml Cargo.lock pyproject.toml $(STAMPS)/model
 	@echo "== [4/4] Rust extension: some 200 crates, a few minutes the first time"
-	@rm -f $(STAMPS)/release
+	@rm -f $(STAMPS)/checked $(STAMPS)/release
 	@$(DEVELOP) --features $(QUICK_FEATURES)
 	@touch $@
 
+$(STAMPS)/checked: $(RUST) Cargo.toml Cargo.lock pyproject.toml .cargo/checked.toml $(STAMPS)/model
+	@echo "== [4/4] Rust extension, optimised a little and with all assertions"
+	@rm -f $(STAMPS)/release
+	@$(DEVELOP) --features $(QUICK_FEATURES) $(CHECKED)
+	@touch $(STAMPS)/quick $@
+
 $(STAMPS)/release: $(RUST) Cargo.toml Cargo.lock pyproject.toml $(STAMPS)/model
 	@echo "== [4/4] Rust extension, optimised: the last crates print nothing for minutes"
+	@rm -f $(STAMPS)/checked
 	@$(DEVELOP) --release
 	@touch $(STAMPS)/quick $@
 

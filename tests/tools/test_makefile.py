@@ -1,6 +1,7 @@
 """`make` documents itself: every public target has one line."""
 
 import itertools
+import os
 import re
 import shlex
 import subprocess
@@ -55,7 +56,8 @@ def test_help_names_every_target(repository: Path) -> None:
 def planned(repository: Path, stamps: Path, target: str) -> str:
     """Returns the commands of a target, given these stamp files of earlier builds."""
     command = ["make", "--no-print-directory", "--dry-run", target, f"STAMPS={stamps}"]
-    return subprocess.run(command, cwd=repository, capture_output=True, text=True, check=True).stdout
+    environment = {name: value for name, value in os.environ.items() if name not in ("EXTENSION", "MAKEFLAGS")}
+    return subprocess.check_output(command, cwd=repository, env=environment, text=True)
 
 
 def test_an_optimised_build_is_not_replaced_by_a_slower_one(repository: Path, tmp_path: Path) -> None:
@@ -67,6 +69,14 @@ def test_an_optimised_build_is_not_replaced_by_a_slower_one(repository: Path, tm
     assert f"touch {tmp_path}/quick {tmp_path}/release" in planned(repository, tmp_path, "release")
     (tmp_path / "release").touch()
     assert "maturin" not in planned(repository, tmp_path, "release")
+
+
+def test_the_long_tests_get_a_build_with_assertions(repository: Path, tmp_path: Path) -> None:
+    """It replaces the build of `make release`, which has none."""
+    for stamp in ("prerequisites", "requirements", "model", "quick", "release"):
+        (tmp_path / stamp).touch()
+    builds = {line for line in planned(repository, tmp_path, "test-rest").splitlines() if "maturin develop" in line}
+    assert [line.split()[-2:] for line in builds] == [["--config", ".cargo/checked.toml"]]
 
 
 def commands_of_tests(repository: Path, *targets: str) -> list[list[str]]:
