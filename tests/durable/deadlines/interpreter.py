@@ -1,6 +1,7 @@
 """Has a workflow execute a plan. Plain asyncio executes the same functions, with other tasks and forms."""
 
 import asyncio
+import sys
 from collections import defaultdict
 from dataclasses import dataclass
 
@@ -9,6 +10,9 @@ from littlehorse.exceptions import LHTaskException
 from tests.durable.deadlines.plans import HOUR, PERIOD, Effect, Node, next_tick
 
 TASK_OPTIONS = {"retries": 100, "timeout": 1000 * HOUR}
+
+HAS_CURRENT_WAIT_FOR = sys.version_info >= (3, 12)
+"""Workflows have the `wait_for` of the newest Python. The earlier function starts a task of its own."""
 
 
 class Declined(LHTaskException):
@@ -143,6 +147,8 @@ async def execute(seed: int, node: Node) -> str:
                 return await next(parts)
             except Exception as error:
                 return f"{type(error).__name__}>{await next(parts)}"
+        case "timeout" if HAS_CURRENT_WAIT_FOR and node.slot % 2:
+            return await asyncio.wait_for(next(parts), seconds_until(node.slot))
         case "timeout":
             async with asyncio.timeout(seconds_until(node.slot)):
                 return await next(parts)

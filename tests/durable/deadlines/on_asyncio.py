@@ -21,6 +21,7 @@ from tests.durable.deadlines.plans import (
     draw_plan,
     next_tick,
 )
+from tests.durable.simulated.deferral import deferring_groups, deferring_task
 
 LAST_TICK = 3 * PERIOD
 
@@ -49,15 +50,17 @@ class Execution:
         self.prevented: set[Effect] = set()
         """The other attempts that came due while the workers were away, and were cancelled when they returned."""
         self.exclusion = ""
-        """Why workflows differ from this version of asyncio on purpose."""
+        """Why workflows differ from asyncio on purpose."""
         self._due_attempts: dict[Effect, Path] = {}
         self._handlers: list[Callable[[], None]] = []
         self.loop = BlockedLoop(mode, schedule, self._note_unheld)
+        self.loop.set_task_factory(deferring_task)
         self.action_tick = self._tick_of_client(plan.slot, 0)
         tasks = {name: self._task(name) for name in _TASKS}
         others = {"ask": self._ask, "on": lambda _: self._handlers.append, "child": self._execute, "join": self._join}
         with (
             contextlib.closing(self.loop),
+            deferring_groups(),
             mock.patch.dict(vars(interpreter), execute=self._execute, **tasks, **others),
         ):
             self.loop.run_until_complete(self._run())
@@ -67,7 +70,7 @@ class Execution:
         return actual.ending == self.outcome.ending and effects <= actual.effects <= effects | self.unheld
 
     async def _run(self) -> None:
-        main = asyncio.create_task(interpreter.root.function(0, self._plan))
+        main = asyncio.create_task(self._call_workflow())
         if self._plan.kind != "untouched":
             self.loop.call_at(self.action_tick * HOUR + 1, self._act, main)
         await asyncio.wait([main])
@@ -76,9 +79,13 @@ class Execution:
         if error and self._plan.kind == "cancel" and self.action_tick <= self.last_tick:
             self.outcome.ending = "cancelled"
         elif self.outcome.ending is None:
-            self.outcome.ending = type(error).__name__ if error else main.result()
+            self.outcome.ending = type(error).__name__
 
-    def _act(self, main: asyncio.Task[str]) -> None:
+    async def _call_workflow(self) -> None:
+        """A run completes if its function returns before a deferred cancellation is raised (03/E-2902)."""
+        self.outcome.ending = await interpreter.root.function(0, self._plan)
+
+    def _act(self, main: asyncio.Task[None]) -> None:
         if self._plan.kind == "event":
             self._handlers[0]()
         elif main.cancel():
@@ -92,8 +99,8 @@ class Execution:
         try:
             return await execute(seed, node)
         except ExceptionGroup:
-            if task.cancelling() != cancels:
-                self.exclusion = "before Python 3.13, a TaskGroup with errors loses a cancellation"
+            if node.kind == "child" and task.cancelling() != cancels:
+                self.exclusion = "a cancelled child that a rescue could continue keeps its error (03/E-4463)"
             raise
         except asyncio.CancelledError:
             if is_late_handler and self.loop.is_catching_up:
