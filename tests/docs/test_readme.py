@@ -28,7 +28,7 @@ def test_the_commands_for_a_clone(repository: Path, tmp_path: Path) -> None:
     assert targets == ["run", "test", "docs"]
     makefile = (repository / "Makefile").read_text()
     assert re.search(r"^run: .*\n\t@\$\(PY\) examples/quickstart/run.py\n\n", makefile, re.MULTILINE)
-    assert re.search(r"^REST_PARTS := .*\bdocs\b", makefile, re.MULTILINE)
+    assert re.search(r"^REST_PARTS := .* 'docs&' ", makefile, re.MULTILINE)
     assert re.findall(r"parts=\(.*\b(test|test-rest)[ )]", (repository / ".ci/run").read_text()) == [
         "test",
         "test-rest",

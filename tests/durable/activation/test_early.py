@@ -212,15 +212,15 @@ def test_a_retry_is_reported_before_the_code_continues(served: Served) -> None:
     """03/E-1183: code that ends its worker would otherwise have the task executed again and again."""
 
     def count_reports(number: int) -> int:
+        seen.clear()
         before = served.counts()[0]
         served.client.start(programs.retried, number).result(timeout=SECONDS)
+        assert seen == [number]
         return served.counts()[0] - before
 
     with_retry = count_reports(0)
-    assert seen == [0]
     # A worker may always take two trips, so one run with the expected count is the proof.
     eventually(lambda: with_retry - count_reports(1) == 2, "a run without a retry takes two reports less")
-    assert set(seen[1:]) == {1}
 
 
 def test_a_slow_activation_delays_no_report_and_runs_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
