@@ -3,6 +3,9 @@
 //! All messages that wait for a target go there in one command, so that they share two log entries: the messages
 //! themselves and their acknowledgement, which deletes them at the source. The target recognises repeated messages by
 //! source and sequence, so a repetition after a restart is harmless.
+//!
+//! A new message waits neither for the command before it nor for an acknowledgement, because a permit is idle for as long
+//! as it travels. Commands can overtake each other, so each of them repeats the messages that are still under way.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -34,6 +37,12 @@ const GROUP_MESSAGES_MAX: usize = 256;
 /// Size from which a command gets no further message. Other commands of the target wait while it is replicated.
 const GROUP_BYTES_MAX: usize = 256 << 10;
 
+/// Most commands that are under way from one source to one target.
+const SENDERS_MAX: usize = 8;
+
+/// Size up to which messages that are under way are repeated. If they are larger, new messages wait for their arrival.
+const REPEATED_BYTES_MAX: usize = 2 << 10;
+
 /// Source and target of messages.
 type ShardPair = (u32, u32);
 
@@ -53,15 +62,58 @@ struct OutboxState {
     epochs: LeadershipEpochs,
 }
 
-#[derive(Default)]
-struct TargetQueue {
-    /// Oldest first; the first ones are being delivered.
-    waiting: VecDeque<OutboxMessage>,
-    /// Whether a task delivers these messages.
-    is_delivering: bool,
+impl OutboxState {
+    /// Returns the queue of a delivery; `None` if the leadership in which the delivery began has ended.
+    fn queue_of(&mut self, delivery: MessageDelivery) -> Option<&mut TargetQueue> {
+        let is_current = self.epochs.get(delivery.pair.0) == delivery.epoch;
+        self.queues.get_mut(&delivery.pair).filter(|_| is_current)
+    }
 }
 
-/// The delivery of a pair's messages by one task, as long as this server leads their source.
+#[derive(Default)]
+struct TargetQueue {
+    /// Messages that the target may not have applied, oldest first.
+    waiting: VecDeque<OutboxMessage>,
+    /// Number of the first of them that are under way.
+    sent: usize,
+    /// Number of tasks that send messages.
+    senders: usize,
+    /// Sequence for the next acknowledgement, if the target has applied messages since the last acknowledgement.
+    unacknowledged: Option<u64>,
+    /// Whether a task sends acknowledgements.
+    is_acknowledging: bool,
+}
+
+impl TargetQueue {
+    /// Returns a command with at most `most` messages, unless it would have no new message or repeat too much.
+    fn next_group(&mut self, most: usize) -> Option<OutboxGroup> {
+        if self.sent >= self.waiting.len().min(most) {
+            return None;
+        }
+        let mut repeated_bytes = 0;
+        for message in self.waiting.iter().take(self.sent) {
+            repeated_bytes += message.command.encoded_len();
+            if repeated_bytes > REPEATED_BYTES_MAX {
+                return None;
+            }
+        }
+        let group = OutboxGroup::first_of(&self.waiting, most)?;
+        self.sent = group.count;
+        Some(group)
+    }
+
+    /// Removes the messages up to a sequence, which the target has applied. A later command may have brought them first.
+    fn remove_applied(&mut self, sequence: u64) {
+        let applied = self.waiting.iter().take(self.sent).take_while(|message| message.sequence <= sequence).count();
+        if applied > 0 {
+            self.waiting.drain(..applied);
+            self.sent -= applied;
+            self.unacknowledged = Some(sequence);
+        }
+    }
+}
+
+/// The delivery of a pair's messages, as long as this server leads their source.
 #[derive(Clone, Copy)]
 struct MessageDelivery {
     pair: ShardPair,
@@ -120,8 +172,9 @@ impl Outbox {
             let pair = (source, message.target_shard);
             let queue = state.queues.entry(pair).or_default();
             queue.waiting.push_back(message);
-            if !queue.is_delivering {
-                queue.is_delivering = true;
+            // Further messages join the first unsent message in its command.
+            if queue.waiting.len() == queue.sent + 1 && queue.senders < SENDERS_MAX {
+                queue.senders += 1;
                 tokio::spawn(self.clone().deliver(MessageDelivery { pair, epoch }));
             }
         }
@@ -129,7 +182,7 @@ impl Outbox {
 
     /// Returns whether a message is being delivered, or its source has not applied the acknowledgement yet.
     pub fn is_busy(&self) -> bool {
-        self.lock().queues.values().any(|queue| queue.is_delivering)
+        self.lock().queues.values().any(|queue| queue.senders > 0 || queue.is_acknowledging)
     }
 
     /// Drops the messages of a shard, because another peer leads it and sends them.
@@ -161,23 +214,29 @@ impl Outbox {
         }
     }
 
-    /// Delivers the messages of a pair until none is left.
+    /// Delivers the messages of a pair until none is left, or the rest must wait for another task's command.
     async fn deliver(self: Arc<Self>, delivery: MessageDelivery) {
-        let (source, target) = delivery.pair;
         self.shards.wait_ready().await;
-        while let Some(group) = self.next(delivery) {
-            let OutboxGroup { count, last_sequence: sequence, command } = group;
-            if !self.send_until_applied(delivery, target, command).await {
+        while let Some(group) = self.next_group(delivery) {
+            if !self.send_until_applied(delivery, delivery.pair.1, group.command).await {
                 return;
             }
-            if !self.is_obsolete(delivery)
-                && let Some(queue) = self.lock().queues.get_mut(&delivery.pair)
-            {
-                queue.waiting.drain(..count);
+            if let Some(queue) = self.lock().queue_of(delivery) {
+                queue.remove_applied(group.last_sequence);
+                if !queue.is_acknowledging {
+                    queue.is_acknowledging = true;
+                    tokio::spawn(self.clone().acknowledge(delivery));
+                }
             }
             self.on_change.notify_waiters();
-            let acknowledged = OutboxAcknowledged { target_shard: target, sequence };
-            let kind = Some(command::Kind::OutboxAcknowledged(acknowledged));
+        }
+    }
+
+    /// Tells the source of a pair which messages its target has applied, until it knows of all of them.
+    async fn acknowledge(self: Arc<Self>, delivery: MessageDelivery) {
+        let (source, target_shard) = delivery.pair;
+        while let Some(sequence) = self.next_acknowledgement(delivery) {
+            let kind = Some(command::Kind::OutboxAcknowledged(OutboxAcknowledged { target_shard, sequence }));
             if !self.send_until_applied(delivery, source, Command { tenant: String::new(), kind }).await {
                 return;
             }
@@ -185,19 +244,25 @@ impl Outbox {
     }
 
     fn is_obsolete(&self, delivery: MessageDelivery) -> bool {
-        self.lock().epochs.get(delivery.pair.0) != delivery.epoch
+        self.lock().queue_of(delivery).is_none()
     }
 
     /// Returns the messages to deliver now; `None` ends the task.
-    fn next(&self, delivery: MessageDelivery) -> Option<OutboxGroup> {
+    fn next_group(&self, delivery: MessageDelivery) -> Option<OutboxGroup> {
         let mut state = self.lock();
-        if state.epochs.get(delivery.pair.0) != delivery.epoch {
-            return None;
-        }
-        let queue = state.queues.get_mut(&delivery.pair)?;
-        queue.is_delivering = !queue.waiting.is_empty();
+        let queue = state.queue_of(delivery)?;
         let most = if self.machine_version.get().knows_message_groups() { GROUP_MESSAGES_MAX } else { 1 };
-        OutboxGroup::first_of(&queue.waiting, most)
+        let group = queue.next_group(most);
+        queue.senders -= usize::from(group.is_none());
+        group
+    }
+
+    /// Returns the sequence to acknowledge now; `None` ends the task.
+    fn next_acknowledgement(&self, delivery: MessageDelivery) -> Option<u64> {
+        let mut state = self.lock();
+        let queue = state.queue_of(delivery)?;
+        queue.is_acknowledging = queue.unacknowledged.is_some();
+        queue.unacknowledged.take()
     }
 
     /// Proposes a command until the shard has applied it. Returns false if this server will never succeed: the shard

@@ -99,6 +99,9 @@ impl CommandBehavior for internal::ReceiveMessage {
     }
 
     fn fed_queues<'a>(&'a self, state: &'a State, tenant: &'a str) -> Vec<(&'a str, &'a str)> {
+        if state.applied.received.get(&self.source_shard).is_some_and(|received| self.sequence <= *received) {
+            return Vec::new();
+        }
         if let Some(Message::PermitDecision(PermitDecision { holder: Some(holder), .. })) = &self.message {
             return run_start::fed_queues(state, tenant, holder);
         }
@@ -107,7 +110,7 @@ impl CommandBehavior for internal::ReceiveMessage {
         run.map(|run| edge::queues_after_event(run, &events::names(event_id).0)).unwrap_or_default()
     }
 
-    /// Applies the message unless it is a duplicate, which is sent if the acknowledgement was lost in a crash. If its tree
+    /// Applies the message unless it is a duplicate: its source repeats it until it knows of its arrival. If its tree
     /// has moved, the message follows it.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let received = state.applied.received.entry(self.source_shard).or_insert(0);

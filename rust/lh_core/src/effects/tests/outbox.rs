@@ -92,16 +92,60 @@ async fn in_order_and_acknowledged() {
     bench.connect();
     let (sequences, reply) = bench.next_messages(0).await;
     assert_eq!(sequences, [7, 8]);
-    bench.send(0, 9);
-    assert!(bench.run[0].try_recv().is_err(), "the next one waits for the reply");
     done(reply);
-    let (acknowledged, reply) = bench.next_acknowledgement().await;
+    let (acknowledged, acknowledgement) = bench.next_acknowledgement().await;
     assert_eq!(acknowledged, (0, 8));
-    done(reply);
+    bench.send(0, 9);
     let (sequences, reply) = bench.next_messages(0).await;
-    assert_eq!(sequences, [9]);
+    assert_eq!(sequences, [9], "it does not wait for the acknowledgement");
     done(reply);
+    done(acknowledgement);
     assert_eq!(bench.next_acknowledgement().await.0, (0, 9));
+}
+
+/// A message does not wait for those that are under way. Its command repeats them, because it may arrive first.
+#[tokio::test(start_paused = true)]
+async fn overlapping_commands_keep_the_order() {
+    let mut bench = Bench::new();
+    bench.connect();
+    let mut replies = Vec::new();
+    for sequence in 1..=SENDERS_MAX as u64 {
+        bench.send(0, sequence);
+        let (sequences, reply) = bench.next_messages(0).await;
+        assert_eq!(sequences, (1..=sequence).collect::<Vec<_>>());
+        replies.push(reply);
+    }
+    bench.send(0, 100);
+    sleep(RETRY_DELAY_MAX).await;
+    assert!(bench.run[0].try_recv().is_err(), "the number of commands is limited");
+    done(replies.pop().unwrap());
+    let (acknowledged, acknowledgement) = bench.next_acknowledgement().await;
+    assert_eq!(acknowledged, (0, SENDERS_MAX as u64));
+    let (sequences, reply) = bench.next_messages(0).await;
+    assert_eq!(sequences, [100]);
+    done(reply);
+    replies.into_iter().for_each(done);
+    done(acknowledgement);
+    let (acknowledged, acknowledgement) = bench.next_acknowledgement().await;
+    assert_eq!(acknowledged, (0, 100));
+    done(acknowledgement);
+    sleep(RETRY_DELAY_MAX).await;
+    assert!(!bench.outbox.is_busy());
+}
+
+/// A large message is written to the target's log once.
+#[tokio::test(start_paused = true)]
+async fn large_messages_are_not_repeated() {
+    let mut bench = Bench::new();
+    bench.connect();
+    let kind = Some(command::Kind::ApplyDefinitions(ApplyDefinitions { sequence: 1, writes: Vec::new() }));
+    let command = Command { tenant: "x".repeat(REPEATED_BYTES_MAX), kind };
+    bench.outbox.send(MachineConfig::META_SHARD, vec![OutboxMessage { target_shard: 0, sequence: 1, command }]);
+    let (_, reply) = bench.next_messages(0).await;
+    bench.send(0, 2);
+    sleep(RETRY_DELAY_MAX).await;
+    done(reply);
+    assert_eq!(bench.next_messages(0).await.0, [2]);
 }
 
 /// A command has a limited number of messages. Servers of an older release know single messages only.
