@@ -6,7 +6,10 @@ use super::{
     FetchedRecords, ReadInterrupt,
     node_run::public_node_run,
     response_size::{fit, fit_wf_run},
-    view::{ReadView, auxiliary_record, corrupt, latest_value, nodes_at, not_found, visited_node_runs, with_run},
+    view::{
+        ReadView, auxiliary_record, corrupt, latest_value, nodes_at, not_found, read_wf_run, visited_node_runs,
+        with_run,
+    },
 };
 use crate::{
     Rejection, RejectionCode, State,
@@ -26,7 +29,7 @@ pub(super) fn wf_run(
     id: &pb::WfRunId,
     fetched: &FetchedRecords,
 ) -> Result<Vec<u8>, ReadInterrupt> {
-    let mut wf_run = with_run(state, tenant, id, fetched, |view| Ok(view.public_wf_run()))?;
+    let mut wf_run = read_wf_run(state, tenant, id, fetched)?;
     if let (Some(trigger), Some(parent)) = (&mut wf_run.parent_trigger, &id.parent_wf_run_id) {
         trigger.waiting_node_run = waiting_node_run(state, tenant, parent, &id.id, fetched)?;
     }

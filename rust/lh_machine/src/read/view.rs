@@ -186,18 +186,44 @@ pub(super) fn with_run<T>(
     fetched: &FetchedRecords,
     see: impl FnOnce(ReadView<'_>) -> Result<T, ReadInterrupt>,
 ) -> Result<T, ReadInterrupt> {
-    with_any_run(state, tenant, id, fetched, |view| match view.limits {
-        Some(limits) if limits.is_undecided => Err(not_found("WfRun", &key::path(id).join("_"))),
-        _ => see(view),
-    })
+    with_any_run(state, tenant, id, fetched, |view| see(if_decided(view, id)?))
 }
 
-/// Does the same, also for a run that a limit may still refuse.
+/// Returns the public form of a WfRun, with the interrupts of [`with_run`]. Every client that awaits a result reads it.
+pub(super) fn read_wf_run(
+    state: &State,
+    tenant: &str,
+    id: &pb::WfRunId,
+    fetched: &FetchedRecords,
+) -> Result<pb::WfRun, ReadInterrupt> {
+    let decode = |value: &[u8]| Ok(Rc::new(record::decode_without_nodes(value).map_err(corrupt)?));
+    with_view(state, tenant, id, fetched, decode, |view| Ok(if_decided(view, id)?.public_wf_run()))
+}
+
+fn if_decided<'a>(view: ReadView<'a>, id: &pb::WfRunId) -> Result<ReadView<'a>, ReadInterrupt> {
+    match view.limits {
+        Some(limits) if limits.is_undecided => Err(not_found("WfRun", &key::path(id).join("_"))),
+        _ => Ok(view),
+    }
+}
+
+/// Does the same as [`with_run`], also for a run that a limit may still refuse.
 pub(super) fn with_any_run<T>(
     state: &State,
     tenant: &str,
     id: &pb::WfRunId,
     fetched: &FetchedRecords,
+    see: impl FnOnce(ReadView<'_>) -> Result<T, ReadInterrupt>,
+) -> Result<T, ReadInterrupt> {
+    with_view(state, tenant, id, fetched, decode_run, see)
+}
+
+fn with_view<T>(
+    state: &State,
+    tenant: &str,
+    id: &pb::WfRunId,
+    fetched: &FetchedRecords,
+    decode: fn(&[u8]) -> Result<Rc<internal::RunRecord>, ReadInterrupt>,
     see: impl FnOnce(ReadView<'_>) -> Result<T, ReadInterrupt>,
 ) -> Result<T, ReadInterrupt> {
     let run_key = key::run(tenant, id);
@@ -233,7 +259,7 @@ pub(super) fn with_any_run<T>(
         None => Err(ReadInterrupt::Fetch(vec![run_key])),
         Some(None) => Err(not_found("WfRun", &key::path(id).join("_"))),
         Some(Some(value)) => {
-            let record = decode_run(&value)?;
+            let record = decode(&value)?;
             let view = ReadView::of_record(state, &record);
             see(view.ok_or_else(|| not_found("WfRun", &key::path(id).join("_")))?)
         }

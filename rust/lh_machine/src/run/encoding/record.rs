@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prost::{
     Message,
-    encoding::{self, WireType},
+    encoding::{self, DecodeContext, WireType},
 };
 
 use crate::run::{
@@ -37,6 +37,9 @@ const OBJECT_BYTES: usize = 768;
 /// Minimum size of a field that [`put`] treats as large.
 const LARGE_BYTES: usize = 64 << 10;
 
+/// Number of the field `RunRecord.nodes`.
+const NODES_TAG: u32 = 2;
+
 /// Serializes the run record (format byte, then `internal.RunRecord`). Data that a short record
 /// omits is restored in `run` afterwards.
 pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
@@ -49,7 +52,7 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
     put(1, &run.wf_run, &mut buffer);
     for node in run.nodes.values_mut_untracked() {
         let omitted = shared_ids.and_then(|shared_ids| redundant_fields::omit_from_node(node, shared_ids));
-        put(2, node, &mut buffer);
+        put(NODES_TAG, node, &mut buffer);
         omitted.into_iter().for_each(|omitted| redundant_fields::restore_node(node, omitted));
     }
     let variables = run.variables.values_mut_untracked();
@@ -139,12 +142,31 @@ pub fn decode_with_parts(value: &[u8]) -> Result<(internal::RunRecord, ArchivedP
 }
 
 pub(super) fn decode_payload(payload: &[u8], is_short: bool) -> Result<internal::RunRecord, CorruptRecord> {
-    let damaged = |error| CorruptRecord(format!("run record: {error}"));
     let mut record = internal::RunRecord::decode(payload).map_err(damaged)?;
     if is_short {
         redundant_fields::restore_all(&mut record);
     }
     Ok(record)
+}
+
+/// Decodes a stored run record for a reader that needs no NodeRuns. They are most of a usual record, and are skipped there.
+pub fn decode_without_nodes(value: &[u8]) -> Result<internal::RunRecord, CorruptRecord> {
+    let Some((&key::FORMAT_SHORT, mut fields)) = value.split_first() else { return decode(value) };
+    let mut record = internal::RunRecord::default();
+    while !fields.is_empty() {
+        let (tag, wire_type) = encoding::decode_key(&mut fields).map_err(damaged)?;
+        let outcome = match tag {
+            NODES_TAG => encoding::skip_field(wire_type, tag, &mut fields, DecodeContext::default()),
+            _ => record.merge_field(tag, wire_type, &mut fields, DecodeContext::default()),
+        };
+        outcome.map_err(damaged)?;
+    }
+    redundant_fields::restore_all(&mut record);
+    Ok(record)
+}
+
+fn damaged(error: prost::DecodeError) -> CorruptRecord {
+    CorruptRecord(format!("run record: {error}"))
 }
 
 /// Decodes a stored record of one NodeRun.
