@@ -77,7 +77,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.ThreadState.cause").boxed(".lhinternal.ThreadState.origin");
     config.boxed(".lhinternal.RunHistory.cancellation").boxed(".lhinternal.RunHistory.activations");
     config.boxed(".lhinternal.NodeRecord.activation").boxed(".lhinternal.NodeRecord.step");
-    config.boxed(".lhinternal.ThreadState.branch");
+    config.boxed(".lhinternal.ThreadState.branch").boxed(".lhinternal.ActivationRecord.result");
     config.boxed(".lhinternal.RunHistory.replayed_repair").boxed(".lhinternal.Activations.replay");
     config.boxed(".lhadmin.MigrationResult.replay").boxed(".lhadmin.MigrationRequest.replay");
     config.boxed(".lhinternal.ThreadState.outcome").boxed(".lhinternal.ChildRun.original");

@@ -28,6 +28,7 @@ pub mod limits;
 pub mod misfits;
 pub mod missing_records;
 pub mod mutants;
+pub mod nesting;
 pub mod next_tasks;
 pub mod node;
 pub mod outbox;
@@ -56,6 +57,7 @@ pub use effects::{
 pub use missing_records::{load_records, missing_records};
 pub use read::{Read, ReadOutcome, read};
 pub use rejection::{RefusalReason, Rejection, RejectionCode};
+pub use run::activation::affinity::{QueuedActivation, queued_activations};
 pub use state::{FlushSet, MachineConfig, State, Writes};
 pub use version::MachineVersion;
 

@@ -10,7 +10,7 @@
 //!   cold_handler    what Python implements: cold RPCs and the introspection of tokens
 //!   status          the only table of errors
 //!   call_memory     memory limit of calls in progress     outgoing_responses   disconnects clients that do not read
-//!   nesting         depth limit of requests               oversized_report     shortens reports above the size limit
+//!   oversized_report    shortens reports above the size limit
 //!   outstanding_tasks   tasks that a shutdown waits for   advertised_address   the address that workers connect to
 //!   call_metrics    calls and connections                 test_clock           lets tests move a server's clock
 //! ```
@@ -29,7 +29,6 @@ pub mod health;
 pub mod hot;
 pub mod ids;
 pub mod limits;
-pub mod nesting;
 pub mod outgoing_responses;
 pub mod outstanding_tasks;
 pub mod oversized_report;

@@ -6,6 +6,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use lh_machine::{
+    nesting,
     pb::{self, TaskStatus, report_task_run::Result as Sent, variable_value::Value},
     value::{VALUE_BYTES_MAX, truncate},
 };
@@ -15,7 +16,7 @@ use prost::{
 };
 use tonic::Status;
 
-use crate::frontend::{limits, nesting, status};
+use crate::frontend::{limits, status};
 
 /// Results up to this length are kept unchanged: everything that can be stored.
 const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;

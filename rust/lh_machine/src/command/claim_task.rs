@@ -30,6 +30,10 @@ impl CommandBehavior for internal::ClaimTask {
 
     fn records(&self, state: &State, tenant: &str, claims_before: usize) -> Vec<Vec<u8>> {
         let (queues, task_def) = (&state.queues, &self.task_def_name);
+        if let Some(sequence) = self.sequence {
+            let named = queues.get(tenant, task_def, sequence);
+            return named.map(|entry| run_keys(tenant, &entry)).unwrap_or_default();
+        }
         if self.takes_oldest || !queues.has_order(tenant, task_def) {
             let head = queues.nth_oldest(tenant, task_def, claims_before);
             return head.map(|entry| run_keys(tenant, &entry)).unwrap_or_default();
@@ -45,7 +49,7 @@ impl CommandBehavior for internal::ClaimTask {
     /// The command processes exactly one entry, the one whose run [`crate::missing_records()`] listed, so that the result
     /// does not depend on which other runs are cached. For a returned poll, the next batch contains another claim.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let Some((sequence, entry)) = state.queues.next(tenant, &self.task_def_name, self.takes_oldest) else {
+        let Some((sequence, entry)) = find_entry(state, tenant, self) else {
             effects.returned_polls.push(self.poll_id);
             return Ok(Reply::Done);
         };
@@ -99,6 +103,14 @@ impl CommandBehavior for internal::ClaimTask {
             None => effects.returned_polls.push(self.poll_id),
         }
         Ok(Reply::Done)
+    }
+}
+
+/// Returns the entry that a claim takes, with its sequence number.
+fn find_entry(state: &State, tenant: &str, claim: &internal::ClaimTask) -> Option<(u64, internal::QueueEntry)> {
+    match claim.sequence {
+        Some(sequence) => Some((sequence, state.queues.get(tenant, &claim.task_def_name, sequence)?)),
+        None => state.queues.next(tenant, &claim.task_def_name, claim.takes_oldest),
     }
 }
 

@@ -168,6 +168,18 @@ impl TaskQueues {
         }
     }
 
+    /// Returns the entry with this sequence number.
+    pub fn get(&self, tenant: &str, task_def: &str, sequence: u64) -> Option<QueueEntry> {
+        self.queue(tenant, task_def)?.entries.get(sequence)
+    }
+
+    /// Returns the entries of a queue with their sequence numbers, in the order of arrival.
+    pub fn oldest_first(&self, tenant: &str, task_def: &str) -> impl Iterator<Item = (u64, QueueEntry)> {
+        self.queue(tenant, task_def).into_iter().flat_map(|queue| {
+            queue.entries.sequences().filter_map(|sequence| Some((sequence, queue.entries.get(sequence)?)))
+        })
+    }
+
     /// Returns the entry that has `before` older entries.
     pub fn nth_oldest(&self, tenant: &str, task_def: &str, before: usize) -> Option<QueueEntry> {
         self.queue(tenant, task_def)?.entries.nth(before).map(|(_, entry)| entry)

@@ -7,6 +7,7 @@
 mod applications;
 mod calls;
 mod deadlines;
+mod dispatch;
 mod history;
 mod housekeeping;
 mod joins;

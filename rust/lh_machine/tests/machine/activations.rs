@@ -9,7 +9,7 @@ use lh_machine::{
     internal::{self, command::Kind, meta_write},
     key::{self, MetaKind},
     pb::{self, LhStatus, variable_value::Value},
-    read,
+    queued_activations, read,
 };
 use lh_scripted::{
     Activation, RowCache, RowStyle, TaskInputs,
@@ -45,6 +45,11 @@ fn inputs_of(task: &pb::ScheduledTask) -> TaskInputs {
 /// Returns the result that the tests give a task: its place.
 fn result_of(task: &pb::ScheduledTask) -> Value {
     Value::Str(inputs_of(task).place.to_string())
+}
+
+fn nested_arrays(depth: usize) -> pb::VariableValue {
+    let enclose = |item, _| to_value(Value::Array(pb::Array { items: vec![item], ..Default::default() }));
+    (0..depth).fold(pb::VariableValue::default(), enclose)
 }
 
 fn kinds_of(request: &ActivationRequest) -> Vec<OutcomeKind> {
@@ -250,6 +255,27 @@ fn an_overtaken_early_activation_is_dropped() {
     }
 }
 
+/// 04/E-4900
+#[test]
+fn a_claim_can_name_its_entry() {
+    let mut world = ScriptWorld::start("task task");
+    let request =
+        pb::RunWfRequest { id: Some("new".to_owned()), wf_spec_name: "order".to_owned(), ..Default::default() };
+    assert_eq!(queued_activations(&world.replica.state, TENANT, TASK).count(), 0);
+    let task = world.claim(TASK).unwrap();
+    world.succeed(&task);
+    world.command(Kind::RunWf(internal::RunWf { request: Some(request), ..Default::default() })).unwrap();
+    let queued: Vec<_> = queued_activations(&world.replica.state, TENANT, ACTIVATION_TASK).collect();
+    assert_eq!(queued.iter().map(|it| it.holder.is_some()).collect::<Vec<_>>(), [true, false]);
+    let sequence = Some(queued[1].sequence);
+    let claim = internal::ClaimTask { task_def_name: ACTIVATION_TASK.to_owned(), sequence, ..Default::default() };
+    world.restart();
+    let run_of = |task: pb::ScheduledTask| task.task_run_id.unwrap().wf_run_id.unwrap().id;
+    assert_eq!(run_of(world.apply(Kind::ClaimTask(claim.clone())).tasks.remove(0).task), "new");
+    assert_eq!(world.apply(Kind::ClaimTask(claim)).returned_polls, [0], "the entry has gone");
+    assert_eq!(run_of(world.claim(ACTIVATION_TASK).unwrap()), id().id);
+}
+
 /// 03/E-1111
 #[test]
 fn a_correction_discards_the_activation_that_a_worker_has() {
@@ -268,7 +294,8 @@ fn a_correction_discards_the_activation_that_a_worker_has() {
 #[test]
 fn an_invalid_result_fails_its_attempt() {
     type Damage = fn(&mut ActivationResult);
-    let damages: [(Damage, &str); 4] = [
+    let damages: [(Damage, &str); 5] = [
+        (|result| result.variables[0].value = Some(nested_arrays(45)), "cannot be decoded"),
         (|result| result.change.as_mut().unwrap().base = vec![1], "do not continue the state"),
         (|result| result.staged_parts = 1, "a part of its rows is missing"),
         (|result| result.variables[0].name = "other".to_owned(), "no variable other"),

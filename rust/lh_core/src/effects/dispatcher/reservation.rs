@@ -49,6 +49,7 @@ impl PollReservation<'_> {
                 client_id: poll.client_id.clone(),
                 task_worker_version: poll.task_worker_version.clone(),
                 takes_oldest: false,
+                sequence: None,
                 heartbeat_timeout_ms: poll.heartbeat_timeout_ms,
                 origin: poll.origin,
                 takes_preview: poll.takes_preview,

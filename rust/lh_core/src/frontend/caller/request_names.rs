@@ -2,13 +2,16 @@
 //! (08/A-5).
 
 use bytes::Bytes;
-use lh_machine::pb::{
-    self, search_struct_def_request::StructDefCriteria, search_user_task_def_request::UserTaskDefCriteria,
-    search_wf_spec_request::WfSpecCriteria,
+use lh_machine::{
+    nesting,
+    pb::{
+        self, search_struct_def_request::StructDefCriteria, search_user_task_def_request::UserTaskDefCriteria,
+        search_wf_spec_request::WfSpecCriteria,
+    },
 };
 use prost::DecodeError;
 
-use crate::frontend::{caller::applications::schedule_name, nesting};
+use crate::frontend::caller::applications::schedule_name;
 
 /// Names that a request refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -29,10 +29,11 @@ pub mod user_task_run;
 pub mod whoami;
 
 use bytes::Bytes;
+use lh_machine::nesting;
 use prost::Message;
 use tonic::Status;
 
-use crate::frontend::{Caller, Frontend, connection::frames::EncodedFrames, nesting, routes::HotRpc, status};
+use crate::frontend::{Caller, Frontend, connection::frames::EncodedFrames, routes::HotRpc, status};
 
 /// Passes the serialized request to the handler of `rpc`.
 pub async fn handle(

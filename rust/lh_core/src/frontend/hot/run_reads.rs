@@ -2,7 +2,7 @@
 //! (08/E-4), bad limits and bookmarks (07/S-2, S-3); `NOT_FOUND`.
 
 use bytes::Bytes;
-use lh_machine::{Read, pb, value::mask};
+use lh_machine::{Read, nesting, pb, value::mask};
 use prost::Message;
 use tonic::Status;
 
@@ -11,7 +11,7 @@ use crate::frontend::{
     caller::authorization::{TASK_RUN, has_grant_for_all_names, may_run_task},
     connection::frames::EncodedFrames,
     ids::{required_text, required_wf_run_id},
-    nesting, placement, status,
+    placement, status,
 };
 
 /// RPCs that read data of one WfRun.

@@ -1,8 +1,9 @@
-//! Plans the claims of a batch (04/TW-20 to TW-23). The whole policy is in this module and in `claims/steps.rs`.
+//! Plans the claims of a batch (04/TW-20 to TW-23). The whole policy is in this module and in `claims/`.
 //!
 //! Each command that could add a task to a queue takes one waiting poll of it; a non-empty queue takes as many polls as
 //! it has entries. A wrong guess returns the poll to its position, and costs the shard one more batch.
 
+mod holders;
 mod steps;
 
 use std::{
@@ -13,7 +14,7 @@ use std::{
 use lh_machine::{
     Command, MachineVersion, State,
     internal::{ClaimTask, command::Kind},
-    misfits, missing_records, step_queues,
+    misfits, missing_records, queued_activations, step_queues,
 };
 
 use crate::ports::{ClaimSource, PollDemand};
@@ -53,6 +54,8 @@ pub struct ClaimPlanner {
     ordered: BTreeMap<QueueKey, OrderedClaims>,
     /// Whether each workflow has its own queue of built-in steps.
     separates_steps: bool,
+    /// Whether a claim can name its entry.
+    names_entries: bool,
 }
 
 /// Claims of one batch.
@@ -82,11 +85,13 @@ impl ClaimPlanner {
             fetching: BTreeSet::new(),
             ordered: BTreeMap::new(),
             separates_steps: false,
+            names_entries: false,
         }
     }
 
     /// Sets the machine version of the next batch.
     pub fn set_machine_version(&mut self, version: MachineVersion, state: &State) {
+        self.names_entries = version.claims_named_entries();
         if std::mem::replace(&mut self.separates_steps, version.confines_steps()) != self.separates_steps {
             self.on_batch_applied(state);
         }
@@ -200,7 +205,8 @@ impl ClaimPlanner {
         polls
     }
 
-    /// Lets the first claim of an ordered queue take the oldest task, if it is time.
+    /// Lets claims deviate from the order of their queue: an activation goes to the worker that has its run, and the
+    /// first claim of an ordered queue takes the oldest task, if it is time.
     fn order_claims(
         &mut self,
         now_ms: i64,
@@ -210,6 +216,9 @@ impl ClaimPlanner {
     ) -> Vec<ClaimTask> {
         if !state.has_order(&queue.0, &queue.1) {
             self.ordered.remove(queue);
+            if self.names_entries {
+                holders::prefer_held_runs(&mut polls, queued_activations(state, &queue.0, &queue.1));
+            }
         } else if let Some(first) = polls.first_mut() {
             let claims = self.ordered.entry(queue.clone()).or_default();
             claims.served_ms = now_ms;

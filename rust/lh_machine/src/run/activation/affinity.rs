@@ -1,10 +1,35 @@
-//! Finds the worker that has the state of a run in its memory, so that the run can stay there (04/E-2001).
+//! Finds the worker that has the state of a run in its memory, so that the run can stay there (04/E-2001, E-4900).
 
 use super::node_ref_of;
 use crate::{
-    pb,
+    State, key, pb,
     run::{NodeRunRef, Run, TaskRunRef},
 };
+
+/// An activation that waits for a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueuedActivation<'a> {
+    /// Sequence number of its entry in the queue.
+    pub sequence: u64,
+    /// Time at which it was queued, in ms since the epoch.
+    pub scheduled_ms: i64,
+    /// Id of the worker that has written the state of its run; `None` before the first activation.
+    pub holder: Option<&'a str>,
+}
+
+/// Returns the oldest entries of a queue, up to the first entry that is not the activation of a run in memory.
+pub fn queued_activations<'a>(
+    state: &'a State,
+    tenant: &'a str,
+    queue: &'a str,
+) -> impl Iterator<Item = QueuedActivation<'a>> {
+    state.queues.oldest_first(tenant, queue).map_while(move |(sequence, entry)| {
+        let run = state.run(&key::run(tenant, entry.wf_run_id.as_ref()?))?;
+        let current = node_ref_of(run.history.activations.as_deref()?.current?);
+        let is_activation = current == NodeRunRef::new(entry.thread_run_number, entry.position);
+        is_activation.then(|| QueuedActivation { sequence, scheduled_ms: entry.scheduled_ms, holder: holder(run) })
+    })
+}
 
 /// Returns the id of the worker that has written the present state.
 pub fn holder(run: &Run) -> Option<&str> {

@@ -1,7 +1,5 @@
 //! Accepts the result of an activation, and applies all of it or nothing (03/E-1102, E-1108, E-1109).
 
-use prost::Message;
-
 use super::{
     MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, cancelled_children, failed_handlers,
     forced::passed_savepoints, has_timed_out, joins, migration, outcomes, position_of, request, rerun, rescue, retries,
@@ -13,6 +11,7 @@ use crate::{
     extensions::{ACTIVATION_NODE, RAISE},
     internal::{ActivationRecord, Decision, StoredState},
     mutants::{self, Mutant},
+    nesting,
     node::{self, NodeProgress},
     pb::{self, LhStatus, node::Node, variable_value::Value},
     run::{
@@ -39,6 +38,8 @@ const TAPE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of the pending `finally` blocks that a failure names.
 const PENDING_CLEANUP_MAX: usize = 20;
 
+const EARLIER_RELEASE: &str = "The worker is of an earlier release, and cannot execute this version.";
+
 /// Stores the output that a worker has reported for an activation, until its thread takes the next step.
 ///
 /// # Errors
@@ -49,11 +50,12 @@ pub fn accept(
     output: pb::VariableValue,
     version: MachineVersion,
 ) -> Result<(), String> {
-    let decoded = match &output.value {
-        Some(Value::Bytes(bytes)) => ActivationResult::decode(bytes.as_slice()).ok(),
-        _ => None,
-    };
-    let mut result = decoded.ok_or("The worker is of an earlier release, and cannot execute this version.")?;
+    let Some(Value::Bytes(encoded)) = output.value else { return Err(EARLIER_RELEASE.to_owned()) };
+    let mut result: ActivationResult =
+        nesting::decode(encoded.into()).map_err(|_| match version.names_undecodable_results() {
+            true => "The result of the activation cannot be decoded: it is damaged or nested too deeply.",
+            false => EARLIER_RELEASE,
+        })?;
     add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
     result.joins.take_if(|_| !version.has_joins());
     result.steps.iter_mut().for_each(|step| step.predecessor = 0);
@@ -97,7 +99,7 @@ pub fn accept(
     let rows = result.change.as_mut().map(|change| std::mem::take(&mut change.rows));
     if let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut()) {
         record.parts.extend(rows.map(|rows| value::of(Value::Bytes(rows))));
-        record.result = Some(result.encode_to_vec());
+        record.result = Some(Box::new(result));
     }
     Ok(())
 }
@@ -106,7 +108,8 @@ pub fn accept(
 fn add_staged_fields(run: &mut Run, node_ref: NodeRunRef, result: &mut ActivationResult) -> Option<()> {
     let parts = &mut run.nodes.get_mut(&node_ref)?.activation.as_deref_mut()?.parts;
     let staged = parts.split_off(parts.len().checked_sub(result.staged_result_parts as usize)?);
-    result.merge(staged.iter().map(request::rows_of).collect::<Vec<_>>().concat().as_slice()).ok()
+    let fields = staged.iter().map(request::rows_of).collect::<Vec<_>>().concat();
+    nesting::merge(result, fields.into()).ok()
 }
 
 fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(), String> {
@@ -192,7 +195,7 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     }
     let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
     activation.is_outdated &= !mutants::is_on(Mutant::OutdatedResultCommitted);
-    let result = activation.result.take().and_then(|result| ActivationResult::decode(result.as_slice()).ok());
+    let result = activation.result.take().map(|result| *result);
     if let Some(failure) = result.as_ref().and_then(|it| it.failure.as_ref()).filter(|_| !activation.is_outdated) {
         retries::void_earlier_failures(run, failure);
     }

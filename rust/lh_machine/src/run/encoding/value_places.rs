@@ -168,8 +168,9 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
-    const LEFT_OUT: [&str; 14] = [
+    const LEFT_OUT: [&str; 15] = [
         "lhadmin.BranchStep.unread",
+        "lhinternal.ActivationRecord.result",
         "lhinternal.Activations.replay",
         "lhinternal.Activations.supplied_result",
         "lhinternal.Decision.left",

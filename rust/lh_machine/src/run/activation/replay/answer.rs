@@ -47,9 +47,8 @@ pub fn of(run: &Run, definitions: &Definitions) -> Result<ReplayAnswer, String> 
     let destination = definitions.wf_spec(&run.tenant, &id.name, Some(id.major_version), Some(id.revision));
     let destination =
         destination.filter(|_| latest == replay.latest).ok_or("Another version has been deployed meanwhile.")?;
-    let stored = node_of(run).and_then(|at| run.nodes.get(&at)?.activation.as_ref()?.result.as_ref());
-    let result = stored.and_then(|result| ActivationResult::decode(result.as_slice()).ok());
-    let mut result = result.ok_or("Its workers could not execute it in time; their logs have the reason.")?;
+    let stored = node_of(run).and_then(|at| run.nodes.get(&at)?.activation.as_ref()?.result.as_deref());
+    let mut result = stored.cloned().ok_or("Its workers could not execute it in time; their logs have the reason.")?;
     let answered = result.migration.take().and_then(|migration| migration.replay);
     let mut replay = *answered.ok_or("Its worker is of an earlier release of littlehorse: upgrade the workers.")?;
     let report = replay.report.take().filter(|report| report.encoded_len() <= REPORT_BYTES_MAX);

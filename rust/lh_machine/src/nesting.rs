@@ -20,10 +20,20 @@ const ALWAYS_SHALLOW_BYTES: usize = 2 * (DECODER_NESTING_MAX - ENCLOSING_MESSAGE
 const OUTER_KEY: u8 = 1 << 3 | WireType::LengthDelimited as u8;
 const REQUEST_KEY: u8 = 2 << 3 | WireType::LengthDelimited as u8;
 
-/// Decodes a request as if [`ENCLOSING_MESSAGES_MAX`] messages enclosed it. Of these, only keys and lengths exist.
+/// Decodes a request as if [`ENCLOSING_MESSAGES_MAX`] messages enclosed it.
+///
+/// # Errors
+/// The request is malformed or nested too deeply.
 pub fn decode<M: Message + Default>(request: Bytes) -> Result<M, DecodeError> {
+    let mut message = M::default();
+    merge(&mut message, request)?;
+    Ok(message)
+}
+
+/// Decodes further fields of a request in the same way. Of the enclosing messages, only keys and lengths exist.
+pub(crate) fn merge(message: &mut impl Message, request: Bytes) -> Result<(), DecodeError> {
     if request.len() < ALWAYS_SHALLOW_BYTES {
-        return M::decode(request);
+        return message.merge(request);
     }
     let mut lengths = [request.len() as u64; ENCLOSING_MESSAGES_MAX];
     for level in 1..ENCLOSING_MESSAGES_MAX {
@@ -35,16 +45,15 @@ pub fn decode<M: Message + Default>(request: Bytes) -> Result<M, DecodeError> {
         enclosing.push(if level == 0 { REQUEST_KEY } else { OUTER_KEY });
         encode_varint(length, &mut enclosing);
     }
-    Ok(NestedMessage::<M>::decode(enclosing.chain(request))?.0)
+    NestedMessage(message).merge(enclosing.chain(request))
 }
 
 /// A message that contains the request or another enclosing message.
-#[derive(Debug, Default)]
-struct NestedMessage<M>(M);
+struct NestedMessage<'a, M>(&'a mut M);
 
-impl<M: Message + Default> Message for NestedMessage<M> {
+impl<M: Message> Message for NestedMessage<'_, M> {
     fn encode_raw(&self, buffer: &mut impl BufMut) {
-        message::encode(2, &self.0, buffer);
+        message::encode(2, &*self.0, buffer);
     }
 
     fn merge_field(
@@ -56,12 +65,12 @@ impl<M: Message + Default> Message for NestedMessage<M> {
     ) -> Result<(), DecodeError> {
         match tag {
             1 => message::merge(wire_type, self, buffer, context),
-            _ => message::merge(wire_type, &mut self.0, buffer, context),
+            _ => message::merge(wire_type, &mut *self.0, buffer, context),
         }
     }
 
     fn encoded_len(&self) -> usize {
-        message::encoded_len(2, &self.0)
+        message::encoded_len(2, &*self.0)
     }
 
     fn clear(&mut self) {
@@ -72,7 +81,7 @@ impl<M: Message + Default> Message for NestedMessage<M> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use lh_machine::{
+    use crate::{
         Command,
         internal::{Batch, command::Kind},
         pb,
