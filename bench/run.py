@@ -62,6 +62,7 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--attacks", type=_words, default=(), metavar="KIND,...", help="attacks of the case abuse (all)"
     )
+    parser.add_argument("--without-dbos", action="store_true", help="compare workflows with Restate only")
     parser.add_argument("--out", type=Path, default=OUT / "latest.json", help="result file (%(default)s)")
     parser.add_argument("--lh", type=Path, help="`lh` of another build (the one beside this Python)")
     parser.add_argument("--driver", type=Path, default=driver_path(), help="lh_load (%(default)s)")
@@ -98,6 +99,7 @@ def _setting(arguments: argparse.Namespace) -> Setting:
         shards=arguments.shards,
         sizes=Sizes(**(sizes | given)),
         attacks=arguments.attacks,
+        includes_dbos=not arguments.without_dbos,
         **({"wire_python": arguments.wire_python} if arguments.wire_python else {}),
     )
     return setting.with_rounds(arguments.rounds) if arguments.rounds else setting

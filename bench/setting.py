@@ -95,6 +95,8 @@ class Setting:
     sizes: Sizes = field(default_factory=Sizes)
     attacks: tuple[str, ...] = ()
     """Kinds of attacks that `abuse` runs; empty = all."""
+    includes_dbos: bool = True
+    """Whether workflows are compared with DBOS as well as with Restate."""
 
     def with_rounds(self, rounds: int) -> "Setting":
         """Returns this setting with another number of rounds."""

@@ -69,11 +69,14 @@ class Application:
 def workflow(load: str, setting: Setting) -> Summary:
     """Compares a realistic workflow with Restate and with DBOS."""
     with (
-        _tuned_dbos(load, setting) as dbos,
+        _tuned_dbos(load, setting) if setting.includes_dbos else contextlib.nullcontext() as dbos,
         tuned_restate(load, setting) as restate,
         own_application(setting) as own,
     ):
-        return compare(load, {"restate": restate, "own": own, "dbos": dbos}, setting, with_single_runs=True)
+        sides = {"restate": restate, "own": own}
+        if dbos:
+            sides["dbos"] = dbos
+        return compare(load, sides, setting, with_single_runs=True)
 
 
 def order_variant(name: str, setting: Setting) -> Summary:
