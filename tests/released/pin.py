@@ -7,6 +7,7 @@ from tests.released import copies, names
 from tests.released.compiled import make as compiled
 from tests.released.compiled.pins import forms_file
 from tests.released.configured import make as configured
+from tests.released.owned import make as owned
 from tests.released.resumable import make_again as resumable
 from tests.released.timers import make as timers
 from tests.support.driver import ROOT
@@ -22,7 +23,7 @@ def main() -> None:
         sys.exit(f"{version} is already pinned, and the files of a release are never replaced.")
     names.RELEASED.write_text(names.written(names.names()))
     # The digests come last, because their file marks the release as pinned.
-    for save in (timers.save, configured.save, resumable.save, compiled.save):
+    for save in (timers.save, configured.save, owned.save, resumable.save, compiled.save):
         save(commit)
 
 

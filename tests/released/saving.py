@@ -30,7 +30,7 @@ def running_server(folder: Path, *flags: str, has_key: bool = False) -> Iterator
 
 
 @contextmanager
-def saved_server(archive: Path, *, has_key: bool = False) -> Iterator[ServerProcess]:
+def saved_server(archive: Path, *flags: str, has_key: bool = False) -> Iterator[ServerProcess]:
     """Starts a new server, and finally packs the folder around its data directory.
 
     If the block terminates the server, the stores have all data. Otherwise, the server is killed, and its log has them.
@@ -39,7 +39,7 @@ def saved_server(archive: Path, *, has_key: bool = False) -> Iterator[ServerProc
         folder = Path(name) / "data"
         folder.mkdir()
         with (
-            running_server(folder, "--shards", "2", has_key=has_key) as server,
+            running_server(folder, "--shards", "2", *flags, has_key=has_key) as server,
             mock.patch.object(StackSummary, "format_frame_summary", relative_frame),
         ):
             yield server

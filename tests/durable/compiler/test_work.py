@@ -7,7 +7,7 @@ from unittest import mock
 import pytest
 
 from littlehorse.durable.compiler import pipeline
-from tests.durable.compiler.long_programs import STAGES, long_program
+from tests.durable.compiler.long_sources import STAGES, long_program
 from tests.durable.compiler.projects import imported, write
 
 

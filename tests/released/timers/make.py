@@ -127,7 +127,8 @@ def save(commit: str) -> None:
     """Writes an archive for each way in which a server ends."""
     for end in scenes.ENDS:
         with (
-            saved_server(scenes.archive_of(commit, end)) as server,
+            # While it waited for running tasks, the attempt without heartbeats would expire.
+            saved_server(scenes.archive_of(commit, end), "--drain-seconds", "0") as server,
             closing(driver.EventLoopThread()) as loop,
             driver.Client(server.address, loop, "released") as by_hand,
             Client() as client,

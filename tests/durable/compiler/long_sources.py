@@ -1,4 +1,4 @@
-"""Writes workflows of any length. `python -m tests.durable.compiler.long_programs` times their compilation."""
+"""Writes workflows of any length. `python -m tests.durable.compiler.long_sources` times their compilation."""
 
 import tempfile
 import time

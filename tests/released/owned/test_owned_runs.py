@@ -1,0 +1,44 @@
+"""The owners and the signatures that a release has stored still apply."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+
+from littlehorse.client import Client, NotAllowed
+from littlehorse.config import LHConfig
+from littlehorse.workflow import Workflow
+from tests.released import copies
+from tests.released.noted.scenes import serving
+from tests.released.owned import make, program
+from tests.released.saving import running_server
+from tests.support.driver import DEADLINE_SECONDS
+
+# 0.2.0 had neither applications nor signed forms.
+COMMITS = [commit for version, commit in copies.PINNED_RELEASES.items() if version != "0.2.0"]
+
+pytestmark = [pytest.mark.locked, pytest.mark.parametrize("commit", COMMITS), pytest.mark.parametrize("end", make.ENDS)]
+
+
+@pytest.fixture
+def client(commit: str, end: str, tmp_path: Path) -> Iterator[Client]:
+    """A client of a server with the saved run."""
+    with running_server(copies.unpack(make.archive_of(commit, end), tmp_path)), Client() as client:
+        yield client
+
+
+def test_the_second_signature_needs_another_person(client: Client) -> None:
+    form = make.form_of(client, "legal")
+    for barred in ("requester", "controller"):
+        with pytest.raises(NotAllowed, match=barred):
+            form.complete(barred, program.SignOff(True))
+    form.complete("counsel", program.SignOff(True))
+    with serving(program.payout.task_functions()):
+        assert client.run("payout").result(timeout=DEADLINE_SECONDS) == "controller and counsel"
+
+
+@pytest.mark.usefixtures("client")
+def test_a_definition_keeps_its_owner() -> None:
+    with LHConfig() as config, pytest.raises(grpc.RpcError, match="belongs to the application treasury"):
+        config.stub().PutWfSpec(Workflow("payout", lambda thread: None).compile())
