@@ -24,9 +24,8 @@ from bench.process import wait_until_idle
 from bench.server import Server, running_server
 from bench.setting import Setting
 from bench.summary import Summary, single_server
-from littlehorse.definitions.spec_extensions import COMPUTING_TASK
 
-WORKFLOW_WORKER = (f"checkout-{COMPUTING_TASK}",)
+WORKFLOW_WORKER = ("checkout-python-step",)
 TASK_SERVICES = (("reserve", "release"), ("charge", "book"), ("ship",), ("send-mail",))
 
 

@@ -2,12 +2,13 @@
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
 
-from tools.pgo import PgoError, llvm_version, read_extension, require_same_llvm, require_same_symbols
+from tools.pgo import ROOT, PgoError, llvm_version, read_extension, require_same_llvm, require_same_symbols
 
 RUSTC = "rustc 1.95.0 (59807616e 2026-04-14)\nhost: x86_64-unknown-linux-gnu\nLLVM version: 22.1.2\n"
 PROFDATA = "LLVM (http://llvm.org/):\n  LLVM version 22.1.8\n  Optimized build with assertions.\n"
@@ -68,3 +69,10 @@ def test_a_wheel_has_the_symbols_of_its_profile_and_no_line_numbers(
 
     require_same_symbols(profiled, packaged)
     assert len(packaged) < 1 << 20, "the line numbers of the standard library alone are larger"
+
+
+def test_the_tool_starts_before_the_package_is_installed() -> None:
+    """`make wheel` can be the first command in a clone."""
+    program = "import sys; sys.modules['littlehorse'] = None; import tools.pgo"
+    done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
