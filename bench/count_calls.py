@@ -11,41 +11,48 @@ from pathlib import Path
 
 from bench.driver import ROOT
 from bench.peers.programs.business import new_order
-from bench.peers.programs.load import RESULT_SECONDS_MAX
 from bench.peers.programs.own_workflows import checkout
 from bench.server import running_server
 from littlehorse.client import Client
 from littlehorse.config import LHConfig
 from littlehorse.durable.deploying.deployment import Deployment
+from littlehorse.testing.server import client_variables
 
 ORDERS = 30
+RESULT_SECONDS_MAX = 80
+"""Less than the timeout of a test, so that the client can report what an unfinished order waits for."""
 
 
-def calls_per_order(folder: Path) -> Counter[str]:
+def _calls_per_order(folder: Path) -> Counter[str]:
     """Returns the calls of each function. `folder` gets the files of a temporary server.
 
     A function counts with its lower quartile over all orders, because a slow machine adds late activations.
     """
     with running_server(folder / "data", 1, folder / "server.log") as server:
-        orders = _count_each_order(server.address)
+        _direct_clients_to(server.address)
+        orders = _count_each_order()
     calls: Counter[str] = Counter()
     for function in {function for order in orders for function in order}:
         calls[function] = sorted(order.get(function, 0) for order in orders)[ORDERS // 4]
     return +calls
 
 
-def _count_each_order(address: str) -> list[dict[str, int]]:
+def _direct_clients_to(address: str) -> None:
+    """Replaces the client settings in the environment, which take precedence over those that a config loads."""
+    for name in client_variables():
+        del os.environ[name]
     host, _, port = address.rpartition(":")
-    settings = {"LHC_API_HOST": host, "LHC_API_PORT": port}
+    os.environ.update(LHC_API_HOST=host, LHC_API_PORT=port)
+
+
+def _count_each_order() -> list[dict[str, int]]:
     config = LHConfig()
-    config.load(settings)
     Deployment([checkout]).register(config)
     orders = []
     with (
         subprocess.Popen(
             [sys.executable, "-m", "bench.peers.programs.counting_worker"],
             cwd=ROOT,
-            env=os.environ | settings,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -67,7 +74,7 @@ def main() -> None:
     parser.add_argument("--functions", action="store_true", help="list each function, to compare two builds with diff")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        calls = calls_per_order(Path(folder))
+        calls = _calls_per_order(Path(folder))
     if arguments.functions:
         for function, count in sorted(calls.items()):
             print(f"{count:4} {function}")

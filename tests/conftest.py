@@ -3,7 +3,7 @@
 import os
 import sys
 import tempfile
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -64,6 +64,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(SLOW_TEST_SECONDS))
     items.sort(key=lambda item: item.path != ROOT / "tests" / "cluster" / "test_replicas.py")
+
+
+def _client_variables() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if name.startswith(("LHC_", "LHW_"))}
+
+
+_INITIAL_CLIENT_VARIABLES = _client_variables()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _require_restored_environment() -> Iterator[None]:
+    """Fails a module that leaves client settings behind, which would send the clients of later tests to its server."""
+    yield
+    left_behind = _client_variables()
+    for name in left_behind:
+        del os.environ[name]
+    os.environ.update(_INITIAL_CLIENT_VARIABLES)
+    assert left_behind == _INITIAL_CLIENT_VARIABLES, "a test of this module has not restored the environment"
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -60,6 +60,8 @@ async def work() -> None:
 
 
 if __name__ == "__main__":
-    logging.basicConfig(filename=os.devnull)
+    problems = logging.StreamHandler()
+    problems.setLevel(logging.WARNING)
+    logging.basicConfig(handlers=[logging.FileHandler(os.devnull), problems])
     logging.getLogger("shop").setLevel(logging.INFO)
     asyncio.run(work())
