@@ -26,6 +26,8 @@ _KILL = "kill -9 12345"
 # Commands that run until they are stopped: the page has a separate terminal for each.
 _SERVER, _WORKER, _BOTH = "lh server start", "lh work", "lh dev"
 _JAVA_WORKER = "java "
+# The environment variables before a command.
+_VARIABLES = re.compile(r"^(?:\w+=\S+ )+")
 # The server of a test has a dashboard on any free port instead.
 _DASHBOARD = "http://127.0.0.1:8080/"
 # A command that only reads. A person types it when the run has moved on, so a test may repeat it.
@@ -55,6 +57,12 @@ def all_blocks(page: Path) -> list[Block]:
     return found
 
 
+def _is_shown_as(printed: str, shown: str) -> bool:
+    """Returns whether a page shows a printed line. An ellipsis stands for a part that varies, such as a duration."""
+    pattern = ".*".join(map(re.escape, shown.split("…")))
+    return re.fullmatch(pattern, printed) is not None
+
+
 class Reader:
     """Follows a page in an empty directory, with the programs of a folder `bin`."""
 
@@ -79,7 +87,7 @@ class Reader:
             self._environment |= {"LHC_API_HOST": host, "LHC_API_PORT": port}
         elif block.text == _KILL:
             self._kill_server()
-        elif block.text.startswith((_WORKER, _JAVA_WORKER)):
+        elif _VARIABLES.sub("", block.text).startswith((_WORKER, _JAVA_WORKER)):
             self._work(block.text)
         elif block.text.startswith(_BOTH):
             self._develop(block.text)
@@ -157,13 +165,13 @@ class Reader:
 
     def _missing(self, expected: str) -> list[str]:
         printed = iter(self.printed.splitlines())
-        return [line for line in expected.splitlines() if line not in printed]
+        return [line for line in expected.splitlines() if not any(_is_shown_as(each, line) for each in printed)]
 
     def _work(self, command: str, *more: str) -> None:
         """Starts a command that runs until it is stopped; an earlier one with the same words is stopped first."""
         self._stop(command)
         with self._log(command).open("wb") as output:
-            words = [*shlex.split(command), *more]
+            words = ["env", *shlex.split(command), *more]
             self._workers[command] = subprocess.Popen(words, cwd=self.folder, env=self._environment, stdout=output)
         if command.startswith((_BOTH, _JAVA_WORKER)) or "--deploy" in words:
             self._await_workers(command, 0)

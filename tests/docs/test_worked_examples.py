@@ -1,0 +1,54 @@
+"""The pages that are written around one example are correct, including the variations that their text describes."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.docs.pages import Reader, all_blocks
+
+
+@pytest.fixture
+def reader(tmp_path: Path) -> Iterator[Reader]:
+    """A reader in an empty directory."""
+    reader = Reader(tmp_path)
+    yield reader
+    reader.leave()
+
+
+def follow(reader: Reader, page: Path) -> None:
+    """Executes every block of a page."""
+    for block in all_blocks(page):
+        reader.follow(block)
+
+
+def test_versions_and_settings(reader: Reader, repository: Path) -> None:
+    """The refusal names the dict, and the edit that the page advises instead is accepted."""
+    follow(reader, repository / "docs/versions.md")
+    assert "payouts.EXPRESS" in reader.printed
+
+    program = reader.folder / "payouts.py"
+    restored = program.read_text().replace('EXPRESS = {"fee": 9', 'EXPRESS_FEE = 9\nEXPRESS = {"fee": 5')
+    program.write_text(restored.replace('EXPRESS["fee"]', "EXPRESS_FEE"))
+    reader.type("lh deploy payouts.py")
+
+
+def test_sizing(reader: Reader, repository: Path) -> None:
+    """Both calculations print the sizes that the page shows."""
+    follow(reader, repository / "docs/operating/sizing.md")
+    assert "server cores" in reader.printed
+
+
+@pytest.mark.slow
+def test_the_saga_and_its_mistakes(reader: Reader, repository: Path) -> None:
+    """The page's test finds both mistakes that the page names."""
+    follow(reader, repository / "docs/how-to/sagas.md")
+    reader.leave()
+
+    program = reader.folder / "saga.py"
+    correct = program.read_text()
+    compensation, step = "        compensations.append(refund)\n", "        await debit(order_id)\n"
+    for right, wrong in [(compensation + step, step + compensation), ("BaseException", "Exception")]:
+        program.write_text(correct.replace(right, wrong))
+        reader.type("! pytest test_saga.py")
+        assert "AssertionError" in reader.printed
