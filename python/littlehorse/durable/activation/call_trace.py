@@ -22,10 +22,11 @@ _ERROR_LENGTH_MAX = 1_000
 
 def call_trace(program: Program, masks: Masks) -> bytes:
     """Returns the serialized CallTrace of the current activation. It counts only the calls of the user's functions."""
+    current = scope.current
     trace = CallTrace()
     places = program.await_places
     failed_calls = 0
-    for noted in scope.starts:
+    for noted in current.starts:
         if isinstance(noted, FailedCall):
             if failed_calls < _FAILED_CALLS_MAX and is_own(noted.error):
                 failed_calls += 1
@@ -44,8 +45,8 @@ def call_trace(program: Program, masks: Masks) -> bytes:
             else:
                 continue
             event.kept_calls += depth <= kept
-    begun = scope.begun
-    for branch, task in scope.moved.items() if begun else ():
+    begun = current.begun
+    for branch, task in current.moved.items() if begun else ():
         # All calls of a task that has only just begun are new, which needs no event.
         if isinstance(task, Task) and isinstance(task.coroutine, Frame) and id(task.coroutine) not in begun:
             _add_return(trace, branch, frames_of(task), program)

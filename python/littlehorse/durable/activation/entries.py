@@ -97,6 +97,7 @@ class Entries(Table):
         super().__init__(bundle.code["packages"])
         if bundle.code["machine"] > runtime.VERSION:
             raise CannotExecute("This version was deployed with a newer release of littlehorse: upgrade the worker")
+        runtime.scope.has_loaded = True
         self.bundle = bundle
         self.facts = bundle.code
         self.settings = settings or {}

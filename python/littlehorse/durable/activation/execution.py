@@ -46,7 +46,7 @@ from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import PENDING, Task
 from littlehorse.durable.machine.operations import CHILD, Operation
 from littlehorse.durable.machine.recorder import mark_changed, set_recording
-from littlehorse.durable.machine.scope import Fault, empty_members, scope
+from littlehorse.durable.machine.scope import Fault, ScopeState, scope
 from littlehorse.durable.machine.statements import leave_contexts
 from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.state import tracebacks
@@ -86,24 +86,27 @@ def activate_in_stages(
     """
     is_large = len(state.heap) > COMPARED_ROWS_MAX
     pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
-    members = empty_members()
+    own_scope = ScopeState()
     activation = None
     while activation is None or activation.stages:
         if pauses:
             yield
             if state.program.is_changed:
                 raise ProgramChanged
-        idle_members = scope.exchange(members)
+        idle_scope = scope.current
+        scope.current = own_scope
         thread_log.taker = logger
-        set_recording(is_large)
+        if is_large:
+            set_recording(True)
         try:
             activation = activation or _Activation(state, request, validated, holds)
             activation.context.run(activation.advance, pauses)
         finally:
-            set_recording(False)
+            if is_large:
+                set_recording(False)
             thread_log.taker = None
-            members = scope.exchange(idle_members)
-    if any(idle_members.values()):  # the loading of a version or a run has used them
+            scope.current = idle_scope
+    if idle_scope.has_loaded or idle_scope.fault:
         scope.reset()
     if (log := activation.host.log) is not None:
         activation.result.log = log.text(settings.LOG_MAX_BYTES)
@@ -145,11 +148,12 @@ class _Activation:
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
 
-        scope.host = self.host
-        scope.loop = state.loop
+        current = self._scope = scope.current
+        current.host = self.host
+        current.loop = state.loop
         now_ms = request.now_ms
-        scope.now = (now_ms if now_ms >= state.notes.get("clock", 0) else state.time_of(now_ms)) / 1000
-        scope.began = time.monotonic()
+        current.now = (now_ms if now_ms >= state.notes.get("clock", 0) else state.time_of(now_ms)) / 1000
+        current.began = time.monotonic()
         self.context = contextvars.copy_context()
         """The context variables with which its methods must be called."""
         self.context.run(decimal.setcontext, state.program.decimal_context.copy())
@@ -174,14 +178,14 @@ class _Activation:
         except Fault as fault:
             self._fail(fault)
         finally:
-            if scope.entered:
+            if self._scope.entered:
                 leave_contexts()
 
     def _is_waiting(self) -> bool:
         """Returns whether the workflow is at an `await`, where asyncio would let other code run, too."""
         main = self._loop.main
         # An open `with` statement may hold a lock of this thread.
-        return main is not None and main.state == PENDING and not scope.entered
+        return main is not None and main.state == PENDING and not self._scope.entered
 
     # ---- the stages, each of which may raise Fault
 
@@ -222,7 +226,7 @@ class _Activation:
             self._entered = steps.entered
             if self._is_over:
                 self._add_last_step(result, main)
-            elif not (loop.operations or loop.conditions or scope.paused):
+            elif not (loop.operations or loop.conditions or self._scope.paused):
                 self._report_deadlock(main)
         if delivery.repairs is not None and not self._is_over:
             result.postponed.extend(delivery.repairs.still_postponed())
@@ -232,6 +236,7 @@ class _Activation:
     def complete_result(self) -> None:
         """Adds the Variables, the next state, and what repairs will need."""
         main = self._loop.main
+        current = self._scope
         result = self.result
         delivery = self._delivery
         if not self._is_over:
@@ -240,19 +245,19 @@ class _Activation:
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=True)
-        result.call_trace = call_trace(self._program, self._masks) if scope.starts or scope.begun else b""
-        if scope.tape:
-            result.tape = "".join(scope.tape).encode()
+        result.call_trace = call_trace(self._program, self._masks) if current.starts or current.begun else b""
+        if current.tape:
+            result.tape = "".join(current.tape).encode()
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
                 "The compressed variables of this run and the arguments of the calls that start here take more than "
                 f"{RESULT_BYTES_MAX >> 20} MiB: have tasks store the data, or start fewer calls at once"
             )
-        if scope.entered and result.HasField("change"):  # the run is still inside these `with` statements
-            scope.entered.clear()
+        if current.entered and result.HasField("change"):  # the run is still inside these `with` statements
+            current.entered.clear()
         # A rerun from a step of another branch repeats this activation.
-        if scope.assignments and not (main is not None and isinstance(main.waiter, Operation)):
-            for name, count in scope.assignments.items():
+        if current.assignments and not (main is not None and isinstance(main.waiter, Operation)):
+            for name, count in current.assignments.items():
                 result.assignments[name] = count
         # A rescue needs a savepoint after a timeout, and after an event that the workflow could not read.
         if self.host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
@@ -284,7 +289,7 @@ class _Activation:
     def _suspend(self, result: ActivationResult) -> None:
         """Completes the result of a run that continues."""
         state = self._state
-        if scope.entered:
+        if self._scope.entered:
             require_no_shared_effect(state)
         if state.heap.lost:
             require_storable(state)
@@ -297,7 +302,7 @@ class _Activation:
         else:
             self._variables.add_changed(result, is_last=False)
         # The server would give a savepoint up for a new operation. A failed handler does not end the run.
-        if scope.raised and not (self._entered or result.handler_failures) and may_fail_later():
+        if self._scope.raised and not (self._entered or result.handler_failures) and may_fail_later():
             result.has_timed_out = True
         self._shortcuts.allow(result, self._entered)
         state.add_change(result)

@@ -110,31 +110,32 @@ class Delivery:
 
     def deliver_all(self, outcomes: Sequence[OperationOutcome]) -> None:
         """Delivers outcomes in their order. Raises Fault and MustReorder."""
+        current = scope.current
         if len(outcomes) > 1 and _RUN_CANCELLED in [outcome.kind for outcome in outcomes[1:]]:
-            scope.new_handlers = {}
+            current.new_handlers = {}
             self._note_cancellation()
         if self._holds or "paused" in self._state.notes:
             keep_paused(self._state, paused_branches(self._state, self._request, self._holds))
         for outcome in outcomes:
             if self.halting_error is not None:  # a rescue delivers the others again
                 break
-            scope.outcome = outcome
+            current.outcome = outcome
             was_running = self._loop.main is not None and self._loop.main.state == PENDING
             self._deliver(outcome)
             self._loop.run()
             if self._loop.main is not None and self._loop.main.state != PENDING:
-                if was_running and scope.new_handlers is not None:
+                if was_running and current.new_handlers is not None:
                     self._require_cancellation_first(outcomes, outcome)
                 self._wind_down(self._loop.main)
-            scope.is_run_cancelled = False
+            current.is_run_cancelled = False
         main = self._loop.main
         is_winding_down = main is not None and main.state != PENDING and self._loop.tasks
         if not outcomes or is_winding_down:  # a correction may have made a condition true, or a cleanup started tasks
             self._resume()
         if self._postponed:
             self._settle_postponed()
-        for number, event in scope.handlers.items():
-            task = self._loop.tasks.get(number) or scope.moved[number]
+        for number, event in current.handlers.items():
+            task = self._loop.tasks.get(number) or current.moved[number]
             if isinstance(task, Task) and event and not event.startswith("request-"):  # which gets a reply in any case
                 task.set_event(event)
                 self._begun_events.append(event)

@@ -21,7 +21,7 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.format.notes import Notes
 from littlehorse.durable.format.rows import Header, Settings
 from littlehorse.durable.machine.loop import Loop
-from littlehorse.durable.machine.scope import Fault
+from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import reads
 from littlehorse.durable.policies import renew_strategies
 from littlehorse.durable.state.heaps import new_heap
@@ -133,6 +133,7 @@ class RunState:
     @classmethod
     def load(cls, program: Program, changes: Sequence[StateChange]) -> RunState:
         """Builds a run from a whole state and its later changes. Raises DamagedRows."""
+        scope.has_loaded = True
         decoded = [_decoded(change) for change in changes]
         if decoded[-1].settings or program.settings:
             program = program.with_settings(decoded[-1].settings)
@@ -151,6 +152,7 @@ class RunState:
 
     def catch_up(self, changes: Sequence[StateChange]) -> bool:
         """Applies the changes of other workers. Returns False if the run must be loaded again instead."""
+        scope.has_loaded = True
         for change in map(_decoded, changes):
             try:
                 if not self.heap.update(change.rows):

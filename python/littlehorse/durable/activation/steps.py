@@ -133,7 +133,7 @@ class Steps:
 
     def __init__(self, result: ActivationResult, program: Program, masks: Masks, is_over: bool = False) -> None:
         self._steps = result.steps
-        self._loop = scope.loop
+        self._loop = scope.current.loop
         self._program = program
         self._masks = masks
         self._is_over = is_over
@@ -144,17 +144,18 @@ class Steps:
 
     def add(self, idle: set[int]) -> None:
         """Adds the steps. The threads of the `idle` branches have left their nodes."""
+        current = scope.current
         loop = self._loop
-        for operation in scope.cancelled:
+        for operation in current.cancelled:
             if operation.state == PENDING:
                 self._steps.add(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
-        if scope.cancelled_again:
+        if current.cancelled_again:
             self._cancel_cleanups()
         moved: dict[int, Task | Operation | None] = {}
         for branch in sorted(idle):
             if branch:
                 moved[branch] = loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch)
-        moved.update(scope.moved)
+        moved.update(current.moved)
         new = []
         size = 0
         for branch, owner in moved.items():

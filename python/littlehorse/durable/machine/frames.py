@@ -60,10 +60,11 @@ class Frame(Tracked):
 
     def pin(self, name: str) -> None:
         """Counts an assignment. In a repeated activation, the last one gives a corrected variable its new value."""
-        assignments = scope.assignments
+        current = scope.current
+        assignments = current.assignments
         count = assignments[name] = assignments.get(name, 0) + 1
-        if (name, count) in scope.pinned:
-            self.cells()[name].cell_contents = scope.pinned[name, count]
+        if (name, count) in current.pinned:
+            self.cells()[name].cell_contents = current.pinned[name, count]
 
     def resumed_action(self) -> Action:
         """Ends a handler, and returns the action that it has interrupted."""
@@ -74,6 +75,7 @@ class Frame(Tracked):
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
         """Runs until the next suspension, and returns its kind ("await", "yield" or "return") and its value."""
+        current = scope.current
         if self.is_running:
             raise ValueError(f"{self.noun} already executing")
         if self.pc is None:
@@ -89,8 +91,8 @@ class Frame(Tracked):
         if (inner is None or is_closing) and (self.blocks or len(stack) > 1):
             _count_open_handlers(stack, 1)
         if self.inner is None:
-            scope.begun.add(id(self))
-        stacks = scope.stacks
+            current.begun.add(id(self))
+        stacks = current.stacks
         stacks.append(stack)
         try:
             suspension = _run(stack, value, error)
@@ -114,6 +116,7 @@ class Frame(Tracked):
 
         It follows the jumps that leave no `try` statement, except in a handler, which any block may end.
         """
+        current = scope.current
         if (inner := self.inner) is not None:
             self.inner = None
             try:
@@ -136,12 +139,12 @@ class Frame(Tracked):
             return "raise", error.with_traceback(frames)
         try:
             action: Action = self.step(self, value)
-            while action[0] == "jump" and len(self.blocks) <= action[2] and not is_in_handler and scope.fault is None:
+            while action[0] == "jump" and len(self.blocks) <= action[2] and not is_in_handler and current.fault is None:
                 self.pc = action[1]
                 action = self.step(self, None)
         except BaseException as raised:
             if isinstance(raised, Exception):
-                scope.raised[scope.task] = raised
+                current.raised[current.task] = raised
             return "raise", self._as_in_cpython(raised.with_traceback(_without_machine(raised)))
         return action
 
@@ -183,13 +186,15 @@ class Frame(Tracked):
 
 def _count_handlers(change: int) -> None:
     """Records that the current task enters or leaves a handler."""
-    if (task := scope.task) is not None and (task.deferral is not None or scope.new_handlers is not None):
+    current = scope.current
+    if (task := current.task) is not None and (task.deferral is not None or current.new_handlers is not None):
         task.count_handlers(change)
 
 
 def _count_open_handlers(stack: list[Frame], sign: int) -> None:
     """Does the same for the handlers around a `yield`, which the task leaves until it resumes the generator."""
-    if (task := scope.task) is not None and (task.deferral is not None or scope.new_handlers is not None):
+    current = scope.current
+    if (task := current.task) is not None and (task.deferral is not None or current.new_handlers is not None):
         _count_handlers(sign * sum(kind == "interrupted" for frame in stack for kind, _ in frame.blocks))
 
 
@@ -232,6 +237,7 @@ def _advance_in_handler(frame: Frame, handled: BaseException, value: Any, error:
 
 def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[str, Any]:
     """Executes frames that await each other, without recursion."""
+    current = scope.current
     while True:
         frame = stack[-1]
         handled = _handled(stack) if frame.blocks or len(stack) > 1 else None
@@ -241,7 +247,7 @@ def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[s
             action = _advance_in_handler(frame, handled, value, error)
         kind = action[0]
         value = error = None
-        if (fault := scope.fault) is not None:
+        if (fault := current.fault) is not None:
             raise fault
         if kind == "suspended":
             return "await" if stack[0].is_awaiting else "yield", action[1]

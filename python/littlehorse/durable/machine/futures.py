@@ -91,7 +91,7 @@ class Future(Tracked):
         self.value = value
         self.error = error
         for callback in self.callbacks:
-            scope.ready.append((callback, (self,)))
+            scope.current.ready.append((callback, (self,)))
         self.callbacks = ()
 
     def set_result(self, result: Any) -> None:
@@ -147,23 +147,24 @@ class Task(Future):
     __slots__ = ("branch", "cancels", "context", "coroutine", "deferral", "must_cancel", "name", "node", "waiter")
 
     def __init__(self, coro: Any, *, loop: Any = None, name: Any = None, context: Any = None) -> None:
+        current = scope.current
         if isinstance(coro, CoroutineType):
             coro = Awaiting(coro)  # unless a mock has made it, this raises a Fault that says what to do
         if not isinstance(coro, _OWN_COROUTINES) and not isinstance(coro, abc.Coroutine):
             raise TypeError(f"a coroutine was expected, got {coro!r}")
         super().__init__()
-        self.branch = scope.loop.add_task(self)
+        self.branch = current.loop.add_task(self)
         self.coroutine: Any = coro
         self.name = None if name is None else _stored_name("", str(name))
-        self.context = context or (contextvars.copy_context() if scope.host.uses_context else None)
+        self.context = context or (contextvars.copy_context() if current.host.uses_context else None)
         self.waiter: Future | None = None
         self.deferral: int | None = None
         self.must_cancel = False
         self.cancels = 0
         self.node = ""
-        if scope.loop.main is not None:
+        if current.loop.main is not None:
             note_start(self.branch)
-        scope.ready.append((self, ()))
+        current.ready.append((self, ()))
 
     def get_name(self) -> str:
         """Returns its name."""
@@ -247,15 +248,16 @@ class Task(Future):
 
     def __call__(self, _: Any = None, is_in_context: bool = False) -> None:
         """Runs it until it waits. The task itself is the callback, so that a wait stores no further object."""
+        current = scope.current
         if self.context is not None and not is_in_context:
             touch(self.context).run(self, None, True)
             return
-        scope.task = touch(self)
-        moved = scope.moved
+        current.task = touch(self)
+        moved = current.moved
         moved.pop(self.branch, None)  # the branches stay in the order of their latest steps
         moved[self.branch] = self
-        if self.branch in scope.paused:
-            self.waiter = scope.task = None
+        if self.branch in current.paused:
+            self.waiter = current.task = None
             return
         error = self.cancelled_error() if self.must_cancel else None
         self.must_cancel = False
@@ -277,7 +279,7 @@ class Task(Future):
                 self._on_return(result)
             else:
                 self._wait(result)
-        scope.task = None
+        current.task = None
 
     def _on_return(self, result: Any) -> None:
         if self.must_cancel or (self.deferral is not None and self is not scope.loop.main):  # 03/E-2902
@@ -286,11 +288,12 @@ class Task(Future):
             self._end(FINISHED, result, None)
 
     def _end(self, state: str, value: Any, error: BaseException | None) -> None:
+        current = scope.current
         self.coroutine = self.context = None
-        scope.loop.remove_task(self)
+        current.loop.remove_task(self)
         self.settle(state, value, error)
-        if state == FINISHED and error is not None and self is not scope.loop.main:
-            scope.loop.set_neglected(self, True)
+        if state == FINISHED and error is not None and self is not current.loop.main:
+            current.loop.set_neglected(self, True)
 
     def _wait(self, waiter: Any) -> None:
         if self.deferral is not None:

@@ -148,19 +148,20 @@ class Loop(Tracked):
 
     def run(self) -> None:
         """Executes callbacks until every task waits for the server."""
+        current = scope.current
         while True:
-            while ready := scope.ready:
-                callback, arguments = scope.callback = ready.popleft()
+            while ready := current.ready:
+                callback, arguments = current.callback = ready.popleft()
                 try:
                     touch(callback)(*map(touch, arguments))
                 except Exception:
                     _log.exception("Exception in callback %r", callback)
-                if scope.fault is not None:
-                    raise scope.fault
-            scope.callback = None
+                if current.fault is not None:
+                    raise current.fault
+            current.callback = None
             if self.conditions:
                 self._test_conditions()
-            if not scope.ready:
+            if not current.ready:
                 return
 
     def _test_conditions(self) -> None:

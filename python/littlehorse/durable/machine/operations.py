@@ -155,8 +155,9 @@ class Call(Resumable):
             raise RuntimeError(
                 "coroutine is being awaited already" if operation else "cannot reuse already awaited coroutine"
             )
-        assert scope.task is not None
-        self.operation = Operation(self, scope.task.branch)
+        task = scope.current.task
+        assert task is not None
+        self.operation = Operation(self, task.branch)
         self.args = self.kwargs = None
         return "await", self.operation
 
@@ -197,35 +198,37 @@ class Operation(Future):
 
     def __init__(self, call: Call, branch: int | None = None, request: Request | None = None) -> None:
         """Starts a call. Without a branch, the operation is one of its own. With a request, the server has begun it."""
+        current = scope.current
         super().__init__()
-        self.node, arguments = request or scope.host.request(call)
+        self.node, arguments = request or current.host.request(call)
         self.arguments: bytes | None = None if request else arguments
         self.kind = kind = call.kind
         self.target = call.target
         self.detail: Any = None
         if kind == TASK:
-            self.detail = None if request else scope.host.sent_changes
+            self.detail = None if request else current.host.sent_changes
         elif kind in (SLEEP, DEADLINE):
-            self.detail = (*(call.args or ()), scope.now)
+            self.detail = (*(call.args or ()), current.now)
         elif kind in (RECEIVE, HANDLE):
             self.detail = call.args
         elif kind == ASK and call.args:
             self.detail = call.args[6:] or None  # the rules follow the options of `ask`
         self.is_stopping = self.is_late = False
-        loop = touch(scope.loop)
+        loop = touch(current.loop)
         self.number = loop.count = loop.count + 1
         mark_changed(loop.operations)[self.number] = self
         self.branch = self.number if branch is None else branch
         if branch is None:
-            scope.moved[self.branch] = self
+            current.moved[self.branch] = self
             note_start(self.branch)
 
     def settle(self, state: str, value: Any, error: BaseException | None) -> None:
         """Ends it, and schedules its callbacks."""
         super().settle(state, value, error)
-        del mark_changed(scope.loop.operations)[self.number]
+        current = scope.current
+        del mark_changed(current.loop.operations)[self.number]
         if self.branch == self.number:
-            scope.moved[self.branch] = self
+            current.moved[self.branch] = self
 
     def cancel(self, msg: Any = None) -> bool:
         """Cancels it. A task or a child run that has begun is done only when the server reports its end.

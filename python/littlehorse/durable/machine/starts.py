@@ -45,10 +45,11 @@ def note_failure(error: BaseException) -> None:
 
 def note_start(branch: int) -> None:
     """Notes that the running code starts a branch. The frames that lead here no longer count as begun."""
+    current = scope.current
     positions: list[Position] = []
-    begun = scope.begun
+    begun = current.begun
     kept = -1
-    for stack in scope.stacks:
+    for stack in current.stacks:
         if stack[0].noun == "generator":  # a frame executes it in a statement, without awaiting it
             break
         for frame in stack:
@@ -60,8 +61,8 @@ def note_start(branch: int) -> None:
     while running is not None and running.f_code is not positions[-1][0]:
         running = running.f_back
     line = 0 if running is None else running.f_lineno
-    starter = 0 if scope.task is None else scope.task.branch
-    starts = scope.starts
+    starter = 0 if current.task is None else current.task.branch
+    starts = current.starts
     last = starts[-1] if starts and kept < 0 else None
     if last and not isinstance(last, FailedCall) and last[0] == starter and last[3] == line and last[1] == positions:
         last[4].append(branch)
