@@ -14,6 +14,7 @@ statements, all of which a run can store. `format/README.md` shows the blocks of
 
 from __future__ import annotations
 
+import gc
 import inspect
 import sys
 from collections import abc
@@ -46,13 +47,17 @@ class Frame(Tracked):
         self.inner: Any = None
         self.is_awaiting = self.is_running = False
 
-    def __repr__(self) -> str:
-        return f"<{self.noun} object {self.__qualname__} at {id(self):#x}>"
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        # CPython's own messages, such as that of an AttributeError, have the name of the class.
+        cls.__name__ = cls.noun.replace(" ", "_")  # type: ignore[method-assign, assignment]
 
-    def __getattr__(self, name: str) -> Any:
-        if name in ("__name__", "__qualname__"):
-            return getattr(self.step.__code__, f"co_{name.strip('_')}")
-        raise AttributeError(f"'{self.noun}' object has no attribute '{name}'")
+    def __repr__(self) -> str:
+        return f"<{self.noun} object {self.step.__code__.co_qualname} at {id(self):#x}>"
+
+    @property
+    def __name__(self) -> str:
+        return self.step.__code__.co_name
 
     def cells(self) -> dict[str, CellType]:
         """Returns its variables."""
@@ -182,6 +187,11 @@ class Frame(Tracked):
         )
         local.__context__ = error.__context__
         return local.with_traceback(frames)
+
+
+# A class statement or `setattr` would take this property for the name of the class, so it goes straight into the dict
+# behind `vars`. With a `__getattr__` instead, CPython would read every attribute of a frame on its slow path.
+gc.get_referents(vars(Frame))[0]["__qualname__"] = property(lambda self: self.step.__code__.co_qualname)
 
 
 def _count_handlers(change: int) -> None:
