@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 _log = Log("worker.connection", former="LHConnection")
 
+_NO_ARGUMENTS: Mapping[str, Any] = MappingProxyType({})
 
 current_attempt: ContextVar[RunningAttempt | None] = ContextVar("current_attempt", default=None)
 """The attempt whose function, hook or subtask is running."""
@@ -97,48 +98,6 @@ class RunningAttempt:
         claimed_after, received: The server has assigned the attempt between these times.
     """
 
-    # ---- its time
-    lease_end = math.inf
-    """Time at which the function must have stopped; an estimate until `has_lease` is true."""
-    has_lease = False
-    heartbeat_end = math.inf
-    """The same for lack of confirmed heartbeats; infinite if the attempt needs none."""
-    outlasts_silence = False
-    """Whether its function continues after that time, because no other attempt could begin (04/E-2820)."""
-    is_extra = False
-    """Whether it has arrived in excess of the concurrency of its function."""
-    is_apart = False
-    """Whether it has the one turn of the attempts that are tried apart."""
-    turn_began: float | None = None
-    ended = math.inf
-    """Time at which its function returned, or at which it was cancelled as ENDED."""
-
-    # ---- its function
-    is_activation = False
-    has_begun = False
-    is_in_thread = False
-    work: asyncio.Task[Any] | None = None
-    """The asyncio task that a cancellation interrupts; None while the function cannot be interrupted."""
-    cancellation: Cancellation | None = None
-    is_interrupted = False
-    """Whether a cancellation has reached the function. Only then is its exception no failure."""
-    arguments: Mapping[str, Any] = MappingProxyType({})
-    """Those of the function as hooks see them, if a hook or a handler of failures needs them."""
-    sent_progress: TaskProgressStream | None = None
-    checkpoint_writes: frozenset[asyncio.Task[None]] = frozenset()
-    """The writes of its checkpoints that no server has answered. They outlast its function (04/E-2802)."""
-
-    # ---- its outcome
-    output: bytes | None = None
-    """The serialized result, after a success."""
-    report: ReportTaskRun | None = None
-    """The whole report of any other outcome. After a success, it has only the rare fields, such as the log."""
-    activation: Activation | None = None
-    """The activation that the attempt consists of, or the preview of the activation that follows it."""
-
-    _has_failed = False
-    _task: ScheduledTask | None = None
-
     def __init__(
         self,
         delivered: DeliveredTask | ScheduledTask,
@@ -149,6 +108,47 @@ class RunningAttempt:
         self.claimed_after = self.received = time.monotonic()
         self._watch = watch
         self._progress_sender = progress_sender
+        # ---- its time
+        self.lease_end = math.inf
+        """Time at which the function must have stopped; an estimate until `has_lease` is true."""
+        self.has_lease = False
+        self.heartbeat_end = math.inf
+        """The same for lack of confirmed heartbeats; infinite if the attempt needs none."""
+        self.outlasts_silence = False
+        """Whether its function continues after that time, because no other attempt could begin (04/E-2820)."""
+        self.is_extra = False
+        """Whether it has arrived in excess of the concurrency of its function."""
+        self.is_apart = False
+        """Whether it has the one turn of the attempts that are tried apart."""
+        self.turn_began: float | None = None
+        self.ended = math.inf
+        """Time at which its function returned, or at which it was cancelled as ENDED."""
+
+        # ---- its function
+        self.is_activation = False
+        self.has_begun = False
+        self.is_in_thread = False
+        self.work: asyncio.Task[Any] | None = None
+        """The asyncio task that a cancellation interrupts; None while the function cannot be interrupted."""
+        self.cancellation: Cancellation | None = None
+        self.is_interrupted = False
+        """Whether a cancellation has reached the function. Only then is its exception no failure."""
+        self.arguments: Mapping[str, Any] = _NO_ARGUMENTS
+        """Those of the function as hooks see them, if a hook or a handler of failures needs them."""
+        self.sent_progress: TaskProgressStream | None = None
+        self.checkpoint_writes: frozenset[asyncio.Task[None]] = frozenset()
+        """The writes of its checkpoints that no server has answered. They outlast its function (04/E-2802)."""
+
+        # ---- its outcome
+        self.output: bytes | None = None
+        """The serialized result, after a success."""
+        self.report: ReportTaskRun | None = None
+        """The whole report of any other outcome. After a success, it has only the rare fields, such as the log."""
+        self.activation: Activation | None = None
+        """The activation that the attempt consists of, or the preview of the activation that follows it."""
+
+        self._has_failed = False
+        self._task: ScheduledTask | None = None
 
     @property
     def task(self) -> ScheduledTask:

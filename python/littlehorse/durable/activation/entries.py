@@ -101,6 +101,8 @@ class Entries(Table):
         self.bundle = bundle
         self.facts = bundle.code
         self.settings = settings or {}
+        self.is_changed = False
+        """Whether a run has changed a constant, so that the version must be loaded again."""
         self._own = own
         self.decimal_context = own.decimal_context
         self.own_definitions = own.definitions

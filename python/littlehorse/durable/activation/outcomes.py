@@ -65,9 +65,6 @@ class MustReorder(Exception):
 class Delivery:
     """Delivers the outcomes of one activation."""
 
-    is_cancelled_too_late = False
-    """Whether the cancellation of the run has come when all its branches had ended."""
-
     def __init__(self, state: RunState, request: ActivationRequest, masks: Masks, holds: Holds) -> None:
         self._state = state
         self._request = request
@@ -75,6 +72,8 @@ class Delivery:
         self._program = state.program
         self._masks = masks
         self._holds = holds
+        self.is_cancelled_too_late = False
+        """Whether the cancellation of the run has come when all its branches had ended."""
         self._cancelled_in = state.notes.get("cancelled_in")
         self._timers: list[Operation] | None = None
         self._begun_events: list[str] = []

@@ -50,9 +50,6 @@ def _strings(data: object) -> Iterator[str]:
 class Program(Entries):
     """A version, executed. Raises CannotExecute."""
 
-    is_changed = False
-    """Whether a run has changed a constant, so that the version must be loaded again."""
-
     @functools.cached_property
     def variants(self) -> dict[str, Program]:
         """The programs of this version by the JSON of their settings. All of them have the same dict."""

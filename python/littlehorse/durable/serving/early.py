@@ -80,10 +80,6 @@ class Previews:
 class EarlyActivation(ActivationPreview):
     """The activation that would follow an attempt. `delivered` is the task that the server has sent for it."""
 
-    _has_begun_code = False
-    _is_abandoned = False
-    _outcome: ActivationResult | BaseException | None = None
-
     def __init__(
         self,
         host: ActivationHost,
@@ -93,11 +89,13 @@ class EarlyActivation(ActivationPreview):
         activations: Activations,
         previews: Previews,
     ) -> None:
-        self.host = host
-        self.delivered = delivered
+        super().__init__(host, delivered)
         self._attempt = attempt
         self._activations = activations
         self._previews = previews
+        self._has_begun_code = False
+        self._is_abandoned = False
+        self._outcome: ActivationResult | BaseException | None = None
         self.request = ActivationRequest.FromString(request)
         self._run_id = self.request.run_id
         self._assumed = self.request.outcomes[0]

@@ -109,20 +109,19 @@ class ActivationHost:
 class ActivationCall:
     """One attempt of an activation. A thread runs it, and the event loop reports its `output` or its `error`."""
 
-    output = b""
-    error: BaseException | None = None
-    is_done = False
-    _waiter: asyncio.Future[None] | None = None
-    _thread = 0
-    _stages: Stages[bytes] | None = None
-    _variables: contextvars.Context
-    _own_attempt: RunningAttempt | None = None
-    _slow_since = _limit = math.inf
-    _is_interrupted = False
-
     def __init__(self, host: ActivationHost, delivered: DeliveredTask) -> None:
         self.host = host
         self.delivered = delivered
+        self.output = b""
+        self.error: BaseException | None = None
+        self.is_done = False
+        self._waiter: asyncio.Future[None] | None = None
+        self._thread = 0
+        self._stages: Stages[bytes] | None = None
+        self._variables: contextvars.Context
+        self._own_attempt: RunningAttempt | None = None
+        self._slow_since = self._limit = math.inf
+        self._is_interrupted = False
 
     @functools.cached_property
     def task(self) -> ScheduledTask:
