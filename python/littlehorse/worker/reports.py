@@ -16,8 +16,8 @@ from littlehorse.connection.admin.worker_views_pb2 import EncodedReport
 from littlehorse.model.common_enums_pb2 import TASK_SUCCESS, LHErrorType, TaskStatus
 from littlehorse.model.service_pb2 import ReportTaskRun, ScheduledTask
 from littlehorse.model.task_run_pb2 import LHTaskError
-from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.text.truncation import truncate_text as truncate_text
+from littlehorse.values.compiled.wire import BYTES, VARINTS, tag
 
 if TYPE_CHECKING:
     from littlehorse.worker.attempt import RunningAttempt
@@ -33,6 +33,13 @@ _FULL_LENGTH_ATTEMPTS = 6
 
 _TEXT_BYTES_MIN = 1024
 """Minimum text length of later attempts. A record has space for some two hundred of them."""
+
+_ID = tag(EncodedReport, "task_run_id")
+_TIME = tag(EncodedReport, "time")
+_OUTPUT = tag(EncodedReport, "output")
+_NUMBER = tag(EncodedReport, "attempt_number")
+_EARLY = tag(EncodedReport, "early_activation")
+_SUCCESS = EncodedReport(status=TASK_SUCCESS).SerializeToString()
 
 
 class ReportTooLarge(Exception):
@@ -64,23 +71,25 @@ def text_limit(most_bytes: int, attempt_number: int) -> int:
 
 def encode_report(attempt: RunningAttempt, timestamp: bytes) -> bytes:
     """Returns the serialized report of an attempt whose activation, if it has one, is done."""
-    report = EncodedReport()
-    if attempt.output is not None:
-        report.output = attempt.output
-        if attempt.activation is not None:
-            report.early_activation = attempt.activation.output
+    early = b""
+    if (output := attempt.output) is not None:
+        if attempt.activation is not None and (early := attempt.activation.output):
+            early = b"".join((_EARLY, VARINTS[len(early)], early))
     elif attempt.activation is not None:
-        report.output = VariableValue(bytes=attempt.activation.output).SerializeToString()
+        output = b"".join((BYTES, VARINTS[len(attempt.activation.output)], attempt.activation.output))
     else:
         assert attempt.report is not None
         return attempt.report.SerializeToString()
-    report.task_run_id = attempt.delivered.task_run_id
-    report.attempt_number = attempt.delivered.attempt_number
-    report.time = timestamp
-    report.status = TASK_SUCCESS
-    if attempt.report is None:
-        return report.SerializeToString()
-    return report.SerializeToString() + attempt.report.SerializeToString()
+    id, number = attempt.delivered.task_run_id, attempt.delivered.attempt_number
+    return b"".join((
+        _ID, VARINTS[len(id)], id,
+        _TIME, VARINTS[len(timestamp)], timestamp,
+        _SUCCESS,
+        _OUTPUT, VARINTS[len(output)], output,
+        _NUMBER + VARINTS[number] if number else b"",
+        early,
+        b"" if attempt.report is None else attempt.report.SerializeToString(),
+    ))  # fmt: skip
 
 
 def new_report(task: ScheduledTask) -> ReportTaskRun:

@@ -18,7 +18,7 @@ from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING_ANNOTATION, Call
 from littlehorse.durable.format.bundle import call_key
 from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
 from littlehorse.durable.machine.scope import Fault
-from littlehorse.model.wf_spec_pb2 import Node
+from littlehorse.model import TaskNode
 from littlehorse.values.compiled import Reader, Writer, converter_for
 from littlehorse.values.passing.saved_rows import may_have_rows
 
@@ -55,10 +55,10 @@ class CallPlan:
         self._task_node: tuple[object, bytes] = (None, b"")
 
     def task_node(self, options: tuple[tuple[str, Any], ...]) -> bytes:
-        """Returns the serialized node of a task with the options of `with_options`, and without arguments."""
+        """Returns the serialized TaskNode with the options of `with_options`, and without arguments."""
         latest_options, node = self._task_node
         if options != latest_options:
-            node = Node(task={"retries": -1, **dict(options)}).SerializeToString()
+            node = TaskNode(**{"retries": -1, **dict(options)}).SerializeToString()
             self._task_node = options, node
         return node
 

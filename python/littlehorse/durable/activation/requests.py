@@ -9,7 +9,6 @@ import math
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
-from littlehorse.connection.admin.worker_views_pb2 import EncodedNode
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
@@ -26,10 +25,11 @@ from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.durable.values.user_tasks import signing_rules, user_task_node
-from littlehorse.model import VariableValue
+from littlehorse.model import TaskNode, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_id_of
+from littlehorse.values.compiled.wire import VARINTS, tag
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.contents import form_name, recipient
@@ -39,6 +39,10 @@ from littlehorse.worker.calling.masked_texts import MASK
 
 _LAST_MILLISECOND = 253_402_300_799_000
 """The end of the year 9999, which stands for any later time."""
+
+_TASK = tag(Node, "task")
+_ASSIGNMENT = tag(TaskNode, "variables")
+_LITERAL = tag(VariableAssignment, "literal_value")
 
 
 class RequestContext(Protocol):
@@ -53,17 +57,19 @@ class RequestContext(Protocol):
 def _task(call: Call, context: RequestContext) -> Request:
     definition = call.target
     plan = context.plan.call(call.kind, definition, call.place)
-    node = EncodedNode.FromString(plan.task_node(definition.options))
-    assignments = node.task.variables
+    parts: list[bytes] = []
     context.sent_changes = None
     inputs = _inputs_with_rows(call, plan, context) if plan.may_send_rows else _inputs(call, plan, context.masks)
     for name, value, is_masked in inputs:
         if is_masked or name == SPELLING:
             given = argument(VariableValue.FromString(value), is_masked)
-            assignments.add().MergeFromString((spelling(given) if name == SPELLING else given).SerializeToString())
+            assignment = (spelling(given) if name == SPELLING else given).SerializeToString()
         else:
-            assignments.add().literal_value = value
-    return plan.node, node.SerializeToString()
+            assignment = _LITERAL + VARINTS[len(value)] + value
+        parts += _ASSIGNMENT, VARINTS[len(assignment)], assignment
+    parts.append(plan.task_node(definition.options))
+    node = b"".join(parts)
+    return plan.node, _TASK + VARINTS[len(node)] + node
 
 
 def _run(call: Call, context: RequestContext) -> Request:

@@ -16,13 +16,15 @@ import time
 from typing import TYPE_CHECKING
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, EncodedEarlyActivation
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.connection.admin.workflow_activation_pb2 import EarlyActivation as EarlyActivationMessage
 from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import Version
+from littlehorse.values.compiled.wire import VARINTS, tag
 from littlehorse.values.passing.contents import content_of
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationHost, ActivationPreview, CannotExecute, Stages
@@ -41,6 +43,10 @@ _CLOCK_LAG_MAX = 0.05
 
 _LATE_SECONDS = 5
 """Time for which an activation that has missed its report waits for its task."""
+
+_NAME = tag(EarlyActivationMessage, "task_def_name")
+_REQUEST = tag(EarlyActivationMessage, "request")
+_RESULT = tag(EarlyActivationMessage, "result")
 
 
 class _RunPreviews(dict[int, "EarlyActivation"]):
@@ -171,8 +177,7 @@ class EarlyActivation(ActivationPreview):
         request.now_ms = now_ms
         request.ClearField("changes")
         request.ClearField("older")
-        early = EncodedEarlyActivation()
-        early.request = request.SerializeToString()
+        assumed = request.SerializeToString()
         self._assumed.value.MergeFromString(output)
         if now_ms > state.notes.get("clock", 0) or state.time_of(now_ms) == now_ms:
             state.notes["clock"] = now_ms  # the next activation's time must not be earlier
@@ -191,9 +196,7 @@ class EarlyActivation(ActivationPreview):
             return b""
         if len(self._of_run) > 1:
             self._previews.on_activated(request, state.id)
-        early.task_def_name = self.host.task_def_name
-        early.result = serialized
-        return early.SerializeToString()
+        return encode_early_activation(self.host.task_def_name, assumed, serialized)
 
     def _keep_for_its_task(self) -> None:
         """Keeps the outcome, so that the code does not run twice if this worker gets the activation's task."""
@@ -217,6 +220,16 @@ class EarlyActivation(ActivationPreview):
             if isinstance(self._outcome, BaseException):
                 raise self._outcome
             return self._outcome
+
+
+def encode_early_activation(task_def_name: str, request: bytes, result: bytes) -> bytes:
+    """Returns the serialized `EarlyActivation` message with a serialized request and result."""
+    name = task_def_name.encode()
+    return b"".join((
+        _NAME, VARINTS[len(name)], name,
+        _REQUEST, VARINTS[len(request)], request,
+        _RESULT, VARINTS[len(result)], result,
+    ))  # fmt: skip
 
 
 def _circumstances(request: ActivationRequest) -> ActivationRequest:

@@ -1,6 +1,8 @@
-"""Has the pieces of a serialized `VariableValue`, which is several times as quick to join as to build from messages."""
+"""Has the pieces of serialized messages, which are several times as quick to join as to build from objects."""
 
 from __future__ import annotations
+
+from google.protobuf.message import Message
 
 # The tags of the fields of a VariableValue.
 JSON_OBJ = b"\x12"
@@ -18,6 +20,9 @@ ITEM = b"\x0a"
 ENTRY_KEY = b"\x0a"
 ENTRY_VALUE = b"\x12"
 
+_LENGTH_DELIMITED = 2
+"""The wire type of strings, bytes and messages."""
+
 SHORT_MAX = 4096
 """The first number that `SHORT_VARINTS` lacks. Beside a text of this length, a call of `varint` costs nothing."""
 
@@ -33,3 +38,18 @@ def varint(number: int) -> bytes:
 
 
 SHORT_VARINTS = [varint(number) for number in range(SHORT_MAX)]
+
+
+class _Varints(dict[int, bytes]):
+    __missing__ = staticmethod(varint)
+
+
+VARINTS = _Varints(enumerate(SHORT_VARINTS))
+"""The encoding of any number that is not negative. A look-up is cheaper than a call."""
+
+
+def tag(message: type[Message], field: str) -> bytes:
+    """Returns the tag of a field that is a varint or has a length."""
+    declared = message.DESCRIPTOR.fields_by_name[field]
+    has_length = declared.cpp_type in (declared.CPPTYPE_STRING, declared.CPPTYPE_MESSAGE)
+    return varint(declared.number << 3 | (_LENGTH_DELIMITED if has_length else 0))

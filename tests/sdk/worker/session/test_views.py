@@ -7,7 +7,7 @@ import pytest
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from littlehorse import model
-from littlehorse.connection.admin import admin_pb2, worker_views_pb2, workflow_activation_pb2
+from littlehorse.connection.admin import admin_pb2, worker_views_pb2
 
 ORIGINALS = {
     "SessionNews": admin_pb2.WorkerSessionResponse,
@@ -15,10 +15,6 @@ ORIGINALS = {
     "TaskDelivery": model.PollTaskResponse,
     "DeliveredTask": model.ScheduledTask,
     "EncodedReport": model.ReportTaskRun,
-    "EncodedEarlyActivation": workflow_activation_pb2.EarlyActivation,
-    "EncodedNode": model.Node,
-    "EncodedTaskNode": model.TaskNode,
-    "EncodedAssignment": model.VariableAssignment,
 }
 DELIMITED = (FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_STRING, FieldDescriptor.TYPE_MESSAGE)
 
