@@ -88,7 +88,7 @@ def activate_in_stages(
     pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
     own_scope = ScopeState()
     activation = None
-    while activation is None or activation.stages:
+    while activation is None or activation.next_stage is not None:
         if pauses:
             yield
             if state.program.is_changed:
@@ -142,8 +142,8 @@ class _Activation:
         self._entered: Sequence[Operation] = ()
         self._is_over = False
         """Whether all branches have ended."""
-        self.stages: tuple[Callable[[_Activation], None], ...] = _STAGES
-        """The stages that remain."""
+        self.next_stage: Callable[[_Activation], None] | None = _Activation.read_request
+        """Each stage names its successor."""
         self.result = ActivationResult()
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
@@ -167,11 +167,11 @@ class _Activation:
     def advance(self, pauses: bool) -> None:
         """Executes stages until it can pause, or else all of them."""
         try:
-            while self.stages:
-                stage = self.stages[0]
-                self.stages = self.stages[1:]
+            while (stage := self.next_stage) is not None:
                 stage(self)
-                if pauses and self._is_waiting():
+                # It may pause at an `await`, where asyncio would let other code run, too. But an open `with` statement
+                # may hold a lock of this thread.
+                if pauses and (main := self._loop.main) and main.state == PENDING and not self._scope.entered:
                     return
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None
@@ -181,16 +181,11 @@ class _Activation:
             if self._scope.entered:
                 leave_contexts()
 
-    def _is_waiting(self) -> bool:
-        """Returns whether the workflow is at an `await`, where asyncio would let other code run, too."""
-        main = self._loop.main
-        # An open `with` statement may hold a lock of this thread.
-        return main is not None and main.state == PENDING and not self._scope.entered
-
     # ---- the stages, each of which may raise Fault
 
     def read_request(self) -> None:
         """Gives the run what the server has written, and moves it to where shortcuts have led."""
+        self.next_stage = _Activation.run_workflow
         delivery = self._delivery
         if self._state.heap.has_absent:
             require_present(self._state)
@@ -204,6 +199,7 @@ class _Activation:
 
     def run_workflow(self) -> None:
         """Executes the workflow's code until every branch waits."""
+        self.next_stage = _Activation.write_steps_and_rows
         self._delivery.deliver_all(self._outcomes)
         if self._program.has_constants and (name := self._program.changed_constant()):
             self._program.is_changed = True
@@ -213,6 +209,7 @@ class _Activation:
 
     def write_steps_and_rows(self) -> None:
         """Adds where the branches wait, and has the heap write what has changed."""
+        self.next_stage = _Activation.complete_result
         loop = self._loop
         main = loop.main
         result = self.result
@@ -235,6 +232,7 @@ class _Activation:
 
     def complete_result(self) -> None:
         """Adds the Variables, the next state, and what repairs will need."""
+        self.next_stage = None
         main = self._loop.main
         current = self._scope
         result = self.result
@@ -383,7 +381,7 @@ class _Activation:
 
     def _fail(self, error: BaseException) -> None:
         """Ends with a failure that can be rescued. The variables show the moment of the failure."""
-        self.stages = ()
+        self.next_stage = None
         result = self.result = ActivationResult()
         result.failure.arguments, operations = self._raising(error)
         result.failure.operations.extend(operations)
@@ -401,11 +399,3 @@ class _Activation:
         if not isinstance(error, Fault):
             result.steps.extend(repairs.lasting_cancellations(has_failed_operation=bool(operations)))
         repairs.describe_failure(result.failure, error)
-
-
-_STAGES: tuple[Callable[[_Activation], None], ...] = (
-    _Activation.read_request,
-    _Activation.run_workflow,
-    _Activation.write_steps_and_rows,
-    _Activation.complete_result,
-)
