@@ -103,6 +103,8 @@ class Entries(Table):
         self.settings = settings or {}
         self.is_changed = False
         """Whether a run has changed a constant, so that the version must be loaded again."""
+        self.known_lines: dict[tuple[int, int], int] = {}
+        """See `Host`."""
         self._own = own
         self.decimal_context = own.decimal_context
         self.own_definitions = own.definitions

@@ -42,6 +42,7 @@ class RunHost:
         self.masks = masks
         self.uses_context: bool = program.uses_context
         self.tracked_codes = program.tracked_codes
+        self.known_lines = program.known_lines
         self.received: list[tuple[int, Any]] = []
         self.masked_answers: list[Any] = []
         self.sent_changes: SentChanges | None = None

@@ -224,6 +224,8 @@ class LiveVariables:
         self._units = {unit_entry(index): unit for index, unit in enumerate(units) if unit["kind"] == "live"}
         self._bindings = dict(bindings)
         self._is_complete = False
+        self._class_entries: dict[int, str] = {}
+        """Where each class was found last time, by its id."""
         self._data = set(_DATA)
         self.classes: set[int] = set()
         """The ids of the frozen classes."""
@@ -323,6 +325,16 @@ class LiveVariables:
                 return entry
         return None
 
+    def entry_of_class(self, cls: type) -> str | None:
+        """Returns `_entry_of` a class. The row of each instance names its class, so the last entry is tried first."""
+        if (entry := self._class_entries.get(id(cls))) is not None:
+            namespace, name = self._bindings[entry]
+            if name in namespace and namespace[name] is cls:
+                return entry
+        if (entry := self._entry_of(cls)) is not None:
+            self._class_entries[id(cls)] = entry
+        return entry
+
     def _is_own(self, cls: type) -> bool:
         return id(cls) in self.classes or self._entry_of(cls) is not None
 
@@ -387,7 +399,7 @@ class LiveVariables:
         if cls is Absent:
             return str(value.name)
         if issubclass(cls, type):
-            return self._entry_of(value)
+            return self.entry_of_class(value)
         if cls in self._data:
             return None
         if (is_settings_class(cls) or self._is_cached_instance(value)) and (supplier := self._supplier_of(value)):

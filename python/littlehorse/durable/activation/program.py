@@ -139,6 +139,8 @@ class Program(Entries):
         name = self.names.get(id(value))
         if name is not None or issubclass(type(value), _NEVER_LIVE):
             return name
+        if issubclass(type(value), type):
+            return self._live.entry_of_class(value)  # type: ignore[arg-type]
         if type(value) is ContextVar:
             return self._live.name_of(value) or self._inner_names.get(value)
         is_frozen = type(value) is FunctionType and id(value.__code__) in self.code_numbers

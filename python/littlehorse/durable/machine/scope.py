@@ -42,6 +42,9 @@ class Host(Protocol):
     tracked_codes: set[int]
     """The ids of the code objects that report by themselves which objects they read."""
 
+    known_lines: dict[tuple[int, int], int]
+    """The lines that were looked up, by the id of frozen code and the offset of an instruction."""
+
     @property
     def run_id(self) -> str:
         """The id of the run, with those of its parents."""

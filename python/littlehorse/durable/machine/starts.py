@@ -60,7 +60,11 @@ def note_start(branch: int) -> None:
     running: FrameType | None = sys._getframe(1) if positions else None
     while running is not None and running.f_code is not positions[-1][0]:
         running = running.f_back
-    line = 0 if running is None else running.f_lineno
+    line = 0
+    if running is not None:  # CPython finds a line by decoding the table of the whole function
+        lines = current.host.known_lines
+        key = id(running.f_code), running.f_lasti
+        line = lines.get(key) or lines.setdefault(key, running.f_lineno)
     starter = 0 if current.task is None else current.task.branch
     starts = current.starts
     last = starts[-1] if starts and kept < 0 else None
