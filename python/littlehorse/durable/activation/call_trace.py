@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from littlehorse.connection.admin.workflow_activation_pb2 import CallTrace
 from littlehorse.durable.activation.failures import is_own
 from littlehorse.durable.activation.masks import Masks
@@ -23,6 +25,8 @@ _ERROR_LENGTH_MAX = 1_000
 def call_trace(program: Program, masks: Masks) -> bytes:
     """Returns the serialized CallTrace of the current activation. It counts only the calls of the user's functions."""
     current = scope.current
+    if not current.starts and _has_only_new_tasks(current.moved, current.begun):
+        return b""
     trace = CallTrace()
     places = program.await_places
     failed_calls = 0
@@ -51,6 +55,14 @@ def call_trace(program: Program, masks: Masks) -> bytes:
         if isinstance(task, Task) and isinstance(task.coroutine, Frame) and id(task.coroutine) not in begun:
             _add_return(trace, branch, frames_of(task), program)
     return trace.SerializeToString()
+
+
+def _has_only_new_tasks(moved: Mapping[int, object], begun: set[int]) -> bool:
+    """Returns whether all branches that have moved have only just begun, as in the first activation of a run."""
+    for task in moved.values():  # noqa: SIM110  # a generator costs more than the test
+        if type(task) is not Task or id(task.coroutine) not in begun:
+            return False
+    return True
 
 
 def has_failed_call() -> bool:

@@ -22,7 +22,12 @@ from collections.abc import Callable, Sequence
 from inspect import Parameter
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
+from littlehorse.connection.admin.workflow_activation_pb2 import (
+    ActivationRequest,
+    ActivationResult,
+    ActivationVariable,
+    OperationOutcome,
+)
 from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
@@ -159,7 +164,7 @@ class _Activation:
         self.context.run(decimal.setcontext, state.program.decimal_context.copy())
 
     def catch_up(self) -> None:
-        self._bind_variables()
+        self._bind_variables(self._request.variables)
         self._shortcuts.catch_up(self._delivery.start)
         if self._delivery.repairs is not None:
             self._delivery.repairs.still_postponed()
@@ -191,11 +196,11 @@ class _Activation:
             require_present(self._state)
         if self._validated:
             validate_inputs(self._request.variables, self._validated)
-        if self._request.variables:
-            self._bind_variables()
+        if variables := self._request.variables[:]:
+            self._bind_variables(variables)
         if delivery.repairs is not None:
             delivery.repairs.restart_timeouts()
-        self._outcomes = self._shortcuts.outcomes(delivery.outcomes, delivery.start)
+        self._outcomes = self._shortcuts.outcomes(delivery.outcomes, variables, delivery.start)
 
     def run_workflow(self) -> None:
         """Executes the workflow's code until every branch waits."""
@@ -239,7 +244,7 @@ class _Activation:
         delivery = self._delivery
         if not self._is_over:
             self._suspend(result)
-        elif self._request.is_rescued:
+        elif delivery.is_rescued:
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=True)
@@ -263,13 +268,12 @@ class _Activation:
 
     # ---- their parts
 
-    def _bind_variables(self) -> None:
+    def _bind_variables(self, variables: Sequence[ActivationVariable]) -> None:
         """Gives the workflow its inputs, and the values that shortcuts and corrections have written."""
         inputs = self._loop.inputs
         cells = self._state.cells()
-        assignments = self._request.assignments
         has_call_rules = self._program.plan.own_rules is not PLAIN_CALLS
-        for written in self._request.variables[:]:
+        for written in variables:
             if written.name.startswith(HIDDEN) or (
                 has_call_rules and take_call_input(self._state, self._masks, written)
             ):
@@ -281,7 +285,7 @@ class _Activation:
                 mark_changed(inputs)[variable.name] = value
             elif cell is not None:
                 mark_changed(cell).cell_contents = value
-            if written.is_corrected and variable.name in assignments:
+            if written.is_corrected and variable.name in (assignments := self._request.assignments):
                 scope.pinned[variable.name, assignments[variable.name]] = value
 
     def _suspend(self, result: ActivationResult) -> None:
@@ -295,7 +299,7 @@ class _Activation:
             result.has_conditions = True
         if self._needs_cleanup():
             result.needs_cleanup = True
-        if self._request.is_rescued:
+        if self._delivery.is_rescued:
             self._variables.add_all(result)
         else:
             self._variables.add_changed(result, is_last=False)

@@ -38,6 +38,7 @@ class RunHost:
     def __init__(self, program: Program, request: ActivationRequest, masks: Masks) -> None:
         self.program = program
         self._request = request
+        self._repeats_calls = request.repeats_calls
         self.plan = program.plan
         self.masks = masks
         self.uses_context: bool = program.uses_context
@@ -67,7 +68,7 @@ class RunHost:
 
     def request(self, call: Call) -> Request:
         """See `Host`."""
-        if self._request.repeats_calls:
+        if self._repeats_calls:
             return self.plan.call(call.kind, call.target, call.place).node, b""
         return REQUESTS[call.kind](call, self)
 

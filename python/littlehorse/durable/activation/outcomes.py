@@ -86,7 +86,8 @@ class Delivery:
         """The error of the workflow function if it can be rescued, after which nothing more is executed."""
         self.repairs: Repairs | None = None
         """None while the activation has nothing to do with failures and timers."""
-        needs_repairs = request.is_rescued or not REPAIR_NOTES.isdisjoint(state.notes)
+        self.is_rescued = request.is_rescued
+        needs_repairs = self.is_rescued or not REPAIR_NOTES.isdisjoint(state.notes)
         for outcome in self.outcomes:
             needs_repairs |= outcome.kind != _FINISHED
         if needs_repairs:
@@ -165,7 +166,7 @@ class Delivery:
             self._postponed = []
             for operation, outcome in postponed:
                 if self.halting_error is None and not operation.done():
-                    self._settle(operation, outcome)
+                    self._settle(operation, outcome, outcome.kind)
                     self._resume()
 
     def report_events(self, result: ActivationResult) -> None:
@@ -277,7 +278,7 @@ class Delivery:
         if node_kind in (kinds.RECEIVE, kinds.HANDLE) and kind == _FINISHED:
             self._deliver_event(self._program.facts["nodes"][outcome.node_name], operation, outcome)
         elif operation is not None:
-            self._settle(operation, outcome)
+            self._settle(operation, outcome, kind)
 
     def _deliver_event(self, node: StoredNode, operation: Operation | None, outcome: OperationOutcome) -> None:
         """Delivers an event. Its operation may have been cancelled while the server had already claimed it."""
@@ -296,9 +297,9 @@ class Delivery:
         if node["kind"] == kinds.RECEIVE:
             scope.host.received.append((outcome.operation, content))
 
-    def _settle(self, operation: Operation, outcome: OperationOutcome) -> None:
+    def _settle(self, operation: Operation, outcome: OperationOutcome, kind: int) -> None:
         """Ends an operation with its outcome."""
-        if outcome.kind != _FINISHED:
+        if kind != _FINISHED:
             self._settle_unfinished(operation, outcome)
         elif operation.kind in (kinds.TASK, kinds.CHILD):
             try:

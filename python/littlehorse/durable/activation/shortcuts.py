@@ -105,7 +105,9 @@ class Shortcuts:
         self._exceptions: dict[str, BaseException] = {}
         self._cells: dict[str, CellType] = {}
 
-    def outcomes(self, requested: list[OperationOutcome], start: Callable[[], None]) -> list[OperationOutcome]:
+    def outcomes(
+        self, requested: list[OperationOutcome], variables: Sequence[ActivationVariable], start: Callable[[], None]
+    ) -> list[OperationOutcome]:
         """Returns the outcomes to deliver, after moving the function. Named variables must have been bound.
 
         A request may lack the outcome that says where the function is. What depends on that is kept until then.
@@ -113,7 +115,7 @@ class Shortcuts:
         notes = self._notes
         hidden: list[ActivationVariable] = []
         is_cancelled = notes.pop("is_cancelled", False)
-        for variable in self._request.variables[:]:
+        for variable in variables:
             if variable.name.startswith(HIDDEN):
                 hidden.append(variable)
                 is_cancelled |= variable.name == CANCELLING and variable.value == VariableValue(int=0)
@@ -154,7 +156,7 @@ class Shortcuts:
         if shortcut.follows_shortcuts and (point := self._facts.get("points", {}).get(shortcut.node_name)):
             if point.get("is_timed"):
                 raise Fault("The server keeps the timeout of its step: migrate it again at a later step")
-            self.outcomes([*request.outcomes, shortcut], start)
+            self.outcomes([*request.outcomes, shortcut], request.variables, start)
         elif has_moved and (self._loop.main is None or self._notes.get("is_behind")):
             raise Fault("Its worker cannot tell which step it has reached: migrate it again at a later step")
         self._notes.pop("is_behind", None)

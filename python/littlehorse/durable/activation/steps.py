@@ -23,7 +23,7 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.machine.async_generators import Advance
 from littlehorse.durable.machine.frames import Awaiting, Frame
 from littlehorse.durable.machine.futures import CANCELLED, PENDING, Future, Task
-from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, TASK, Operation
+from littlehorse.durable.machine.operations import ASK, CHILD, DEADLINE, TASK, Call, Operation
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import Shield, shields_of
 from littlehorse.durable.machine.tracking import mark_changed, touch
@@ -59,9 +59,11 @@ _SHOWN_TEXT_MAX = 1_000
 
 def frames_of(task: Task) -> list[Frame]:
     """Returns the calls in which a task waits, outermost first."""
-    frames = []
+    frames: list[Frame] = []
     awaited = task.coroutine
     while True:
+        if type(awaited) is Call:  # a failing `isinstance` is slow, because it also asks for `__class__`
+            return frames
         if isinstance(awaited, Frame):
             frames.append(awaited)
             awaited = awaited.inner
@@ -138,6 +140,7 @@ class Steps:
         self._masks = masks
         self._is_over = is_over
         self._new_threads = 0
+        self._cleaning_branch: float | None = None
         self._links: dict[int, list[int]] | None = None
         self.entered: list[Operation] = []
         """The operations that the server gets with this result."""
@@ -152,7 +155,7 @@ class Steps:
         if current.cancelled_again:
             self._cancel_cleanups()
         moved: dict[int, Task | Operation | None] = {}
-        for branch in sorted(idle):
+        for branch in sorted(idle) if len(idle) > 1 else idle:
             if branch:
                 moved[branch] = loop.main if branch == MAIN_BRANCH else loop.tasks.get(branch)
         moved.update(current.moved)
@@ -267,13 +270,15 @@ class Steps:
             return operation.branch in scope.moved or len(self._loop.operations) <= _RELINKED_MAX
         return operation.kind == ASK
 
-    @functools.cached_property
     def _first_cleaning_branch(self) -> float:
-        """The oldest branch that is known to clean up. Its cleanup may have started any younger branch."""
+        """Returns the oldest branch that is known to clean up. Its cleanup may have started any younger branch."""
+        if self._cleaning_branch is not None:
+            return self._cleaning_branch
         first = math.inf
         for task in {self._loop.main, *scope.moved.values()}:
             if isinstance(task, Task) and (frames := frames_of(task)) and _is_cleaning_up(frames, self._program):
                 first = min(first, task.branch)
+        self._cleaning_branch = first
         return first
 
     @functools.cached_property
@@ -294,9 +299,10 @@ class Steps:
         if operation.kind in (ASK, CHILD, DEADLINE):
             step.linked_operations.extend(self._linked(operation))
         if operation.branch == MAIN_BRANCH:
-            step.is_cleanup = _is_cleaning_up(frames, self._program)
-        elif task is not None:
-            step.is_cleanup = task.branch >= self._first_cleaning_branch
+            if _is_cleaning_up(frames, self._program):
+                step.is_cleanup = True
+        elif task is not None and task.branch >= self._first_cleaning_branch():
+            step.is_cleanup = True
         # Only servers before machine version 20 read `is_shielded`.
         if operation.kind == CHILD:
             step.is_shielded = self._has_shields

@@ -97,7 +97,7 @@ class Variables:
         if "debt" in notes:
             self._debt = max(notes.pop("debt") - _CREDIT, 0)
         changed = state.heap.changed_cells(watched)
-        if self._received or self._withheld:
+        if self._withheld or (self._received and len(changed) < len(variables)):
             # The server has another value, even if the activation has restored the stored one.
             outdated = self._received.keys() | (self._withheld or ())
             changed = [at for at, variable in enumerate(variables) if variable.name in outdated or at in changed]

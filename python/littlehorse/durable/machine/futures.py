@@ -152,7 +152,7 @@ class Task(Future):
             coro = Awaiting(coro)  # unless a mock has made it, this raises a Fault that says what to do
         if not isinstance(coro, _OWN_COROUTINES) and not isinstance(coro, abc.Coroutine):
             raise TypeError(f"a coroutine was expected, got {coro!r}")
-        super().__init__()
+        Future.__init__(self)
         self.branch = current.loop.add_task(self)
         self.coroutine: Any = coro
         self.name = None if name is None else _stored_name("", str(name))

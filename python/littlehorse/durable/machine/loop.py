@@ -153,7 +153,9 @@ class Loop(Tracked):
             while ready := current.ready:
                 callback, arguments = current.callback = ready.popleft()
                 try:
-                    touch(callback)(*map(touch, arguments))
+                    for argument in arguments:
+                        touch(argument)
+                    touch(callback)(*arguments)
                 except Exception:
                     _log.exception("Exception in callback %r", callback)
                 if current.fault is not None:

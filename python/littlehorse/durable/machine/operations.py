@@ -199,7 +199,7 @@ class Operation(Future):
     def __init__(self, call: Call, branch: int | None = None, request: Request | None = None) -> None:
         """Starts a call. Without a branch, the operation is one of its own. With a request, the server has begun it."""
         current = scope.current
-        super().__init__()
+        Future.__init__(self)
         self.node, arguments = request or current.host.request(call)
         self.arguments: bytes | None = None if request else arguments
         self.kind = kind = call.kind
@@ -224,7 +224,7 @@ class Operation(Future):
 
     def settle(self, state: str, value: Any, error: BaseException | None) -> None:
         """Ends it, and schedules its callbacks."""
-        super().settle(state, value, error)
+        Future.settle(self, state, value, error)
         current = scope.current
         del mark_changed(current.loop.operations)[self.number]
         if self.branch == self.number:
