@@ -105,6 +105,7 @@ class RunningAttempt:
         watch: Watch | None = None,
     ) -> None:
         self.delivered: DeliveredTask = delivered  # type: ignore[assignment]  # it has the fields that unit tests need
+        self.number = delivered.attempt_number
         self.claimed_after = self.received = time.monotonic()
         self._watch = watch
         self._progress_sender = progress_sender

@@ -80,7 +80,7 @@ def encode_report(attempt: RunningAttempt, timestamp: bytes) -> bytes:
     else:
         assert attempt.report is not None
         return attempt.report.SerializeToString()
-    id, number = attempt.delivered.task_run_id, attempt.delivered.attempt_number
+    id, number = attempt.delivered.task_run_id, attempt.number
     return b"".join((
         _ID, VARINTS[len(id)], id,
         _TIME, VARINTS[len(timestamp)], timestamp,

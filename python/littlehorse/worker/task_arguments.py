@@ -78,6 +78,8 @@ class TaskArguments:
         self._task_def = task_def
         # Number of parameters that were compared with the TaskDef. It may gain further inputs while the worker runs.
         self.checked_count = min(len(parameters), len(task_def.input_vars))
+        self._usual_count = len(ordered) if self._positions is None else -1
+        """The number of inputs that need neither defaults nor another order."""
 
     def read(self, variables: Sequence[VarNameAndVal]) -> list[Any]:
         """Returns a value for each parameter.
@@ -99,6 +101,8 @@ class TaskArguments:
                 arguments.append(self._readers[position](variable.value) if is_given else OMITTED)
             except Exception as error:
                 _raise_unreadable(variable, error)
+        if spelling is None and count == self._usual_count:
+            return arguments
         for position in range(count, len(self._parameters)):
             is_optional = spelling is not None and self._parameters[position].default is not Parameter.empty
             arguments.append(OMITTED if is_optional else self._default(position))

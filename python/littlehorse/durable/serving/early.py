@@ -109,12 +109,13 @@ class EarlyActivation(ActivationPreview):
         if (of_run := previews.runs.get(self._run_id)) is None:
             of_run = previews.runs[self._run_id] = _RunPreviews()
         self._of_run = of_run
-        of_run[self._assumed.operation] = self
+        self._operation = self._assumed.operation
+        of_run[self._operation] = self
 
     def discard(self) -> None:
         """See `ActivationPreview`."""
-        if self._of_run.get(operation := self._assumed.operation) is self:
-            self._of_run.pop(operation, None)
+        if self._of_run.get(self._operation) is self:
+            self._of_run.pop(self._operation, None)
             if not self._of_run:
                 self._previews.runs.pop(self._run_id, None)
 
@@ -142,9 +143,11 @@ class EarlyActivation(ActivationPreview):
         attempt = self._attempt
         if self._is_abandoned or attempt.cancellation is not None:
             return 0
-        if attempt.delivered.attempt_number:  # the workflow's code may have ended the previous worker before its report
+        if attempt.number:  # the workflow's code may have ended the previous worker before its report
             return 0
-        if len(output) > _BYTES_MAX or output.count(b"[") + output.count(b"{") > _NESTING_MAX:
+        if len(output) > _BYTES_MAX:
+            return 0
+        if len(output) > _NESTING_MAX and output.count(b"[") + output.count(b"{") > _NESTING_MAX:
             return 0
         now = time.monotonic()
         if now + settings.EARLY_WAIT_SECONDS >= attempt.lease_end:
@@ -153,7 +156,7 @@ class EarlyActivation(ActivationPreview):
         age = time.time() - claimed_ms / 1000
         elapsed = now - attempt.received
         is_recent_and_clocks_agree = elapsed - _CLOCK_LAG_MAX <= age <= settings.PREVIEW_SECONDS
-        return claimed_ms + int(1000 * max(age, elapsed)) if is_recent_and_clocks_agree else 0
+        return claimed_ms + int(1000 * (age if age > elapsed else elapsed)) if is_recent_and_clocks_agree else 0
 
     def _take_state(self) -> tuple[Version, RunState] | None:
         """Returns the state if only the tasks of this process can give it an outcome."""
