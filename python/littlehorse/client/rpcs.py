@@ -30,7 +30,10 @@ def direct_channel(config: LHConfig, rpc: str, is_async: bool) -> Any:
     is_secure = config.is_secure()
     times = config._certificate_times() if is_secure else None
     id = "direct", server, config.tenant_id, is_secure
-    return config._channels.get(id, is_async, times, partial(_establish, config, server, is_async)).wrapped
+    channel = config._channels.find(id, is_async, times)
+    if channel is None:
+        channel = config._channels.get(id, is_async, times, partial(_establish, config, server, is_async))
+    return channel.wrapped
 
 
 def _establish(config: LHConfig, server: str, is_async: bool) -> DirectChannel | AsyncDirectChannel:
@@ -102,6 +105,8 @@ class AsyncRpcs(_Rpcs):
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         async def call(request: Any, timeout: float, **options: Any) -> Any:
+            if len(self._config.bootstrap_servers) == 1:  # there is nothing to watch, and no other server to try
+                return await self._rpc(name)(request, timeout=timeout, **call_options(name), **options)
             deadline, attempts = time.monotonic() + timeout, 1
             while True:
                 watch = self._config._watch(name)

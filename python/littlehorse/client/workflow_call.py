@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from inspect import Parameter, Signature
-from typing import Any
+from typing import Any, NamedTuple
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation
@@ -44,6 +44,21 @@ def scheduled_workflow(target: AnyWorkflow | TaskDefinition[..., Any]) -> AnyWor
     return f"task-{target.name}"
 
 
+class _PositionalInput(NamedTuple):
+    name: str
+    parameter: Parameter
+    has_validator: bool
+
+
+@lru_cache(256)
+def _positional_inputs(workflow: WorkflowDefinition[..., Any]) -> list[_PositionalInput] | None:
+    """Returns the inputs of a call that gives every argument by position; None if such a call needs more than that."""
+    parameters = workflow.signature.parameters.values()
+    if workflow.call_rules.is_spelled or any(each.kind > Parameter.POSITIONAL_OR_KEYWORD for each in parameters):
+        return None
+    return [_PositionalInput(input_name(each), each, has_own_code(each)) for each in parameters]
+
+
 def inputs_of_call(
     workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], named: Mapping[str, Any]
 ) -> dict[str, VariableValue]:
@@ -51,9 +66,16 @@ def inputs_of_call(
 
     Raises TypeError as a call of the function would, and InvalidRequest for a value of another type.
     """
+    inputs = {}
+    planned = None if named else _positional_inputs(workflow)
+    if planned is not None and len(planned) == len(positional):
+        for (name, parameter, has_validator), value in zip(planned, positional, strict=True):
+            inputs[name] = checked_input(value, parameter.annotation, parameter.name)
+            if has_validator:
+                require_valid(value, parameter)
+        return inputs
     parameters = workflow.signature.parameters
     rules = workflow.call_rules
-    inputs = {}
     if rules.is_spelled:
         call = Arguments(positional, named)
         given, inputs[SPELLING] = spelled_inputs(workflow, rules, list(parameters.values()), call, _valid_input)

@@ -92,6 +92,15 @@ class ChannelCache:
         """Supports `copy.deepcopy` of a configuration."""
         return ChannelCache, ()
 
+    def find(self, id: Hashable, is_async: bool, certificate_times: list[int] | None) -> _SharedChannel | None:
+        """Returns the channel that `get` would return, if it exists. It takes no lock."""
+        self.forget_inherited()
+        key = id, is_async, _running_loop() if is_async else None  # equal to a `_Key`, which is slow to create
+        channel: _SharedChannel | None = self._channels.get(key)  # type: ignore[call-overload]
+        if channel is None or channel.is_closed or certificate_times not in (None, channel.certificate_times):
+            return None
+        return channel
+
     def get(
         self, id: Hashable, is_async: bool, certificate_times: list[int] | None, establish: Callable[[], Any]
     ) -> _SharedChannel:
@@ -100,11 +109,11 @@ class ChannelCache:
         A channel keeps the certificates that it started with, so it is also replaced if `certificate_times` has
         changed; None means that they are unknown. Calls in progress continue on the previous channel.
         """
-        key = _Key(id, is_async, _running_loop() if is_async else None)
         self.forget_inherited()
         with self._lock:
-            channel: _SharedChannel | None = self._channels.get(key)
-            if channel is None or channel.is_closed or certificate_times not in (None, channel.certificate_times):
+            channel = self.find(id, is_async, certificate_times)
+            if channel is None:
+                key = _Key(id, is_async, _running_loop() if is_async else None)
                 if is_async:
                     self._forget_stopped_loops(key.loop)
                 channel = (_AsyncChannel if is_async else _SyncChannel)(establish(), certificate_times)

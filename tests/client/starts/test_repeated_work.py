@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Annotated, Any
 from unittest import mock
 
 import pytest
+from pydantic import AfterValidator
 
-from littlehorse.client import AsyncClient, other_versions, workflow_call
+from littlehorse.client import AsyncClient, InvalidRequest, other_versions, workflow_call
 from littlehorse.durable import workflow
 from littlehorse.model import VariableValue, WfSpec
 from littlehorse.values.compiled import converter_for
@@ -69,3 +71,27 @@ def test_annotations_are_examined_once(annotation: Any) -> None:
             workflow_call.checked_input([Parcel(1)], annotation, "parcels")
             assert other_versions.may_have_other_names(VariableValue(json_arr='[{"weight": 1}]'), annotation)
     assert (converter.call_count, schema.call_count) == (1, 1)
+
+
+def even(number: int) -> int:
+    if number % 2:
+        raise ValueError("it is odd")
+    return number
+
+
+@workflow
+async def pack(first_parcel: Parcel, shoes: Annotated[int, AfterValidator(even)], label: str | None = "none") -> None:
+    """Is never executed."""
+
+
+def test_the_plan_for_positional_arguments_agrees_with_keywords() -> None:
+    def outcome(*positional: object, **named: object) -> object:
+        try:
+            return workflow_call.inputs_of_call(pack, positional, named)
+        except InvalidRequest as error:
+            return str(error)
+
+    for parcel, shoes, label in itertools.product((Parcel(1), None, object()), (2, 3, True, "2"), ("a", None, 5)):
+        assert outcome(parcel, shoes, label) == outcome(first_parcel=parcel, shoes=shoes, label=label)
+        assert outcome(parcel, shoes) == outcome(first_parcel=parcel, shoes=shoes)
+    assert "it is odd" in str(outcome(Parcel(1), 3, "a"))

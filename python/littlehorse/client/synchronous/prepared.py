@@ -230,12 +230,18 @@ class FunctionStart(PreparedStart[R]):
         variables = inputs_of_call(self._workflow, self._positional, self._named)
         if has_records(self._workflow):
             (self._latest_inputs()).adapt(variables)
-        return RunWfRequest(wf_spec_name=self._workflow.name, id=new_id(self.key), variables=variables)
+        request = RunWfRequest()  # keywords are slow, above all for a map
+        request.wf_spec_name = self._workflow.name
+        request.id = new_id(self.key)
+        for name, value in variables.items():
+            request.variables[name].CopyFrom(value)
+        return request
 
     def _latest_inputs(self) -> Receiver:
-        connection, request = self._connection, GetLatestWfSpecRequest(name=self._workflow.name)
+        connection = self._connection
         known: Receiver | None = connection.recent.get(self._workflow)
         if known is None:
+            request = GetLatestWfSpecRequest(name=self._workflow.name)
             latest = connection.read(connection.rpcs.GetLatestWfSpec, request)  # a start needs no right to read
             connection.recent.put(self._workflow, known := Receiver.of_inputs(self._workflow, latest or WfSpec()))
         return known

@@ -101,6 +101,13 @@ _MASK = VariableValue(str="*****")
 _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
 
 
+def _output_of(run: WfRun) -> VariableValue:
+    for thread in run.thread_runs[:]:  # the iterator of a repeated field is slower than a copy
+        if thread.number == 0:
+            return thread.output
+    return VariableValue()
+
+
 class Run(Generic[R]):
     """A run of a workflow. It caches no data: each method requests the current state from the server."""
 
@@ -121,7 +128,7 @@ class Run(Generic[R]):
         return f"<{type(self).__name__} {self.id}>"
 
     def _existing(self, run: WfRun | None = None) -> Run[R]:
-        self._started_ms = 0 if run is None else run.start_time.ToMilliseconds()
+        self._started_ms = 0 if run is None else (at := run.start_time).seconds * 1000 + at.nanos // 1_000_000
         return self
 
     @property
@@ -200,8 +207,8 @@ class Run(Generic[R]):
             raise failure_of(story, self._exception(), traceback)
         if variable is not None:
             return self.variable(variable, annotation)
-        output = next((thread.output for thread in run.thread_runs if thread.number == 0), VariableValue())
-        if output == _MASK:  # an output can also have this text
+        output = _output_of(run)
+        if output.str == _MASK.str and output == _MASK:  # an output can also have this text
             history = self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
             if history.has_masked_output:
                 raise MaskedValue(f"Run {self.id} has completed, but its result is masked. {_HOW_TO_READ}")
