@@ -1,10 +1,12 @@
 """Any text can be a key, and the same key always gives the same id."""
 
 import re
+import uuid
+from types import SimpleNamespace
 
 import pytest
 
-from littlehorse.client.keys import LONGEST_KEPT, id_of_key, user_task_id_of
+from littlehorse.client.keys import LONGEST_KEPT, id_of_key, new_run_id, user_task_id_of
 from littlehorse.model import UserTaskRunId, WfRunId
 from littlehorse.text.run_ids import run_id_of
 
@@ -45,3 +47,14 @@ def test_ids_are_read_as_they_are_written() -> None:
     child = WfRunId(id="c", parent_wf_run_id=WfRunId(id="b", parent_wf_run_id=WfRunId(id="a")))
     assert run_id_of("a_b_c") == child
     assert user_task_id_of("a_b_c/0-1") == UserTaskRunId(wf_run_id=child, user_task_guid="0-1")
+
+
+def test_generated_run_ids_sort_by_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """09/E-5000: ids of the same instant differ."""
+    times = [0x017F22E279B0 * 1_000_000 + 9_000 * step for step in range(500)]
+    monkeypatch.setattr("littlehorse.client.keys.time", SimpleNamespace(time_ns=iter(times * 2).__next__))
+    ids = [new_run_id() for _ in times]
+    assert ids == sorted(ids)
+    assert ids[0].startswith("017f22e279b07")
+    assert all(uuid.UUID(id).version == 7 and uuid.UUID(id).hex == id for id in ids)
+    assert set(ids).isdisjoint(new_run_id() for _ in times)

@@ -10,7 +10,6 @@ import json
 import os
 import socket
 import traceback
-import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -25,6 +24,7 @@ from django.utils.json import normalize_json
 
 from littlehorse import durable
 from littlehorse.client import ClientError
+from littlehorse.client.keys import new_run_id
 from littlehorse.django.task_results import AttemptError, Request, find_result, is_retried, new_result
 from littlehorse.django.transactions import outbox
 from littlehorse.durable import CONTEXT, Limit, TaskDefinition
@@ -57,7 +57,7 @@ class TaskBackend(BaseTaskBackend):
         self.validate_task(task)
         request = Request.of(task, args, kwargs)
         delay = 0.0 if task.run_after is None else max(task.run_after.timestamp() - timezone.now().timestamp(), 0)
-        start = outbox.task(self.task_of_queue(task.queue_name), key=uuid.uuid4().hex, delay=delay)
+        start = outbox.task(self.task_of_queue(task.queue_name), key=new_run_id(), delay=delay)
         result = new_result(start(*request), request, task)
         task_enqueued.send(type(self), task_result=result)
         return result

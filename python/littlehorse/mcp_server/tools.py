@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
-import uuid
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
@@ -30,7 +29,7 @@ from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import answers_for, answers_in
-from littlehorse.client.keys import user_task_id_of
+from littlehorse.client.keys import new_run_id, user_task_id_of
 from littlehorse.client.start_options import IF_ENDED
 from littlehorse.client.values import timestamp
 from littlehorse.config import LHConfig
@@ -97,7 +96,7 @@ class Tools:
         options = {option: value for option, value in options.items() if value is not None}
         values = workflow.read_inputs(inputs)
         # With an id of its own, a start that may have been executed can be found and repeated.
-        key = key or uuid.uuid4().hex
+        key = key or new_run_id()
         try:
             starter = self._client.workflow(name, key=key, **options)
         except (TypeError, ValueError) as error:

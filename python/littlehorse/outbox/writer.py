@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import copy
 import json
-import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
@@ -14,7 +13,7 @@ from typing import Any, Literal, ParamSpec, TypedDict, Unpack, overload
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.job_call import JobCall, PlainFunction, Task
-from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text
+from littlehorse.client.keys import Key, id_of_event, id_of_key, key_text, new_run_id
 from littlehorse.client.other_versions import event_schema, has_records, own_inputs, record_type
 from littlehorse.client.start_options import IfEnded, check_options
 from littlehorse.client.values import to_request_value, to_request_values
@@ -230,7 +229,7 @@ def _start_message(
     check_options({**of_key, "delay": delay}, key)
     if of_key.get("if_open") == "refuse":
         raise ValueError('if_open is "refuse", but the caller is gone by the time of the start: use a client for it')
-    message = Message(kind, name, uuid.uuid4().hex if key is None else key_text(key), {})
+    message = Message(kind, name, new_run_id() if key is None else key_text(key), {})
     id_of_key(message.key)
     message.delay_seconds = seconds_of(delay, "delay")
     message.options_of_key = {option: of_key[option] for option in ("if_open", "if_ended") if option in of_key}

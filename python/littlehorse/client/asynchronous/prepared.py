@@ -16,7 +16,7 @@ from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, Not
 from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.keys import Key, new_id
+from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_spelling, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
@@ -229,7 +229,7 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
             (await self._latest_inputs()).adapt(variables)
         request = RunWfRequest()  # keywords are slow, above all for a map
         request.wf_spec_name = self._workflow.name
-        request.id = new_id(self.key)
+        request.id = new_run_id(self.key)
         for name, value in variables.items():
             request.variables[name].CopyFrom(value)
         return request
@@ -264,7 +264,9 @@ class AsyncNamedStart(AsyncPreparedStart[Any]):
         self._inputs = inputs
 
     async def _request(self) -> RunWfRequest:
-        return RunWfRequest(wf_spec_name=self._workflow, id=new_id(self.key), variables=to_request_values(self._inputs))
+        return RunWfRequest(
+            wf_spec_name=self._workflow, id=new_run_id(self.key), variables=to_request_values(self._inputs)
+        )
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
         """Converts lists and dicts to the declared types."""
@@ -291,7 +293,7 @@ class AsyncJobStart(AsyncPreparedStart[Any]):
         request = self._registry.prepare_from_cache(self._call)
         if request is None:
             request = await self._connection.fetch_with(lambda call: self._registry.prepare(self._call, call))
-        request.id = new_id(self.key)
+        request.id = new_run_id(self.key)
         return request
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:

@@ -15,7 +15,7 @@ from littlehorse.client.errors import ClientError, Conflict, InvalidRequest, Not
 from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
-from littlehorse.client.keys import Key, new_id
+from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_spelling, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.synchronous.run import R, Run
@@ -232,7 +232,7 @@ class FunctionStart(PreparedStart[R]):
             (self._latest_inputs()).adapt(variables)
         request = RunWfRequest()  # keywords are slow, above all for a map
         request.wf_spec_name = self._workflow.name
-        request.id = new_id(self.key)
+        request.id = new_run_id(self.key)
         for name, value in variables.items():
             request.variables[name].CopyFrom(value)
         return request
@@ -267,7 +267,9 @@ class NamedStart(PreparedStart[Any]):
         self._inputs = inputs
 
     def _request(self) -> RunWfRequest:
-        return RunWfRequest(wf_spec_name=self._workflow, id=new_id(self.key), variables=to_request_values(self._inputs))
+        return RunWfRequest(
+            wf_spec_name=self._workflow, id=new_run_id(self.key), variables=to_request_values(self._inputs)
+        )
 
     def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
         """Converts lists and dicts to the declared types."""
@@ -294,7 +296,7 @@ class JobStart(PreparedStart[Any]):
         request = self._registry.prepare_from_cache(self._call)
         if request is None:
             request = self._connection.fetch_with(lambda call: self._registry.prepare(self._call, call))
-        request.id = new_id(self.key)
+        request.id = new_run_id(self.key)
         return request
 
     def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:

@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import Conflict, InvalidRequest
 from littlehorse.client.job_call import NOT_GIVEN
-from littlehorse.client.keys import Key, key_text, new_id
+from littlehorse.client.keys import Key, key_text, new_id, new_run_id
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus, change_request
 from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_values
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
@@ -91,7 +91,7 @@ class Schedule:
         Args:
             key: The key of the run. A repeated call with it starts no other one.
         """
-        run_id = new_id(key)
+        run_id = new_run_id(key)
         start = self._connection.fetch_with(lambda call: start_now(call, self.id, run_id))
         return ScheduleStart.from_message(start)
 
