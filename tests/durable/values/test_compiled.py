@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, Self
 from uuid import UUID
 
 import pytest
-from pydantic import BaseModel, Field, field_validator
+from pydantic import BaseModel, Field, computed_field, field_validator, model_validator
 
+from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.values.compiled import converter_for, variable_form
 from littlehorse.values.converter import json_text
@@ -171,3 +172,49 @@ def test_a_result_gets_the_type_that_its_task_def_declares() -> None:
     assert json.loads(VariableValue.FromString(write(LINES)).json_arr) == json.loads(json_text(LINES))
     with pytest.raises(RejectedResult):
         converter_for(int).task_result_writer("the result", TypeDefinition(primitive_type="INT"))("a")
+
+
+class Refund(BaseModel, serialize_by_alias=True, strict=True):
+    paid_on: date = Field(alias="paidOn")
+    source: Card
+    target: Card
+
+
+class Box(BaseModel):
+    side: int
+
+    @computed_field
+    def volume(self) -> int:
+        return self.side**3
+
+
+class Tree(BaseModel):
+    branches: list["Tree"]
+
+    @model_validator(mode="after")
+    def unchanged(self) -> Self:
+        return self
+
+
+CARD = Card(kind="card")
+MODELS = [CARD, ORDER, Refund(paidOn=date(2026, 1, 2), source=CARD, target=CARD), Box(side=2), Tree(branches=[])]
+
+
+@pytest.mark.parametrize("model", MODELS, ids=lambda model: type(model).__name__)
+def test_a_list_of_models_is_converted_as_its_items_are(model: BaseModel) -> None:
+    single = converter_for(type(model))
+    item = VariableValue.FromString(single.write(model))
+    shown = VariableValue.FromString(variable_form(type(model))(model) or single.write(model))
+    converter = converter_for(list[type(model)])
+    for count in range(1, 4):
+        array = VariableValue(array={"items": [{"json_obj": item.json_obj}] * count})
+        assert converter.read(array) == [single.read(item)] * count
+        if not isinstance(model, Tree):  # the general code writes a recursive model
+            written = VariableValue.FromString(variable_form(list)([model] * count))
+            assert written.json_arr == f"[{','.join([shown.json_obj] * count)}]"
+
+
+@pytest.mark.parametrize("text", ["", '{"kind":"card"},{"kind":"card"}', '{"kind":"cash"}'])
+def test_an_item_that_is_not_one_model_is_refused(text: str) -> None:
+    with pytest.raises(SerdeException):
+        converter_for(list[Card]).read(VariableValue(array={"items": [{"json_obj": text}]}))

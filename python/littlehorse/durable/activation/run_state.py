@@ -12,7 +12,7 @@ import random
 import threading
 import zlib
 from collections.abc import Sequence
-from types import CellType
+from types import CellType, FunctionType
 from typing import NamedTuple
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
@@ -127,6 +127,8 @@ class RunState:
         self.chain_bytes = 0
         """Size of the changes since then."""
         self.must_write_whole = False
+        self._cells: dict[str, CellType] = {}
+        self._step_of_cells: FunctionType | None = None
         self.shown_variables: tuple[tuple[VariablePlan, ...], tuple[CellType, ...]] | None = None
         """The result of `find_shown_variables`, once the workflow function has been called."""
 
@@ -181,8 +183,13 @@ class RunState:
         self.notes = change.notes
 
     def cells(self) -> dict[str, CellType]:
-        """Returns the locals of the workflow function; none before its call."""
-        return {} if self.loop.frame is None else self.loop.frame.cells()
+        """Returns the locals of the workflow function; none before its call. The caller must not change the dict."""
+        if (frame := self.loop.frame) is None:
+            return {}
+        if frame.step is not self._step_of_cells:
+            self._step_of_cells = frame.step
+            self._cells = frame.cells()
+        return self._cells
 
     def find_shown_variables(self) -> tuple[tuple[VariablePlan, ...], tuple[CellType, ...]]:
         """Returns the locals that people see, and their cells."""

@@ -118,6 +118,18 @@ def is_compiled_model(annotation: Any) -> bool:
     return is_pydantic_model(annotation) and annotation.__pydantic_complete__ and not has_own_methods(annotation)
 
 
+def list_schema(annotation: Any) -> tuple[CoreSchema, CoreSchema | None] | None:
+    """Returns the core schema and the options with which Pydantic converts a list of models in one call.
+
+    A call costs as much as a small model. Returns None for other items, and for a model that is wrapped in a validator.
+    """
+    if not is_compiled_model(annotation):
+        return None
+    item = annotation.__pydantic_core_schema__
+    model = item["schema"] if item["type"] == "definitions" else item
+    return ({"type": "list", "items_schema": item}, model.get("config")) if model["type"] == "model" else None
+
+
 def _is_plain_dataclass(cls: object) -> bool:
     """Returns whether a class is a dataclass whose constructor only assigns its fields."""
     if not (isinstance(cls, type) and dataclasses.is_dataclass(cls)) or is_lh_struct(cls):

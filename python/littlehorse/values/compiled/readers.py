@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterable
 from datetime import date
 from decimal import Decimal
 from operator import attrgetter, methodcaller
@@ -14,7 +15,7 @@ from uuid import UUID
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.compiled.checks import choices_of, is_compiled_model
+from littlehorse.values.compiled.checks import choices_of, is_compiled_model, list_schema
 from littlehorse.values.compiled.unset_fields import apply_unset, names_only_unset
 from littlehorse.values.converter.reflection import container_of, unwrapped
 from littlehorse.values.notes.format import FIELD
@@ -67,8 +68,26 @@ def prepare_reader(annotation: object, read_unusual: Reader, applies_notes: bool
         return _single_reader(*parser, unknown_fields_of, read_unusual)
     container = container_of(plain)
     if container is not None and container.cls is list and (parser := _parser_of(unwrapped(container.parts[0]))):
-        return _array_reader(*parser, unknown_fields_of, read_unusual)
+        field, parse_item = parser
+        parse = _list_parser(unwrapped(container.parts[0]), parse_item)
+        return _array_reader(field, parse, unknown_fields_of, read_unusual)
     return read_unusual
+
+
+def _list_parser(item: object, parse_item: Callable[[Any], Any]) -> Callable[[Iterable[Any]], list[object]]:
+    """Returns the function that converts the contents of all items of an array."""
+    if (schema := list_schema(item)) is None:
+        return lambda contents: list(map(parse_item, contents))
+    validate = sys.modules["pydantic_core"].SchemaValidator(*schema).validate_json
+
+    def parse_models(contents: Iterable[str]) -> list[object]:
+        texts = list(contents)
+        models: list[object] = validate(f"[{','.join(texts)}]", by_alias=True, by_name=True)
+        if len(models) != len(texts):
+            raise ValueError("an item is not a single JSON value")
+        return models
+
+    return parse_models
 
 
 def _single_reader(
@@ -105,9 +124,9 @@ def _array_reader(
         try:
             is_usual = message.HasField("array") and usual_cases.issuperset(map(_case_of, items))
             if is_usual and not added:
-                return list(map(parse, map(content_of, items)))
+                return parse(map(content_of, items))
             if is_usual and names_only_unset(notes := added[0].data) and added[0].field_number == FIELD:
-                return apply_unset(list(map(parse, map(content_of, items))), notes)
+                return apply_unset(parse(map(content_of, items)), notes)
         except _UNUSUAL_ERRORS:
             pass  # the general reader meets the same error, and explains it
         return read_unusual(message)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import struct
+import sys
 from collections.abc import Callable
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -13,7 +14,7 @@ from uuid import UUID
 
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.compiled import wire
-from littlehorse.values.compiled.checks import Checks, NoteVariable, choices_of, is_compiled_model
+from littlehorse.values.compiled.checks import Checks, NoteVariable, choices_of, is_compiled_model, list_schema
 from littlehorse.values.compiled.source import Source
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.reflection import Container, container_of, unwrapped
@@ -89,6 +90,7 @@ class _Statements:
         self._checks = Checks(source, options.reads_back, options.computed_fields)
         self._is_native = options.is_native
         self._has_notes = options.has_notes
+        self._computed_fields = options.computed_fields
         self._short_varints = source.constant(wire.SHORT_VARINTS)
         self._varint = source.constant(wire.varint)
 
@@ -212,15 +214,25 @@ class _Statements:
         return _Written(self._field(wire.MAP, f"b''.join({entries})"), note)
 
     def _json_array_of_models(self, cls: type, name: str) -> _Written:
-        texts = self._source.assign("[]")
+        source = self._source
+        schema = list_schema(cls)
+        texts = source.assign("[]")
+        has_texts = False
 
         def append_item(item: str) -> NoteVariable:
-            text, note = self._checks.model(cls, item)
-            self._source.add(f"{texts}.append({text})")
+            nonlocal has_texts
+            text, note = self._checks.model(cls, item, needs_text=schema is None)
+            if text:  # a model with validators has been written for its check
+                has_texts = True
+                source.add(f"{texts}.append({text})")
             return note
 
         note = self._checks.items(list, name, append_item)
-        return _Written(self._field(wire.JSON_ARR, f"b'[%b]' % b','.join({texts})"), note)
+        if has_texts or schema is None:
+            return _Written(self._field(wire.JSON_ARR, f"b'[%b]' % b','.join({texts})"), note)
+        to_json = source.constant(sys.modules["pydantic_core"].SchemaSerializer(*schema).to_json)
+        is_round_trip = not self._computed_fields.are_written(cls)
+        return _Written(self._field(wire.JSON_ARR, f"{to_json}({name}, round_trip={is_round_trip})"), note)
 
     def _json(self, tag: bytes, name: str) -> str:
         return self._field(tag, f"{self._source.constant(_compact_json)}({name}).encode()")
