@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-CALLS_PER_ORDER_MAX = 940
+CALLS_PER_ORDER_MAX = 970
 
 
 @pytest.mark.extension

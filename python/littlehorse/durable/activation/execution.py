@@ -204,7 +204,7 @@ class _Activation:
 
     def run_workflow(self) -> None:
         """Executes the workflow's code until every branch waits."""
-        self.next_stage = _Activation.write_steps_and_rows
+        self.next_stage = _Activation.write_steps
         self._delivery.deliver_all(self._outcomes)
         if self._program.has_constants and (name := self._program.changed_constant()):
             self._program.is_changed = True
@@ -212,9 +212,9 @@ class _Activation:
         if self._delivery.halting_error is not None:
             self._fail(self._delivery.halting_error)
 
-    def write_steps_and_rows(self) -> None:
-        """Adds where the branches wait, and has the heap write what has changed."""
-        self.next_stage = _Activation.complete_result
+    def write_steps(self) -> None:
+        """Adds where the branches wait."""
+        self.next_stage = _Activation.write_rows
         loop = self._loop
         main = loop.main
         result = self.result
@@ -233,10 +233,29 @@ class _Activation:
         if delivery.repairs is not None and not self._is_over:
             result.postponed.extend(delivery.repairs.still_postponed())
             result.has_caught_children = bool(self._entered) and delivery.repairs.release_failed_children()
+
+    def write_rows(self) -> None:
+        """Has the heap write what has changed."""
+        self.next_stage = _Activation.add_variables
         self._state.write()
 
+    def add_variables(self) -> None:
+        """Adds the Variables of a run that continues."""
+        self.next_stage = _Activation.complete_result
+        if self._is_over:
+            return
+        state = self._state
+        if self._scope.entered:
+            require_no_shared_effect(state)
+        if state.heap.lost:
+            require_storable(state)
+        if self._delivery.is_rescued:
+            self._variables.add_all(self.result)
+        else:
+            self._variables.add_changed(self.result, is_last=False)
+
     def complete_result(self) -> None:
-        """Adds the Variables, the next state, and what repairs will need."""
+        """Adds the last Variables or the next state, and what repairs will need."""
         self.next_stage = None
         main = self._loop.main
         current = self._scope
@@ -291,18 +310,10 @@ class _Activation:
     def _suspend(self, result: ActivationResult) -> None:
         """Completes the result of a run that continues."""
         state = self._state
-        if self._scope.entered:
-            require_no_shared_effect(state)
-        if state.heap.lost:
-            require_storable(state)
         if self._loop.conditions:
             result.has_conditions = True
         if self._needs_cleanup():
             result.needs_cleanup = True
-        if self._delivery.is_rescued:
-            self._variables.add_all(result)
-        else:
-            self._variables.add_changed(result, is_last=False)
         # The server would give a savepoint up for a new operation. A failed handler does not end the run.
         if self._scope.raised and not (self._entered or result.handler_failures) and may_fail_later():
             result.has_timed_out = True
