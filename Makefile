@@ -146,11 +146,12 @@ verify-macos: $(STAMPS)/requirements ## type-check the Rust code for macOS; need
 image-test: build ## build the container image with debootstrap, and run a workflow and a TLS webhook in it; needs root
 	$(PY) -m pytest tests/packaging/image_tests.py
 
-fix: build ## format code and fix simple problems automatically
+fix: build ## format code, fix simple problems, and renew the generated reference
 	$(VENV)/bin/ruff check --fix .
 	$(VENV)/bin/ruff format .
 	cargo fmt --all
 	$(PY) tests/tidy/rules.py --write
+	$(PY) -m tools.manual.reference
 
 ##@ Test one part of `make test`
 test-durable: ready ## Python workflows, agents and the data of earlier releases

@@ -169,9 +169,10 @@ class Reader:
 
     def _work(self, command: str, *more: str) -> None:
         """Starts a command that runs until it is stopped; an earlier one with the same words is stopped first."""
+        words = ["env", *shlex.split(command), *more]
+        command = _VARIABLES.sub("", command)
         self._stop(command)
         with self._log(command).open("wb") as output:
-            words = ["env", *shlex.split(command), *more]
             self._workers[command] = subprocess.Popen(words, cwd=self.folder, env=self._environment, stdout=output)
         if command.startswith((_BOTH, _JAVA_WORKER)) or "--deploy" in words:
             self._await_workers(command, 0)

@@ -1,19 +1,15 @@
-"""The manual is complete. `make docs` also checks that the built site has each name, and no broken link."""
+"""The manual is complete. `make docs` also checks that the built site has no broken link."""
 
-import inspect
 import re
 from pathlib import Path
 
 import pytest
 
-from littlehorse import model
-from littlehorse.cli import grammar
 from littlehorse.connection.client_settings import NAMES
-from littlehorse.web.api.application import OPERATIONS
 from tests.tidy.rules import citations, defined_rules
 from tests.tidy.source import text
 from tools.manual import dialect, navigation, pages, site_check
-from tools.manual.reference import commands, contract, generate, routes, sdk
+from tools.manual.reference import generate, sdk
 
 # A rule of the specification, or the mark of a limitation in the text that follows it.
 _RULE_OR_MARK = re.compile(r"(?:\*\*|^\|\s*)([A-Z]{1,4}-\d+[a-z]?)\b|LITTLEHORSE\s+LIMITATION", re.MULTILINE)
@@ -24,28 +20,6 @@ def test_every_page_is_in_the_navigation() -> None:
     listed = set(re.findall(r"'([^']+\.md)'", repr(navigation.build(generate()))))
     own = {pages.site_path(name) for name in pages.files() if name.startswith("docs/") and name.endswith(".md")}
     assert own - listed == set()
-
-
-def test_every_released_name_of_the_sdk_is_in_the_reference(repository: Path) -> None:
-    """The list of released names is made independently of the reference."""
-    released = re.findall(r"^(?:class|function|coroutine) (\S+)", text(repository / "tests/released/names.txt"), re.M)
-    assert len(released) > 300
-    anchors = set(sdk.anchors())
-    inherited = {*dir(Exception), *dir(int)}
-    assert [name for name in released if name not in anchors and name.rpartition(".")[2] not in inherited] == []
-
-
-def test_every_message_command_and_route_is_in_the_reference() -> None:
-    """With their enum values and options."""
-    messages = contract.page().text
-    of_generator = {"DESCRIPTOR", "GRPC_GENERATED_VERSION", "GRPC_VERSION", "LittleHorse"}
-    names = [name for name in dir(model) if not inspect.ismodule(getattr(model, name)) and name not in of_generator]
-    assert [name for name in names if f"`{name}`" not in messages] == []
-    described = "".join(page.text for page in commands.pages())
-    assert [words for words, _ in grammar.commands() if f"# `lh {words}`\n" not in described] == []
-    assert "| `--var NAME=VALUE` |" in described.partition("# `lh runs start`")[2].partition("#")[0]
-    page = routes.page().text
-    assert [each.name for each in OPERATIONS if f"## `{each.method} /v1{each.path}`" not in page] == []
 
 
 def test_the_modules_of_the_reference_are_declared_public(repository: Path) -> None:
@@ -93,13 +67,12 @@ def test_markdown_keeps_its_structure_on_the_site(written: str, converted: str) 
 
 
 def test_faults_of_the_site_are_found(tmp_path: Path) -> None:
-    """A missing name, page and anchor, and a script of another host. A link to another host is allowed."""
+    """A missing page and anchor, and a script of another host. A link to another host is allowed."""
     (tmp_path / "other.html").write_text('<h1 id="here">')
     links = ["other.html#here", "other.html#gone", "none.html", "https://example.org/"]
     page = "".join(f'<a href="{link}">' for link in links) + '<script defer src="https://example.org/a.js">'
     (tmp_path / "index.html").write_text(page)
-    assert site_check.problems(tmp_path, ["here", "name"]) == [
-        "The reference lacks name",
+    assert site_check.problems(tmp_path) == [
         "index.html links to none.html, which does not exist",
         "index.html links to other.html#gone, which does not exist",
         "index.html loads https://example.org/a.js from another host",

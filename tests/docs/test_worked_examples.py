@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import Reader, all_blocks
+from tests.docs.pages import Block, Reader, all_blocks
 
 
 @pytest.fixture
@@ -33,6 +33,23 @@ def test_versions_and_settings(reader: Reader, repository: Path) -> None:
     reader.type("lh deploy payouts.py")
 
 
+@pytest.mark.slow
+def test_a_variable_keeps_a_setting_for_the_whole_run(reader: Reader, repository: Path) -> None:
+    """The page on versions advises `bank = BANK`."""
+    server, source = all_blocks(repository / "docs/versions.md")[:2]
+    reader.follow(server)
+    program = source.text.replace("    speed =", "    bank = BANK\n    speed =").replace("FEE, BANK", "FEE, bank")
+    (reader.folder / "payouts.py").write_text(program)
+    reader.type("lh deploy payouts.py\nlh runs start payout --id kept --var cents=100")
+    reader.follow(Block("", "sh", "BANK=south lh work payouts.py"))
+    reader.type("lh runs describe kept")
+    reader.follow(Block("", "text", "bank = south"))
+
+    reader.follow(Block("", "sh", "BANK=west lh work payouts.py"))
+    reader.type("lh events send kept confirmed normal\nlh runs result kept")
+    assert "98 cents via south" in reader.printed
+
+
 def test_sizing(reader: Reader, repository: Path) -> None:
     """Both calculations print the sizes that the page shows."""
     follow(reader, repository / "docs/operating/sizing.md")
@@ -52,3 +69,9 @@ def test_the_saga_and_its_mistakes(reader: Reader, repository: Path) -> None:
         program.write_text(correct.replace(right, wrong))
         reader.type("! pytest test_saga.py")
         assert "AssertionError" in reader.printed
+
+
+def test_the_ported_workflow(reader: Reader, repository: Path) -> None:
+    """The event is sent before the run exists, and still reaches it."""
+    follow(reader, repository / "docs/coming-from/other-engines.md")
+    assert "welcome" in reader.printed

@@ -18,6 +18,8 @@ SOURCES = tracked(".py", ".rs")
 
 # Prose is wrapped at 120 characters. A row of a table cannot be wrapped, so it gets more.
 MARKDOWN_LINE_MAX = 200
+# A row of these pages has the whole help text of an option.
+GENERATED_PAGES = "docs/reference/api/"
 
 # Names that say nothing about the content. The published SDK has `littlehorse.utils` (09/PY-1).
 EMPTY_WORDS = {
@@ -44,6 +46,7 @@ def test_lines_of_pages_are_short() -> None:
     assert not [
         f"{relative(path)}:{number}"
         for path in tracked(".md")
+        if not relative(path).startswith(GENERATED_PAGES)
         for number, line in enumerate(text(path).splitlines(), 1)
         if len(line) > MARKDOWN_LINE_MAX
     ]

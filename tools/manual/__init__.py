@@ -1,4 +1,4 @@
-"""Builds the documentation site from the Markdown of the repository and from the code: `make docs`.
+"""Builds the documentation site from the Markdown of the repository: `make docs`.
 
 | File | Contents |
 |---|---|
@@ -6,6 +6,6 @@
 | `pages.py` | collects the pages and the files that they link to |
 | `navigation.py` | reads the navigation from docs/README.md |
 | `dialect.py` | converts GitHub's Markdown to that of Python-Markdown |
-| `reference/` | generates the reference of the SDK, `lh` and the HTTP API |
+| `reference/` | generates the reference of the SDK, `lh` and the HTTP API, which is committed in docs/reference |
 | `site_check.py` | finds broken links and external resources in the built site |
 """

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from tools.manual import navigation, pages, site_check
-from tools.manual.reference import generate, sdk
+from tools.manual.reference import generate
 
 HERE = Path(__file__).parent
 MARK = pages.ROOT / "python/littlehorse/web/dashboard/web/src/icon.svg"
@@ -17,10 +17,8 @@ MARK = pages.ROOT / "python/littlehorse/web/dashboard/web/src/icon.svg"
 
 def write_project(folder: Path) -> Path:
     """Writes the pages and the configuration for Zensical; returns the path of the configuration."""
-    sections = generate()
-    content = pages.collect() | {page.path: page.text for section in sections.values() for page in section}
+    content = pages.collect()
     content |= {"assets/mark.svg": MARK.read_bytes(), "assets/style.css": (HERE / "style.css").read_bytes()}
-    content[navigation.REFERENCE] = navigation.reference_index(sections)
     for name in ("pages", "site"):
         if (folder / name).exists():
             shutil.rmtree(folder / name)
@@ -28,9 +26,9 @@ def write_project(folder: Path) -> Path:
         path = folder / "pages" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(data.encode() if isinstance(data, str) else data)
-    settings = (HERE / "site.yml").read_text("utf-8").replace("SOURCE_FOLDER", json.dumps(str(pages.ROOT / "python")))
+    settings = (HERE / "site.yml").read_text("utf-8")
     configuration = folder / "mkdocs.yml"
-    configuration.write_text(f"{settings}nav: {json.dumps(navigation.build(sections))}\n", "utf-8")
+    configuration.write_text(f"{settings}nav: {json.dumps(navigation.build(generate()))}\n", "utf-8")
     return configuration
 
 
@@ -41,7 +39,7 @@ def main(zensical: str, folder: Path) -> int:
     if built.returncode != 0:
         return built.returncode
     site = folder / "site"
-    if problems := site_check.problems(site, sdk.anchors()):
+    if problems := site_check.problems(site):
         print(*problems, sep="\n", file=sys.stderr)
         return 1
     print(f"To read the manual: python3 -m http.server --bind 127.0.0.1 --directory {site}")

@@ -11,16 +11,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
-from tools.manual import pages
+from tools.manual import pages, reference
 from tools.manual.reference.page import Page
 
 Entry: TypeAlias = "str | dict[str, str] | dict[str, list[Entry]]"
 Sections: TypeAlias = Mapping[str, Sequence[Page]]
 
-REFERENCE = "reference/README.md"
-"""The page that stands for the generated ones in the repository."""
-
-_REFERENCE_INTRODUCTION = "These pages are generated from the code. They cover [the public modules](modules.md)."
 _LINE = re.compile(r"^(?:(?P<level>#{2,3}) (?P<heading>.+)|\* \[(?P<title>.+?)\]\((?P<path>.+?)\))", re.MULTILINE)
 
 
@@ -42,18 +38,9 @@ def build(generated: Sections) -> list[Entry]:
             section.append({line["title"]: _folder(_source(line), listed)})
         else:
             section.append({_plain(line["title"]): pages.site_path(_source(line))})
-            if line["path"] == REFERENCE:
+            if line["path"] == reference.INDEX:
                 section += [{name: _generated(each)} for name, each in generated.items()]
     return tabs
-
-
-def reference_index(generated: Sections) -> str:
-    """Returns the page `REFERENCE` for the site, where it can link to the generated pages."""
-    lines = ["# SDK, `lh` and HTTP API", "", _REFERENCE_INTRODUCTION]
-    for name, section in generated.items():
-        lines += ["", f"## {name}", ""]
-        lines += [f"* [{page.title}]({posixpath.relpath(page.path, 'reference')}): {page.summary}" for page in section]
-    return "\n".join(lines) + "\n"
 
 
 def _source(line: re.Match[str]) -> str:

@@ -1,4 +1,4 @@
-# Settings of Zensical. The build adds `nav`, and replaces the placeholder in `paths`.
+# Settings of Zensical. The build adds `nav`.
 site_name: LittleHorse Engine
 site_description: A durable workflow engine with workflows as ordinary Python functions
 copyright: Licensed under Apache-2.0
@@ -46,22 +46,3 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
 plugins:
   - search
-  - mkdocstrings:
-      handlers:
-        python:
-          paths: [SOURCE_FOLDER]
-          options:
-            docstring_section_style: list
-            # Docstrings describe only the parameters that need it, and overloads have the annotations.
-            docstring_options: { warnings: false }
-            filters: ["!^_"]
-            inherited_members: true
-            members_order: source
-            merge_init_into_class: true
-            separate_signature: true
-            show_if_no_docstring: true
-            show_overloads: false
-            show_root_full_path: false
-            show_root_heading: true
-            show_signature_annotations: true
-            show_source: false

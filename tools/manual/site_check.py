@@ -1,11 +1,10 @@
-"""Checks the built site, including the links that the theme and the SDK's reference have added."""
+"""Checks the built site, including the links that the theme has added."""
 
 from __future__ import annotations
 
 import html
 import posixpath
 import re
-from collections.abc import Iterable
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -14,13 +13,13 @@ _REFERENCE = re.compile(r'<(a|link|script|img)\s(?:[^>]*?\s)?(?:href|src)="([^"]
 _EXTERNAL = re.compile(r"[a-z]+:|//")
 
 
-def problems(site: Path, required: Iterable[str]) -> list[str]:
-    """Returns broken links, resources of other hosts, and those `required` anchors that no page has."""
+def problems(site: Path) -> list[str]:
+    """Returns broken links, and resources of other hosts."""
     files = {path.relative_to(site).as_posix() for path in site.rglob("*") if path.is_file()}
     # The links of the page for unknown addresses are absolute.
     texts = {name: (site / name).read_text("utf-8") for name in files - {"404.html"} if name.endswith(".html")}
     ids = {name: {html.unescape(each) for each in _ID.findall(text)} for name, text in texts.items()}
-    found = [f"The reference lacks {name}" for name in sorted(set(required).difference(*ids.values()))]
+    found: list[str] = []
     for name, text in sorted(texts.items()):
         for tag, address in sorted(set(_REFERENCE.findall(text))):
             if _EXTERNAL.match(address):

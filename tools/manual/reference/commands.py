@@ -10,7 +10,7 @@ from littlehorse.cli.command_table import build_parser
 from littlehorse.cli.grammar.words import Noun, Verb
 from littlehorse.cli.parser import Parser
 from littlehorse.server.storage import doctor_command
-from tools.manual.reference.page import Page, escape, table
+from tools.manual.reference.page import FOLDER, Page, escape, table
 
 # Most commands have these, so a page describes them once.
 _SHARED = ("--output", "--config-file", "--context")
@@ -23,11 +23,11 @@ def pages() -> list[Page]:
     ending = ["## Shared options", "Commands that call a server also take these options.", _arguments(shared)]
     return [
         Page(
-            f"reference/lh/{heading.lower().replace(' ', '-')}.md",
+            f"{FOLDER}/lh/{heading.lower().replace(' ', '-')}.md",
             heading,
             ", ".join(f"`lh {first.name}`" for first in group),
             [
-                "[The command line](../../command-line.md) explains the grammar, inputs and exit codes.",
+                "[The command line](../../../command-line.md) explains the grammar, inputs and exit codes.",
                 *(block for first in group for block in _first_word(root, first)),
                 *ending,
             ],
@@ -50,7 +50,7 @@ def _first_word(root: Parser, first: Noun | Verb) -> Iterator[str]:
 def _command(root: Parser, words: str, verb: Verb) -> Iterator[str]:
     example = f"```sh\n{f'lh {words} {verb.example}'.rstrip()}\n```"
     if words == "server":
-        yield from (_sentence(verb.summary), example, "Its options are [the settings](../../operating/settings.md).")
+        yield from (_sentence(verb.summary), example, "Its options are [the settings](../../../operating/settings.md).")
         return
     parser = doctor_command.build_parser() if words == "doctor" else _find(root, words)
     yield from (escape(parser.description or "") or _sentence(verb.summary), example)

@@ -9,10 +9,10 @@ from littlehorse.web.api import openapi
 from littlehorse.web.api.application import OPERATIONS
 from littlehorse.web.api.operation import Operation
 from littlehorse.web.api.response_schemas import COMPONENTS
-from tools.manual.reference.page import Page, escape, table
+from tools.manual.reference.page import FOLDER, Page, escape, table
 
 _INTRODUCTION = """\
-[The HTTP API](../http-api.md) explains authentication, keys and webhooks. `/v1/openapi.json` of a running server
+[The HTTP API](../../http-api.md) explains authentication, keys and webhooks. `/v1/openapi.json` of a running server
 describes the same routes, with the inputs, events and results of your own workflows."""
 
 
@@ -23,7 +23,7 @@ def page() -> Page:
         blocks += [f"### {name}", _fields("Field", schema)]
     errors = ([str(status), escape(text)] for status, text in openapi.PROBLEMS.items())
     blocks += ["## Errors", "The body of an error is a [Problem](#problem).", table(["Status", "Meaning"], errors)]
-    return Page("reference/http.md", "HTTP routes", "parameters, responses and errors", blocks)
+    return Page(f"{FOLDER}/http.md", "HTTP routes", "parameters, responses and errors", blocks)
 
 
 def _operation(operation: Operation) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Lists the public names of the SDK. mkdocstrings renders their signatures and docstrings."""
+"""Lists the public names of the SDK, with a page for each module."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ import inspect
 from collections.abc import Iterator
 from importlib import import_module
 
-from tools.manual.reference.page import Page
+from tools.manual.reference.definitions import describe
+from tools.manual.reference.page import FOLDER, Page
 
 MODULES = {
     "littlehorse.durable": "workflows and tasks as Python functions",
     "littlehorse.client": "clients that start runs, wait for them and control them",
     "littlehorse.worker": "workers, and the context of a task",
-    "littlehorse.testing": "a server for tests",
+    "littlehorse.testing": "workflows in memory, and a server for tests",
     "littlehorse.testing.plugin": "the fixtures for pytest",
     "littlehorse.outbox": "starts and events in a database transaction",
     "littlehorse.outbox.sqlalchemy": "the outbox for SQLAlchemy",
@@ -59,27 +60,12 @@ def _rank(name: str, value: object) -> tuple[bool, ...]:
 def pages() -> list[Page]:
     """Returns a page for each module."""
     return [
-        Page(
-            f"reference/sdk/{module}.md",
-            f"`{module}`",
-            summary,
-            [f"{summary[0].upper()}{summary[1:]}.", *(f"::: {module}.{name}" for name in public_names(module))],
-        )
+        Page(f"{FOLDER}/sdk/{module}.md", f"`{module}`", summary, list(_blocks(module, summary)))
         for module, summary in MODULES.items()
     ]
 
 
-def anchors() -> Iterator[str]:
-    """Yields the anchors that the site must have: one for each public name, method and property."""
-    for module in MODULES:
-        for name in public_names(module):
-            yield f"{module}.{name}"
-            value = getattr(import_module(module), name)
-            for base in value.__mro__ if inspect.isclass(value) else ():
-                if base.__module__.startswith("littlehorse"):
-                    members = (each for each, member in vars(base).items() if _is_method(member) and each[0] != "_")
-                    yield from (f"{module}.{name}.{member}" for member in members)
-
-
-def _is_method(member: object) -> bool:
-    return inspect.isfunction(member) or isinstance(member, property | classmethod | staticmethod)
+def _blocks(module: str, summary: str) -> Iterator[str]:
+    yield f"{summary[0].upper()}{summary[1:]}."
+    for name in public_names(module):
+        yield from describe(module, name)
