@@ -21,6 +21,7 @@ from bench.table import aligned
 
 DRIVER_CASE = "transport"
 """This case has no server, so there is nothing to compare."""
+BUILD_MACHINE = ("cargo", "build", "--release", "-p", "lh_machine", "--example", "apply_cost")
 
 
 def compare(
@@ -41,7 +42,7 @@ def compare(
     Raises:
         BenchError: the revision is unknown, or it could not be built or run.
     """
-    other = other_setting(lh or build(revision, setting.out), setting)
+    other = other_setting(lh or build(revision, setting.out, BUILD_MACHINE), setting)
     this = setting.with_rounds(1)
     cases: dict[str, Summary] = {}
     for name in names:
@@ -74,8 +75,8 @@ def other_setting(lh: Path, setting: Setting) -> Setting:
     return replace(setting.with_rounds(1), lh=lh, out=out, machine=machine)
 
 
-def build(revision: str, out: Path) -> Path:
-    """Checks the revision out and builds it, in a folder per commit, so that a second build is fast.
+def build(revision: str, out: Path, *further_commands: Sequence[str]) -> Path:
+    """Checks the revision out and builds it optimised, in a folder per commit, so that a second build is fast.
 
     Returns:
         Its `lh`.
@@ -90,7 +91,7 @@ def build(revision: str, out: Path) -> Path:
     if not folder.exists():
         _call(["git", "worktree", "add", "--detach", str(folder), commit], ROOT, "git worktree add failed")
     progress(f"building {revision} in {folder}; some minutes the first time")
-    for command in (["make", "build"], ["cargo", "build", "--release", "-p", "lh_machine", "--example", "apply_cost"]):
+    for command in (["make", "build", "EXTENSION=release"], *further_commands):
         done = subprocess.run(command, cwd=folder, env=_environment(folder), check=False)
         if done.returncode != 0:
             raise BenchError(f"{' '.join(command)} in {folder} ended with {done.returncode}")

@@ -54,6 +54,7 @@ def running_server(
     is_fresh: bool = True,
     is_kept: bool = False,
     ends_by_kill: bool = False,
+    launcher: Sequence[str] = (),
     flags: Sequence[str] = (),
     environment: Mapping[str, str] = {},
     ready_timeout_s: float = READY_TIMEOUT_S,
@@ -68,6 +69,7 @@ def running_server(
         is_fresh: whether to start with an empty folder.
         is_kept: whether to keep the folder for another server.
         ends_by_kill: whether to stop it with SIGKILL, so that it cannot flush anything.
+        launcher: a command that runs `lh`, such as a profiler.
         flags: additional options of the server.
         environment: additional variables of the server.
         ready_timeout_s: how long the start may take.
@@ -79,7 +81,7 @@ def running_server(
         shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
     program = program or Path(sys.executable).with_name("lh")
-    command = [str(program), "server", "start", "--data-dir", str(folder), "--listen", "127.0.0.1:0"]
+    command = [*launcher, str(program), "server", "start", "--data-dir", str(folder), "--listen", "127.0.0.1:0"]
     command += ["--shards", str(shards), *flags]
     with log.open("w", encoding="utf-8") as errors:
         start = time.monotonic()
@@ -88,7 +90,8 @@ def running_server(
                 command, stdout=subprocess.PIPE, stderr=errors, text=True, env={**os.environ, **environment}
             )
         except FileNotFoundError:
-            raise BenchError(f"{program} is missing: run `make build` first") from None
+            remedy = "install it" if launcher else "run `make build` first"
+            raise BenchError(f"{command[0]} is missing: {remedy}") from None
         try:
             address = _address(process, log, ready_timeout_s)
             yield Server(address, process.pid, shards, time.monotonic() - start, _metrics_url(log))

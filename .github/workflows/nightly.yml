@@ -1,5 +1,5 @@
 # Runs the tests that are too long for each change: soaks, upgrades, packages, benchmarks and other versions of Python.
-# Also looks for new advisories about the locked packages.
+# Also looks for new advisories about the locked packages, and compares the cost of a task with the last release.
 name: Nightly
 
 on:
@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [rest, test-bench, test-versions, advisories]
+        part: [rest, test-bench, test-versions, advisories, check-cost]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -6,7 +6,6 @@ The exit code is 1 if a case could not run or has lost work. A missed goal does 
 import argparse
 import asyncio
 import json
-import math
 import os
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,6 +13,7 @@ from dataclasses import asdict, fields
 from functools import partial
 from pathlib import Path
 
+from bench.arguments import absolute_path, listed_names, positive_number
 from bench.cases.throughput import progress
 from bench.clusters.local import Layout, local_cluster
 from bench.driver import driver_path
@@ -110,20 +110,20 @@ def _write(results: Mapping[str, Sequence[Figure]], problems: Mapping[str, str],
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.goals", description=__doc__)
     add_place = parser.add_mutually_exclusive_group().add_argument
-    add_place("--on", type=partial(_names, SETUPS), default=",".join(SETUPS), help="new servers (%(default)s)")
+    add_place("--on", type=partial(listed_names, SETUPS), default=",".join(SETUPS), help="new servers (%(default)s)")
     add_place("--servers", type=listed_addresses, metavar="HOST:PORT,...", help="an existing cluster instead")
     add = parser.add_argument
-    add("--only", type=partial(_names, CASES), help=f"cases: {','.join(CASES)} (all but the last three)")
-    add("--seconds", type=_positive, default=10, help="measured window of each case (%(default)s)")
-    add("--warmup", type=_positive, default=2, help="seconds of load before a window (%(default)s)")
-    add("--worker-age", type=_positive, default=120, help="the same for gap and slot_gap (%(default)s)")
+    add("--only", type=partial(listed_names, CASES), help=f"cases: {','.join(CASES)} (all but the last three)")
+    add("--seconds", type=positive_number, default=10, help="measured window of each case (%(default)s)")
+    add("--warmup", type=positive_number, default=2, help="seconds of load before a window (%(default)s)")
+    add("--worker-age", type=positive_number, default=120, help="the same for gap and slot_gap (%(default)s)")
     add("--in-flight", type=int, help="runs in flight for throughput (64 on one server, 768 in a cluster)")
-    add("--capacity-rate", type=_positive, default=5, help="orders per second and server for capacity (%(default)s)")
+    add("--capacity-rate", type=positive_number, default=5, help="orders/s per server for capacity (%(default)s)")
     add("--runs", type=int, help="stored runs (ten million retained, two million sleeping or queued)")
     add("--memory-mib", type=int, default=1024, help="memory limit with stored runs (%(default)s, as by default)")
-    add("--folder", type=_absolute, default=OUT, help="place of data, logs and goals.json (%(default)s)")
-    add("--lh", type=_absolute, default=Path(sys.executable).with_name("lh"), help="`lh` (%(default)s)")
-    add("--driver", type=_absolute, default=driver_path(), help="lh_load (%(default)s)")
+    add("--folder", type=absolute_path, default=OUT, help="place of data, logs and goals.json (%(default)s)")
+    add("--lh", type=absolute_path, default=Path(sys.executable).with_name("lh"), help="`lh` (%(default)s)")
+    add("--driver", type=absolute_path, default=driver_path(), help="lh_load (%(default)s)")
     arguments = parser.parse_args(argv)
     arguments.only = arguments.only or (CLIENT_CASES if arguments.servers else LOAD_CASES)
     if arguments.servers and not set(arguments.only) <= set(CLIENT_CASES):
@@ -134,20 +134,3 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
         if not program.exists():
             parser.error(f"{program} is missing: use `make bench-goals`, which builds it")
     return arguments
-
-
-def _names(known: Collection[str], text: str) -> list[str]:
-    names = text.split(",")
-    if not set(names) <= set(known):
-        raise argparse.ArgumentTypeError(f"choose from {', '.join(known)}")
-    return names
-
-
-def _positive(text: str) -> float:
-    if not 0 < float(text) < math.inf:
-        raise argparse.ArgumentTypeError("give a number above 0")
-    return float(text)
-
-
-def _absolute(text: str) -> Path:
-    return Path(text).absolute()

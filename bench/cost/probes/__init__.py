@@ -1,0 +1,12 @@
+"""Contains the programs that the meters measure.
+
+```text
+record.py    records a worker's session with a real server    lockstep.py   a worker that gets one delivery at a time
+worker.py    replays a recording through a worker             workloads.py  the workloads, and their recordings
+client.py    starts runs, and gets a recorded response        process.py    clocks, counting and the exit of a probe
+log.py       replays the server's log of a recording
+```
+
+The same probes run on both builds of a comparison. They replace a few private names of the SDK, so after you rename
+such a name, the probes must know both spellings until the next release.
+"""
