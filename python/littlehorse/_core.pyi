@@ -390,6 +390,9 @@ def run_path_of(key: bytes, /) -> list[str]:
 def is_masked_in(run_record: bytes, thread: int, name: str, /) -> bool:
     """Returns whether a run record has this Variable, and it is masked."""
 
+def run_excerpt(run_record: bytes, names: list[str], /) -> bytes:
+    """Returns a serialized `RunRecord` with the summary of a run and these variables of its thread 0, masked."""
+
 def rerun_links(run_record: bytes, /) -> tuple[str | None, list[str]]:
     """Returns the id of the run from which a run began as a rerun, if any, and the ids of its own reruns."""
 

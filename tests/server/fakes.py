@@ -104,6 +104,14 @@ class FakeKeys:
         record = RunRecord.FromString(run_record.removeprefix(FORMAT))
         return record.wf_run.SerializeToString(), [], [node.node_run.SerializeToString() for node in record.nodes], []
 
+    def counts_prefix(self, tenant: str, wf_spec: str | None, /) -> bytes:
+        return b"N" + _text(tenant) + _text(wf_spec or "")
+
+    def run_excerpt(self, run_record: bytes, names: list[str], /) -> bytes:
+        record = RunRecord.FromString(run_record.removeprefix(FORMAT))
+        variables = [variable for variable in record.variables if variable.id.name in names]
+        return RunRecord(wf_run=record.wf_run, variables=variables).SerializeToString()
+
     def rerun_links(self, run_record: bytes, /) -> tuple[str | None, list[str]]:
         history = RunRecord.FromString(run_record.removeprefix(FORMAT)).history
         return history.origin.wf_run_id.id or None, [id.id for id in history.reruns]
@@ -407,12 +415,13 @@ class FakeServer:
         for prefix in prefixes:
             self.stores[shard_number].entries[prefix + suffix] = FORMAT + entry.SerializeToString()
 
-    def set_variable(self, wf_run_id: WfRunId, name: str, value: VariableValue) -> None:
+    def set_variable(self, wf_run_id: WfRunId, name: str, value: VariableValue, start_ms: int = 0) -> None:
         """Adds a variable of the entrypoint thread to the record of the WfRun; not to any index."""
         entries = self.stores[self.shard_of(wf_run_id)].entries
         key = self.keys.run_key(TENANT, wf_run_id.SerializeToString())
         record = RunRecord.FromString(entries.get(key, FORMAT).removeprefix(FORMAT))
         record.wf_run.id.CopyFrom(wf_run_id)
+        record.wf_run.start_time.FromMilliseconds(start_ms)
         record.variables.add(id=VariableId(wf_run_id=wf_run_id, name=name), value=value)
         entries[key] = FORMAT + record.SerializeToString()
 

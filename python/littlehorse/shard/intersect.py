@@ -24,6 +24,16 @@ def intersect(sources: list[Source], start: Position, *, newest_first: bool = Fa
     for each of its entries, at most about NEAR_ENTRIES steps in every other source. Nothing is read beyond the last
     result that the caller takes.
     """
+    return (entries for _, entries in intersection_steps(sources, start, newest_first=newest_first) if entries)
+
+
+def intersection_steps(
+    sources: list[Source], start: Position, *, newest_first: bool = False
+) -> Iterator[tuple[Position, list[FoundEntry]]]:
+    """Yields the same with their positions, and each position that some source lacks with no entries.
+
+    The caller can therefore stop after a bounded amount of work, even if the sources have little in common.
+    """
     is_behind: IsBehind = operator.gt if newest_first else operator.lt
     cursors = [_Cursor(source, start, is_behind) for source in sources]
     entries: list[FoundEntry] = []
@@ -33,13 +43,14 @@ def intersect(sources: list[Source], start: Position, *, newest_first: bool = Fa
         if entry is None:
             return
         if entry.position != target and entries:
+            yield target, []
             target = entry.position
             entries = []
             continue
         target = entry.position
         entries.append(entry)
         if len(entries) == len(cursors):
-            yield entries
+            yield target, entries
             next_entry = cursors[0].next()
             if next_entry is None:
                 return

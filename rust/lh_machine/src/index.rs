@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use prost::Message;
 
 use crate::{
-    admin, claims, internal,
+    MachineVersion, admin, claims, internal,
     key::{self, IndexKind},
     limits::run_start,
     pb::{self, variable_value::Value},
@@ -314,18 +314,30 @@ fn entry(id: &impl Message, time_ms: i64, spec: Option<&pb::WfSpecId>) -> Vec<u8
     })
 }
 
+/// Chooses the index for the values of thread 0, whenever that thread gets a WfSpec (07/E-5201).
+///
+/// The run stores the choice, because the entries to delete are derived from its record.
+pub(crate) fn choose_value_index(run: &mut Run, version: MachineVersion) {
+    run.history.indexes_values_by_start = version.indexes_values_by_start() && !run.spec.indexed_variables.is_empty();
+}
+
 /// Adds the entries of a searchable variable or of its declared JSON paths (07/V-5).
 fn of_variable(run: &Run, variable: &pb::Variable, entries: &mut BTreeMap<Vec<u8>, Vec<u8>>) {
     let Some(id) = &variable.id else { return };
     let Some(definition) = run.spec_of(id.thread_run_number).indexed_variables.get(&id.name) else { return };
     let Some(value) = variable.value.as_ref().and_then(|value| value.value.as_ref()) else { return };
     let spec_id = variable.wf_spec_id.clone().unwrap_or_default();
-    let created_ms = variable.created_at.as_ref().map(milliseconds).unwrap_or_default();
-    let id_text = format!("{}/{}/{}", key::path(&run.id()).join("_"), id.thread_run_number, id.name);
-    let stored = entry(id, created_ms, Some(&spec_id));
+    let run_text = key::path(&run.id()).join("_");
+    let (kind, time, id_text) = if id.thread_run_number == 0 && run.history.indexes_values_by_start {
+        (IndexKind::RunValue, run.wf_run.start_time, run_text)
+    } else {
+        (IndexKind::Variable, variable.created_at, format!("{run_text}/{}/{}", id.thread_run_number, id.name))
+    };
+    let time_ms = time.as_ref().map(milliseconds).unwrap_or_default();
+    let stored = entry(id, time_ms, Some(&spec_id));
     let mut add = |name: &str, text: String| {
         let components = [spec_id.name.as_str(), name, text.as_str()];
-        entries.insert(key::index(&run.tenant, IndexKind::Variable, &components, created_ms, &id_text), stored.clone());
+        entries.insert(key::index(&run.tenant, kind, &components, time_ms, &id_text), stored.clone());
     };
     match value {
         Value::JsonObj(text) | Value::JsonArr(text) => {

@@ -512,6 +512,8 @@ pub enum IndexKind {
     Title = 70,
     /// Failed handlers of events: `true` or `false` for whether the failure is held; time = failed.
     FailedHandler = 71,
+    /// Variables of thread 0, with the components of `Variable`; time and id are those of the WfRun.
+    RunValue = 72,
 }
 
 /// Returns the prefix of the index entries with these text components.
@@ -535,10 +537,10 @@ fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize)
 impl IndexKind {
     /// All kinds.
     #[rustfmt::skip]
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::WfRun, Self::TaskRun, Self::Variable, Self::Child, Self::ExternalEventNode, Self::ExternalEvent,
         Self::WorkflowEvent, Self::CorrelatedEvent, Self::UserTaskRun, Self::ScheduledWfRun, Self::Title,
-        Self::FailedHandler,
+        Self::FailedHandler, Self::RunValue,
     ];
 
     /// Returns the number of text components before the time in its keys.
@@ -546,7 +548,7 @@ impl IndexKind {
         match self {
             Self::Child | Self::WorkflowEvent | Self::ScheduledWfRun | Self::Title | Self::FailedHandler => 1,
             Self::WfRun | Self::TaskRun | Self::ExternalEventNode | Self::ExternalEvent | Self::CorrelatedEvent => 2,
-            Self::Variable | Self::UserTaskRun => 3,
+            Self::Variable | Self::RunValue | Self::UserTaskRun => 3,
         }
     }
 }

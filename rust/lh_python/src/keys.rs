@@ -216,6 +216,14 @@ pub fn run_row<'py>(py: Python<'py>, run_record: &[u8]) -> PyResult<Option<RunRo
     }))
 }
 
+/// Returns a serialized `RunRecord` with the summary of a run and these variables of its thread 0, masked.
+#[pyfunction]
+#[pyo3(signature = (run_record, names, /))]
+pub fn run_excerpt<'py>(py: Python<'py>, run_record: &[u8], names: Vec<String>) -> PyResult<Bound<'py, PyBytes>> {
+    let excerpt = row::excerpt(run_record, &names).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
+    Ok(PyBytes::new(py, &excerpt.encode_to_vec()))
+}
+
 /// Returns the id of the run from which the run of this record began as a rerun, if any, and the ids of its own reruns.
 #[pyfunction]
 #[pyo3(signature = (run_record, /))]

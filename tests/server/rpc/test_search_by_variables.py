@@ -106,8 +106,9 @@ class SearchModel:
         for name in TYPES:
             if self.random.random() < 0.9:
                 run.values[name] = value = self.value_of(name)
-                self.server.set_variable(run.id, name, value)
-                self.index(run, name, value, run.time_ms, thread=0)
+                self.server.set_variable(run.id, name, value, start_ms=run.time_ms)
+                # Reruns, migrations and `continue_as_new` have variables that are older or younger than the run.
+                self.index(run, name, value, run.time_ms + self.random.choice([0, 0, -500, 2, 500]), thread=0)
             if self.random.random() < 0.1:
                 self.index(run, name, self.value_of(name), run.time_ms + self.random.randrange(3), thread=10)
 
@@ -181,17 +182,22 @@ def _passes(run: ModelRun, request: SearchWfRunRequest) -> bool:
         and earliest <= run.time_ms <= latest
         and (not request.HasField("status") or run.status == request.status)
         and (not request.HasField("wf_spec_revision") or run.revision == request.wf_spec_revision)
-        and all(_is_equal(run.values.get(match.var_name), match.value) for match in request.variable_filters)
+        and all(
+            _is_equal(run.values.get(match.var_name), match.value, match.var_name) for match in request.variable_filters
+        )
     )
 
 
-def _is_equal(stored: VariableValue | None, expected: VariableValue) -> bool:
+def _is_equal(stored: VariableValue | None, expected: VariableValue, name: str) -> bool:
     """Compares scalars by number, and with a text by their own texts."""
     if stored is None or stored == expected:
         return stored is not None
     values = [getattr(value, value.WhichOneof("value") or "", None) for value in (stored, expected)]
     numbers = [value for value in values if type(value) in (int, float)]
     texts = [value for value in values if isinstance(value, str)]
+    if name in ("count", "price"):
+        numbers += [float(text) for text in texts if text[:1].isdigit()]
+        return len(numbers) == 2 and numbers[0] == numbers[1]
     if len(numbers) == 2:
         return repr(float(numbers[0])) == repr(float(numbers[1]))
     return len(numbers) == len(texts) == 1 and texts[0] in (str(numbers[0]), str(numbers[0]).removesuffix(".0"))
@@ -260,6 +266,7 @@ def ids_in(page: ListWfRunsResponse) -> list[WfRunId]:
 def test_a_page_examines_a_limited_number_of_runs(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without an index, only the newest runs are examined; the next page continues after them."""
     monkeypatch.setattr(wf_run_rows, "SCANNED_MAX", 10)
+    store_first_objects(server.services)
     put_indexed(server, searchable=False)
     ids = add_runs(server, 35)
     request = SearchWfRunRequest(wf_spec_name=SPEC, limit=5)
@@ -338,6 +345,7 @@ def test_a_deleted_unindexed_version_disables_the_index(server: FakeServer) -> N
 
 def test_pages_within_one_millisecond(server: FakeServer) -> None:
     """07/S-3, S-5: a page may begin within the runs that started in the same millisecond, which are ordered by id."""
+    store_first_objects(server.services)
     put_indexed(server)
     ids = [WfRunId(id=f"{number:02}") for number in range(99)] + [WfRunId(id=f"{number:02}-") for number in range(99)]
     for wf_run_id in ids:

@@ -94,6 +94,8 @@ class RepairJob:
     does: str = RESCUE
     # Further filters: a SearchWfRunRequest in protobuf's JSON form, with the name, the status and the latest start.
     search: dict[str, Any] = field(default_factory=dict)
+    # Whether masked values never match the filters, because its creator may not search by them (07/V-8).
+    has_masks: bool = False
     node: str = ""
     failure: str = ""
     cause: str = ""
@@ -164,6 +166,7 @@ class RepairJob:
             "cleanup",
             "task",
             "preview",
+            "has_masks",
         )
         content = {name: value for name, value in asdict(self).items() if name not in optional or value}
         content["told"] = content.pop("results")

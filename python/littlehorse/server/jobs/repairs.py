@@ -11,12 +11,13 @@ import bisect
 import heapq
 import itertools
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import RescuePlan
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -35,6 +36,7 @@ from littlehorse.runs.fallback.names import is_python, node_title, with_titles
 from littlehorse.runs.story.repeated_steps import repeated_steps
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition
+from littlehorse.server.errors import Code, RpcError
 from littlehorse.server.internal.command_pb2 import CancelWfRun, Command
 from littlehorse.server.job_thread import JobRetries
 from littlehorse.server.jobs.bulk_jobs import conditional_command
@@ -77,12 +79,12 @@ from littlehorse.server.jobs.reruns import (
 from littlehorse.server.jobs.rescues import Rescue, plan_of, result_after_replay
 from littlehorse.server.jobs.retried_steps import RetriedSteps
 from littlehorse.server.jobs.run_reads import RunReads
+from littlehorse.server.jobs.task_conditions import task_conditions
 from littlehorse.server.jobs.touched_runs import TouchedRuns
-from littlehorse.server.search.definition_lookup import resolve
-from littlehorse.server.search.run_index import RunIndex, RunWithNodes, decode, open_index
+from littlehorse.server.search.run_index import RunIndex, RunWithNodes, open_index
 from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.tree_lookup import count_shards_with_runs, shards_of_tree
-from littlehorse.server.search.wf_run_search import WfRunSearch
+from littlehorse.server.search.wf_run_search import RunSelection, WfRunSearch
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position
 from littlehorse.text.run_ids import run_id_of, run_name
@@ -176,7 +178,8 @@ class RepairRunner:
         if repair.task is None:
             return True
         if repair.id not in self._touched:
-            self._touched[repair.id] = TouchedRuns(repair.wf_spec, repair.task, repair.created_ms)
+            conditions = task_conditions(self._services, index.tenant, repair.task.name, repair.task.where)
+            self._touched[repair.id] = TouchedRuns(repair.wf_spec, repair.task, conditions, repair.created_ms)
         return self._touched[repair.id].collect(index, RunReads(self._services, index.tenant))
 
     def _continue_preview(self, index: RunIndex, repair: RepairJob, preview: Preview) -> None:
@@ -285,12 +288,27 @@ class RepairRunner:
             yield from self._named_candidates(index, repair)
             return
         last = Position(repair.last_ms, repair.last_id.encode())
-        found = self._search(index, repair, last) if repair.task is None else self._touched_runs(index, repair, last)
+        try:
+            search = self._search(index, repair, repair.statuses())
+        except RpcError as error:
+            if error.code != Code.INVALID_ARGUMENT:
+                raise
+            # The workflow has been deleted with all its runs, or its variables no longer fit the filters.
+            if repair.search_request().variable_filters:
+                repair.state = STOPPED
+            return
+        found: Iterable[Candidate]
+        if repair.task is None:
+            found = (_candidate(index, repair, run.position, search.match(run)) for run in search.candidates(last))
+        else:
+            touched = self._touched[repair.id].after(last)
+            found = (_candidate_at(index, repair, search, position) for position in touched)
         if selects_handlers(repair):
             found = heapq.merge(found, self._handler_candidates(index, repair, last), key=lambda it: it[0])
         for position, failure, row in found:
             if position != last:
-                is_covered = failure is not None and repair.does == RERUN and self._is_covered(index, repair, position)
+                is_rerun = failure is not None and repair.does == RERUN
+                is_covered = is_rerun and self._is_covered(index, repair, search, position)
                 if failure is not None and row is not None and repair.does == RESCUE:
                     is_covered = self._is_taken_over(index, row[0].id)
                 yield position, None if is_covered else failure, row
@@ -300,9 +318,10 @@ class RepairRunner:
         if repair.id not in self._with_handlers:
             self._with_handlers[repair.id] = runs_with_failed_handlers(index, repair)
         positions = self._with_handlers[repair.id]
+        search = self._search(index, repair, (RUNNING,))
         for position in positions[bisect.bisect_right(positions, last) :]:
-            found, _, row = next(self._search(index, repair, position, (RUNNING,)), (None, None, None))
-            if found == position and row is not None:
+            _, _, row = _candidate_at(index, repair, search, position)
+            if row is not None:
                 yield position, self._handler_failure(index, repair, row), row
 
     def _handler_failure(self, index: RunIndex, repair: RepairJob, row: RunWithNodes) -> FailurePoint | None:
@@ -312,38 +331,12 @@ class RepairRunner:
     def _is_taken_over(self, index: RunIndex, id: WfRunId) -> bool:
         return plan_of(RunReads(self._services, index.tenant), id).reason == RescuePlan.TAKEN_OVER
 
-    def _touched_runs(self, index: RunIndex, repair: RepairJob, last: Position) -> Iterator[Candidate]:
-        """Yields the runs after `last` that have the task of a repair."""
-        for position in self._touched[repair.id].after(last):
-            found = next(self._search(index, repair, position), None)
-            yield found if found is not None and found[0] == position else (position, None, None)
+    def _search(self, index: RunIndex, repair: RepairJob, statuses: tuple[LHStatus, ...]) -> WfRunSearch:
+        """Returns one search for all statuses, so that no run is missed because its status changes."""
+        selection = RunSelection(repair.search_request(), RunQuery(statuses=statuses), True, {repair.wf_spec})
+        return WfRunSearch(self._services, Call(index.tenant, ""), index, selection, repair.has_masks)
 
-    def _search(
-        self, index: RunIndex, repair: RepairJob, start: Position, statuses: tuple[LHStatus, ...] = ()
-    ) -> Iterator[Candidate]:
-        """Yields the runs from `start` on, in one order for all statuses: none is missed because its status changes."""
-        statuses = statuses or repair.statuses()
-        call, requests = Call(index.tenant, ""), [repair.search_request() for _ in statuses]
-        has_variables = bool(requests[0].variable_filters)
-        wf_spec = resolve(self._services, call, repair.wf_spec, None, None) if has_variables else None
-        if has_variables and wf_spec is None:
-            # The WfSpec has been deleted, so the variables of the filter are unknown.
-            repair.state = STOPPED
-            return
-        streams = []
-        for request, status in zip(requests, statuses, strict=True):
-            request.status = status
-            search = WfRunSearch(self._services, call, request, wf_spec, index)
-            streams.append(zip(search.candidates(start), itertools.repeat(search)))
-        merged = heapq.merge(*streams, key=lambda it: it[0].position)
-        # With a parent in the filter, each search has all children as its candidates.
-        for position, group in itertools.groupby(merged, key=lambda it: it[0].position):
-            entries = ((found, search, decode(found.value)) for found, search in group)
-            id = next((entry.id for found, search, entry in entries if search.accepts(found, entry)), None)
-            row = None if id is None else index.find_run(WfRunId.FromString(id))
-            yield position, None if row is None else repair.matching_failure(*row), row
-
-    def _is_covered(self, index: RunIndex, repair: RepairJob, position: Position) -> bool:
+    def _is_covered(self, index: RunIndex, repair: RepairJob, search: WfRunSearch, position: Position) -> bool:
         """Returns whether another run stands for this one, so that it is not rerun.
 
         That is its original or an earlier rerun of that, if the repair selects it. For a run that has failed, it is
@@ -364,8 +357,7 @@ class RepairRunner:
             other = Position(row[0].start_time.ToMilliseconds(), run.encode())
             if other < position:
                 is_touched = repair.task is None or run in self._touched[repair.id].first_tasks
-                found = next(self._search(index, repair, other), None) if is_touched else None
-                if found is not None and found[0] == other and found[1] is not None:
+                if is_touched and _candidate_at(index, repair, search, other)[1] is not None:
                     return True
             elif selects_failed and row[0].status not in (ERROR, EXCEPTION):
                 return True
@@ -485,6 +477,17 @@ class RepairRunner:
             return change
 
         self._services.definitions.change_unread(evaluate)
+
+
+def _candidate(index: RunIndex, repair: RepairJob, position: Position, match: WfRunId | None) -> Candidate:
+    row = None if match is None else index.find_run(match)
+    return position, None if row is None else repair.matching_failure(*row), row
+
+
+def _candidate_at(index: RunIndex, repair: RepairJob, search: WfRunSearch, position: Position) -> Candidate:
+    """Examines a run that was found without the search."""
+    matches = (search.match_at(shard, position) for shard in index.shards_of(run_id_of(position.id.decode())))
+    return _candidate(index, repair, position, next(filter(None, matches), None))
 
 
 def _for_migration(action: PlannedAction, route: MigrationRoute | None, row: RunWithNodes) -> PlannedAction:

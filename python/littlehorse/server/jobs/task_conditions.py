@@ -2,29 +2,35 @@
 
 from __future__ import annotations
 
+import json
 import operator
 import re
-from collections.abc import Callable
-from dataclasses import dataclass
-from decimal import Decimal, InvalidOperation
-from typing import Any
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 
+from littlehorse.connection.admin.task_schema_pb2 import TaskDefSchema
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TASK_SUCCESS, TaskRun, VariableValue
+from littlehorse.runs.search.declared import kind_at
+from littlehorse.runs.search.kinds import (
+    DESCRIPTIONS,
+    MASK,
+    ORDERED,
+    Comparison,
+    Kind,
+    comparable,
+    compare,
+    evident_kind,
+)
+from littlehorse.runs.search.query import BOUNDS
+from littlehorse.server import definitions
+from littlehorse.server.data_services import DataServices
+from littlehorse.server.search.values.contents import scalar_in
 from littlehorse.utils import extract_value
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.readers.json_text import read_json
 
-_MASK = "*****"
-
-_COMPARISONS: dict[str, Callable[[Any, Any], bool]] = {
-    "=": operator.eq,
-    "==": operator.eq,
-    "!=": operator.ne,
-    "<": operator.lt,
-    "<=": operator.le,
-    ">": operator.gt,
-    ">=": operator.ge,
-}
+_COMPARISONS: dict[str, Comparison] = {"=": operator.eq, "==": operator.eq, "!=": operator.ne, **BOUNDS}
 _COMPARISON = re.compile(r"[!<>=]=|[<>=]")
 _WORDS = {"true": True, "false": False, "null": None, "True": True, "False": False, "None": None}
 
@@ -36,6 +42,7 @@ class TaskCondition:
     path: tuple[str, ...]
     comparison: str
     text: str
+    kind: Kind = Kind.UNKNOWN
 
     @classmethod
     def parse(cls, condition: str) -> TaskCondition:
@@ -59,25 +66,49 @@ class TaskCondition:
             return [{self.path[1]: _content(given.value)} for given in inputs]
         return [_content(task.attempts[-1].output)] if task.status == TASK_SUCCESS else []
 
+    def with_type(self, schemas: Mapping[str, Schema]) -> TaskCondition:
+        """Returns the condition with the kind that the schemas of its task declare."""
+        keys = [key for key in self.path[1:] if not key.isdecimal()]
+        root = schemas.get("inputs" if self.path[0] == "input" else "result", {})
+        if self.path[0] == "input" and keys:
+            names = {name.replace("-", "_"): name for name in root.get("properties", ())}
+            keys[0] = names.get(keys[0].replace("-", "_"), keys[0])
+        return replace(self, kind=kind_at(root, keys))
+
+    def require_applicable(self) -> None:
+        """Raises ValueError if the declared type cannot be compared with the text."""
+        if self.kind in ORDERED and self.text not in _WORDS and comparable(self.text, self.kind) is None:
+            raise ValueError(f"{'.'.join(self.path)[:100]} must be compared with {DESCRIPTIONS[self.kind]}")
+
     def _accepts(self, value: object) -> bool:
-        compare = _COMPARISONS[self.comparison]
-        if value == _MASK:
+        comparison = _COMPARISONS[self.comparison]
+        is_equality = self.comparison not in BOUNDS
+        if value == MASK:
             return False
         if value is None or isinstance(value, bool):
             is_equal = self.text in _WORDS and _WORDS[self.text] is value
-            return compare in (operator.eq, operator.ne) and compare(is_equal, True)
-        # Amounts travel as text, so `result.price<10` must compare them as numbers. Only equality tells "007" from 7.
-        is_text_compared = isinstance(value, str) and compare in (operator.eq, operator.ne)
-        left, right = _number(str(value)), _number(self.text)
-        if is_text_compared or left is None or right is None:
-            return (isinstance(value, str) or compare is operator.ne) and compare(str(value), self.text)
-        return compare(left, right)
+            return is_equality and comparison(is_equal, True)
+        kind = self.kind
+        # A text may be an amount, so `result.price<10` compares numbers. Only equality tells "007" from 7.
+        if kind in (Kind.UNKNOWN, Kind.TEXT) and not (isinstance(value, str) and is_equality):
+            kind = evident_kind(value)
+        stored, searched = comparable(value, kind), comparable(self.text, kind)
+        if stored is None or searched is None:
+            return (isinstance(value, str) or comparison is operator.ne) and comparison(str(value), self.text)
+        return compare(stored, comparison, searched)
+
+
+def task_conditions(services: DataServices, tenant: str, task: str, texts: Iterable[str]) -> list[TaskCondition]:
+    """Parses conditions, and gives them the types that the task declares. Raises ValueError."""
+    stored = services.definitions.get(definitions.Kind.TASK_DEF_SCHEMA, tenant, task)
+    schemas = {} if stored is None else json.loads(TaskDefSchema.FromString(stored.value).json or "{}")
+    return [TaskCondition.parse(text).with_type(schemas) for text in texts]
 
 
 def _content(value: VariableValue) -> object:
     """Returns a value as plain data. Numbers in JSON keep their digits, and JSON that is invalid stays text."""
     if value.HasField("utc_timestamp"):
-        return value.utc_timestamp.ToJsonString()
+        return scalar_in(value)
     text = value.json_obj or value.json_arr
     try:
         return read_json(text) if text else extract_value(value)
@@ -99,11 +130,3 @@ def _field(value: object, name: str) -> list[object]:
     if name.isascii() and name.isdecimal() and len(name) < 10:
         return value[int(name) : int(name) + 1]
     return [found for item in value for found in _field(item, name)]
-
-
-def _number(text: str) -> Decimal | None:
-    try:
-        number = Decimal(text)
-    except InvalidOperation:
-        return None
-    return number if number.is_finite() else None

@@ -35,10 +35,12 @@ class TaskSelection:
 class TouchedRuns:
     """The runs of a workflow that have a selected task, themselves or in a child run."""
 
-    def __init__(self, workflow: str, selection: TaskSelection, created_ms: int) -> None:
+    def __init__(
+        self, workflow: str, selection: TaskSelection, conditions: list[TaskCondition], created_ms: int
+    ) -> None:
         self._workflow = workflow
         self._selection = selection
-        self._conditions = [TaskCondition.parse(condition) for condition in selection.where]
+        self._conditions = conditions
         self._times = TimeRange(selection.since_ms, min(selection.until_ms or created_ms, created_ms))
         self._next: Position | None = Position(0, b"")
         self._positions: list[Position] = []

@@ -20,8 +20,10 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListRepairsResponse,
     Repair,
 )
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
 from littlehorse.runs.fallback.messages import pasted_cause
+from littlehorse.runs.search.query import EQUALS, name_and_operator
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
@@ -42,16 +44,14 @@ from littlehorse.server.jobs.repair_job import (
     Preview,
     RepairJob,
 )
-from littlehorse.server.jobs.task_conditions import TaskCondition
+from littlehorse.server.jobs.task_conditions import task_conditions
 from littlehorse.server.jobs.touched_runs import TaskSelection
 from littlehorse.server.rpc.definitions import migration_plan
-from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse.server.rpc.principal import expect_grant
-from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.run_index import open_index
 from littlehorse.server.search.store_views import refuse_if_stopped
-from littlehorse.server.search.variable_filters import compared_variables
-from littlehorse.server.search.wf_run_search import require_legal
+from littlehorse.server.search.wf_run_search import RunSelection, WfRunSearch
 from littlehorse.server.services import Services
 from littlehorse.text.run_ids import is_run_name
 
@@ -69,6 +69,8 @@ BYTES_MAX = 16 << 10
 CHOICES_SINCE = 18
 # First one that leaves a run as it is if it cannot use the latest version (`replays_fixes`).
 REPLAYS_SINCE = 19
+# First one whose servers know the operators of filters (07/E-5211).
+RANGES_SINCE = 21
 
 _ACTIONS_OF_FIELDS = {
     "step": (RERUN,),
@@ -116,7 +118,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         principal=call.principal if does == RERUN else "",
         migrates=request.migrates,
         cleanup=request.cleanup,
-        task=_task(request),
+        task=_task(services, call, request),
         preview=Preview() if request.previews else None,
     )
     if len(repair.to_json()) > BYTES_MAX:
@@ -207,17 +209,17 @@ def _check_choices(services: Services, request: CreateRepairRequest, does: str) 
         require_upgraded_members(services, CHOICES_SINCE, "This repair cannot be created")
 
 
-def _task(request: CreateRepairRequest) -> TaskSelection | None:
+def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskSelection | None:
     if not request.HasField("task"):
         return None
     task = request.task
     if not task.name or min(task.since_ms, task.until_ms) < 0:
         raise invalid("task needs a name, and times after 1970.")
-    for condition in task.where:
-        try:
-            TaskCondition.parse(condition)
-        except ValueError as error:
-            raise invalid(f"{error}.") from error
+    try:
+        for condition in task_conditions(services, call.tenant, task.name, task.where):
+            condition.require_applicable()
+    except ValueError as error:
+        raise invalid(f"{error}.") from error
     return TaskSelection(task.name, task.since_ms, task.until_ms, list(task.where))
 
 
@@ -260,14 +262,16 @@ def _search(search: SearchWfRunRequest, does: str) -> dict[str, Any]:
 
 
 def _check_search(services: Services, call: Call, repair: RepairJob) -> None:
-    """Rejects filters that a search would reject, too."""
+    """Rejects filters that a search would reject, too, and records whether masked values may match."""
     search = repair.search_request()
     if not search.variable_filters:
         return
-    require_legal(services, call, search)
+    if any(name_and_operator(match)[1] != EQUALS for match in search.variable_filters):
+        require_upgraded_members(services, RANGES_SINCE, "A repair cannot select runs by a range or by several values")
     with open_index(services, call.tenant, is_exact=False) as index:
-        compared = compared_variables(search)
-        require_unmasked_access(services, call, index, repair.wf_spec, compared)
+        checked = WfRunSearch(services, call, index, RunSelection(search, RunQuery(), True, {repair.wf_spec}))
+    # Earlier releases cannot read a repair with this field.
+    repair.has_masks = checked.values.has_masks and not earlier_members(services, RANGES_SINCE)
 
 
 def _expect_right(services: Services, call: Call, repair: RepairJob, change: MetadataChange[RepairJob]) -> None:
@@ -291,7 +295,7 @@ def _to_message(repair: RepairJob) -> Repair:
     for match in search.variable_filters:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
-    del fields["parts"], fields["principal"], fields["rescues"]
+    del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"]
     fields |= {name: fields[name] or None for name in ("pending", "is_ended_early", "force", "migrates", "cleanup")}
     if repair.task is not None:
         del fields["task"]["where"]

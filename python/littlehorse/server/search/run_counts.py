@@ -5,13 +5,14 @@ The cost does not depend on the number of runs. Changes of the last second may b
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from littlehorse.server.data_services import DataServices
+from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.record_pb2 import RunCounts
 from littlehorse.server.search.store_views import open_stores
-from littlehorse.shard.scan import FORMAT
+from littlehorse.shard.scan import FORMAT, View
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,11 +29,14 @@ class DailyCounts:
 def counts_of(services: DataServices, tenant: str, wf_spec: str | None = None) -> Iterator[DailyCounts]:
     """Yields the counts of all WfSpecs of a tenant, or of all versions of one; a shard's in order of version and
     day."""
-    prefix = services.keys.counts_prefix(tenant, wf_spec)
     with open_stores(services, is_exact=False) as views:
-        for view in views.values():
-            # Names are text without the byte 0xFF, and keys of a single WfSpec continue with twelve bytes.
-            for key, value in view.scan(prefix, prefix + b"\xff" * 13):
-                yield DailyCounts(
-                    *services.keys.parse_counts_key(key), RunCounts.FromString(value.removeprefix(FORMAT))
-                )
+        yield from counts_in(services.keys, views.values(), tenant, wf_spec)
+
+
+def counts_in(keys: KeyLayout, views: Iterable[View], tenant: str, wf_spec: str | None) -> Iterator[DailyCounts]:
+    """Yields the same from stores that are already open."""
+    prefix = keys.counts_prefix(tenant, wf_spec)
+    for view in views:
+        # Names are text without the byte 0xFF, and keys of a single WfSpec continue with twelve bytes.
+        for key, value in view.scan(prefix, prefix + b"\xff" * 13):
+            yield DailyCounts(*keys.parse_counts_key(key), RunCounts.FromString(value.removeprefix(FORMAT)))

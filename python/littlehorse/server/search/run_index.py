@@ -59,6 +59,7 @@ class Index(IntEnum):
     SCHEDULED_WF_RUN = 60
     TITLE = 70
     FAILED_HANDLER = 71
+    RUN_VALUE = 72
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,9 +133,13 @@ class RunIndex:
         """Returns the view of a shard that this index reads."""
         return self._views[shard]
 
+    def shards_of(self, wf_run_id: WfRunId) -> Iterator[int]:
+        """Yields the shards that may have a WfRun, the most likely first."""
+        return shards_of_tree(self._services, self._tenant, wf_run_id)
+
     def find_run_record(self, wf_run_id: WfRunId) -> bytes | None:
         """Returns the stored record of a WfRun wherever it is; None if there is none."""
-        shards = shards_of_tree(self._services, self._tenant, wf_run_id)
+        shards = self.shards_of(wf_run_id)
         return next(filter(None, (self.run_record(shard, wf_run_id) for shard in shards)), None)
 
     def find_run(self, wf_run_id: WfRunId) -> RunWithNodes | None:

@@ -5,18 +5,14 @@ The index has each text as it was written, so a search looks up which of the spe
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from decimal import Decimal
 from unicodedata import normalize
 
-from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import VariableValue, WfSpec
-from littlehorse.server.search.equal_scalars import equal_scalars
-from littlehorse.server.search.run_index import TEXT_END, Index, RunIndex
+from littlehorse.server.search.run_index import TEXT_END
+from littlehorse.shard.scan import View
 from littlehorse.text.folding import APOSTROPHES, folded
 
-_NUMBER = re.compile(r"[+-]?(?:\d{1,60}(?:\.\d{0,60})?|\.\d{1,60})(?:[eE][+-]?\d{1,2})?", re.ASCII)
 _NAME_LENGTH_MAX = 100
 """Length of a name in characters. Each takes a few seeks in each shard."""
 _ZEROS_MAX = 28
@@ -26,27 +22,22 @@ _IRREGULAR = APOSTROPHES + "\u00df\u1e9e\u0130\u0131\u03c2\u00b5"
 """The sharp s, the Turkish i, the final sigma and the micro sign, which are not the capital of their folded form."""
 
 
+def folded_name(text: str) -> str:
+    """Returns a name in the form in which its spellings are equal; empty for other texts, such as ids."""
+    is_id = " " not in text and any(map(str.isdigit, text))
+    return folded(text) if len(text) <= _NAME_LENGTH_MAX and text.isprintable() and not is_id else ""
+
+
 class Spellings:
-    """The texts that match one value of one variable, besides its `equal_scalars`."""
+    """The texts of a number, and those of a folded name."""
 
-    def __init__(self, wf_spec: WfSpec, variable: str, value: VariableValue, *, with_names: bool = False) -> None:
-        """`with_names` also matches a name in any spelling. One word with a digit may be an id, and is none."""
-        self._components = wf_spec.id.name, variable
-        text = next((it.str for it in equal_scalars(value) if it.HasField("str")), "")
-        is_decimal = _NUMBER.fullmatch(text) and _is_decimal(wf_spec, variable)
-        self._decimals = _spellings_of(Decimal(text)) if is_decimal else set()
-        is_name = with_names and len(text) <= _NAME_LENGTH_MAX and text.isprintable()
-        self._name = folded(text) if is_name and (" " in text or not any(map(str.isdigit, text))) else ""
+    def __init__(self, number: Decimal | None, name: str = "") -> None:
+        self._decimals = _spellings_of(number) if number is not None and number.is_finite() else set()
+        self._name = name
 
-    def has(self, value: VariableValue) -> bool:
-        """Returns whether a value is one of the spellings."""
-        if value.str in self._decimals:
-            return True
-        return bool(self._name) and folded(value.str) == self._name
-
-    def index_texts(self, index: RunIndex, shard: int) -> list[str]:
-        """Returns those that a shard has, as texts of the index of Variables."""
-        keys = _Keys(index, shard, index.prefix(Index.VARIABLE, *self._components) + _TEXT.encode())
+    def index_texts(self, view: View, variable_prefix: bytes) -> list[str]:
+        """Returns those that the index of a variable has."""
+        keys = _Keys(view, variable_prefix + _TEXT.encode())
         found = [text for text in sorted(self._decimals) if keys.has_prefix(text.encode() + TEXT_END)]
         return [_TEXT + text for text in (*found, *sorted(self._names(keys, "", self._name) if self._name else ()))]
 
@@ -63,8 +54,8 @@ class Spellings:
 class _Keys:
     """The keys of a shard below a prefix. Lookups in ascending order share their seeks."""
 
-    def __init__(self, index: RunIndex, shard: int, prefix: bytes) -> None:
-        self._view, self._prefix, self._end = index.view(shard), prefix, prefix + b"\xff"
+    def __init__(self, view: View, prefix: bytes) -> None:
+        self._view, self._prefix, self._end = view, prefix, prefix + b"\xff"
         self._sought = self._found = b""
 
     def has_prefix(self, rest: bytes) -> bool:
@@ -91,11 +82,3 @@ def _spellings_of(number: Decimal) -> set[str]:
     signs = ["-" * sign] if kept else ["", "-"]
     numbers = [Decimal(f"{it}{kept or 0}{'0' * zeros}E{last - zeros}") for zeros in counts for it in signs]
     return {text for each in numbers for text in (str(each), f"{each:f}")}
-
-
-def _is_decimal(wf_spec: WfSpec, variable: str) -> bool:
-    """Returns whether a variable is a Decimal. Other texts, such as "1.10" and "1.1", differ by their zeros."""
-    schemas = schemas_of(wf_spec)
-    declared = schemas.get("variables", {}) | schemas.get("inputs", {}).get("properties", {})
-    schema = declared.get(variable, {})
-    return any(each.get("format") == "decimal" for each in (schema, *schema.get("anyOf", ())))

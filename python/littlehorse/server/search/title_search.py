@@ -8,13 +8,14 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse, WfRunRow
-from littlehorse.model import SearchWfRunRequest, WfRunId, WfSpec, WfSpecId
+from littlehorse.model import WfRunId, WfSpec, WfSpecId
 from littlehorse.runs.titles import has_title, stored_title, title_of, title_terms
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.paging import bad_page_is_invalid, limit_of
 from littlehorse.server.search.run_index import Index, RunIndex, decode, requested_times
+from littlehorse.server.search.wf_run_search import RunSelection
 from littlehorse.shard.intersect import intersect
 from littlehorse.shard.scan import LAST, FoundEntry, Position, decode_position, encode_position
 
@@ -33,19 +34,13 @@ class _Candidate(NamedTuple):
 class TitleSearch:
     """One page of the runs whose titles have all values of a text."""
 
-    def __init__(
-        self,
-        services: DataServices,
-        index: RunIndex,
-        request: SearchWfRunRequest,
-        title: str,
-        workflows: set[str] | None,
-    ) -> None:
-        self._workflows = workflows
+    def __init__(self, services: DataServices, index: RunIndex, selection: RunSelection, title: str) -> None:
+        request = selection.request
         if request.variable_filters or request.HasField("parent_wf_run_id"):
             raise invalid("A search by title cannot also filter by variables or by parent.")
         self._services = services
         self._index = index
+        self._selection = selection
         self._request = request
         self._title = title
         self._times = requested_times(request)
@@ -99,15 +94,10 @@ class TitleSearch:
         return self._index.run_row(found.shard, WfRunId.FromString(decode(found.value).id))
 
     def _passes_filters(self, row: WfRunRow) -> bool:
-        request, run = self._request, row.wf_run
-        wanted = (
-            ("status", run.status),
-            ("wf_spec_major_version", run.wf_spec_id.major_version),
-            ("wf_spec_revision", run.wf_spec_id.revision),
-        )
-        has_name = request.wf_spec_name in ("", run.wf_spec_id.name)
-        has_name &= self._workflows is None or run.wf_spec_id.name in self._workflows
-        return has_name and all(getattr(request, name) == value for name, value in wanted if request.HasField(name))
+        selection, id = self._selection, row.wf_run.wf_spec_id
+        if selection.workflows is not None and id.name not in selection.workflows:
+            return False
+        return row.wf_run.status in selection.statuses and selection.has_version(id.major_version, id.revision)
 
     def _wf_spec(self, serialized_id: bytes) -> WfSpec:
         id = WfSpecId.FromString(serialized_id)

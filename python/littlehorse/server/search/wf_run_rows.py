@@ -1,74 +1,172 @@
-"""Finds the WfRuns for a page of a list, with the content of their rows."""
+"""Divides a search for WfRuns into pages of ids, of rows, or of counts (07/E-5204)."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
+from dataclasses import replace
 
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
-from littlehorse.connection.admin.definition_owners_pb2 import Ownership
-from littlehorse.connection.admin.owners import APPLICATION_PREFIX, companions
-from littlehorse.model import SearchWfRunRequest, WfRunId
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX
+from littlehorse.connection.admin.run_query_pb2 import RunQuery, RunQueryResult
+from littlehorse.connection.any_spelling import wants_any_spelling
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, SearchWfRunRequest, WfRunId, WfRunIdList
+from littlehorse.runs.search.query import with_result
 from littlehorse.runs.titles import title_in
 from littlehorse.server.data_services import Call, DataServices
-from littlehorse.server.definitions import Kind
-from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
-from littlehorse.server.search.run_index import open_index, page_of
+from littlehorse.server.search.run_counts import counts_in
+from littlehorse.server.search.run_index import RunIndex, open_index
 from littlehorse.server.search.title_search import TitleSearch
-from littlehorse.server.search.variable_filters import compared_variables
-from littlehorse.server.search.wf_run_search import WfRunSearch, require_legal
-from littlehorse.shard.scan import FoundEntry, decode_position, encode_position
+from littlehorse.server.search.values.run_values import RunSummaries
+from littlehorse.server.search.wf_run_search import RunSelection, WfRunSearch
+from littlehorse.server.storage.stored_state import read_applied
+from littlehorse.shard.scan import PAGE_BYTES_MAX, Position, encode_position, result_bytes
 
-# Maximum number of runs examined for a page of a list: some tenths of a second if each record has to be read.
+# Maximum number of runs examined for a page: some tenths of a second if each record has to be read.
 SCANNED_MAX = 5000
+# The same for a count without variable filters, which reads no records.
+COUNTED_MAX = 50_000
+# Size of the records after which a page ends earlier, because its runs are large.
+SCANNED_BYTES_MAX = 64 << 20
+
+_ENDED = (COMPLETED, ERROR, EXCEPTION)
+
+
+class _Page:
+    """The matches of a search from the bookmark of its request on. `examined_max` bounds their cost, unless None."""
+
+    def __init__(
+        self, search: WfRunSearch, request: SearchWfRunRequest, newest_first: bool, examined_max: int | None
+    ) -> None:
+        self._search = search
+        self._candidates = search.candidates(start_of(request), newest_first=newest_first)
+        self._examined_max = examined_max
+        self._response_bytes = 0
+        self.examined = 0
+        self.next: Position | None = None
+        """Where the next page begins. If the caller stops at a match, that match belongs to the next page."""
+
+    @property
+    def bookmark(self) -> bytes | None:
+        return None if self.next is None else encode_position(self.next)
+
+    def matches(self, limit: int = sys.maxsize) -> Iterator[tuple[int, WfRunId]]:
+        """Yields the shard and the id of each run."""
+        for candidate in self._candidates:
+            self.next = candidate.position
+            if self.is_exhausted():
+                return
+            self.examined += 1
+            if (id := self._search.match(candidate)) is not None:
+                if limit == 0:
+                    return
+                limit -= 1
+                yield candidate.shard, id
+        self.next = None
+
+    def is_exhausted(self) -> bool:
+        """Returns whether the page has read as much as it may."""
+        if self._examined_max is None:
+            return False
+        return self.examined >= self._examined_max or self._search.values.read_bytes > SCANNED_BYTES_MAX
+
+    def reserve(self, size: int) -> bool:
+        """Returns whether the response has room for a result of this size. The first result always fits."""
+        is_first = self._response_bytes == 0
+        self._response_bytes += result_bytes(size)
+        return is_first or self._response_bytes <= PAGE_BYTES_MAX
+
+
+def search_runs(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfRunIdList:
+    """Returns a page with the ids of the matching WfRuns, or with their number."""
+    selection = RunSelection.of(services, call, request, RunQuery(ignores_case=wants_any_spelling(request)))
+    limit = limit_of(request)
+    newest_first = selection.query.newest_first or request.wf_spec_name.startswith(APPLICATION_PREFIX)
+    with open_index(services, call.tenant) as index:
+        search = WfRunSearch(services, call, index, selection)
+        if selection.query.counts:
+            return _count(services, call, index, selection, search)
+        # Programs that only know the contract may take an empty page for the end.
+        page = _Page(search, request, newest_first, SCANNED_MAX if selection.has_query else None)
+        ids = []
+        for _, id in page.matches(limit):
+            if not page.reserve(id.ByteSize()):
+                break
+            ids.append(id)
+    response = WfRunIdList(results=ids, bookmark=page.bookmark)
+    return with_result(response, RunQueryResult()) if selection.has_query else response
 
 
 def list_runs(
     services: DataServices, call: Call, request: SearchWfRunRequest, *, newest_first: bool
 ) -> ListWfRunsResponse:
-    """Returns a page with the rows of the matching WfRuns that still exist.
+    """Returns a page with the rows or the summaries of the matching WfRuns.
 
-    It is as of about a second ago, so that open pages cause no work for the shards. If no index covers the filters, a
-    page ends after SCANNED_MAX runs, however few match, so that its cost does not depend on the number of runs.
+    Without summaries, it is as of about a second ago, so that open pages of the dashboard cause no work for the shards.
     """
-    workflows = take_application(services, call, request)
-    wf_spec = require_legal(services, call, request)
-    if title := title_in(request):
-        with open_index(services, call.tenant, is_exact=False) as index:
-            return TitleSearch(services, index, request, title, workflows).page(SCANNED_MAX)
-    limit, start = limit_of(request), start_of(request)
-    response = ListWfRunsResponse()
-    with open_index(services, call.tenant, is_exact=False) as index:
-        compared = compared_variables(request)
-        hidden = require_unmasked_access(services, call, index, request.wf_spec_name, compared)
-        search = WfRunSearch(services, call, request, wf_spec, index, hidden, with_names=True, workflows=workflows)
-
-        def candidates() -> Iterator[FoundEntry]:
-            for candidate in search.candidates(start, newest_first=newest_first):
-                if response.looked_at == max(SCANNED_MAX, limit + 1):
-                    response.bookmark = encode_position(candidate.position)
-                    return
-                response.looked_at += 1
-                yield candidate
-
-        page = page_of(candidates(), limit, search.accepts)
-        for shard, entry in zip(page.shards, page.entries, strict=True):
-            if (row := index.run_row(shard, WfRunId.FromString(entry.id))) is not None:
-                response.rows.append(row)
-    if page.bookmark is not None:
-        response.bookmark = page.bookmark
-    if (next_position := decode_position(response.bookmark)) is not None:
-        response.until_ms = next_position.time_ms
-    return response
+    selection = RunSelection.of(services, call, request, RunQuery(ignores_case=True))
+    query = selection.query
+    limit = limit_of(request)
+    with open_index(services, call.tenant, is_exact=query.with_summaries) as index:
+        search = WfRunSearch(services, call, index, selection)
+        summaries = RunSummaries(services, call, index)
+        result = RunQueryResult()
+        if title := title_in(request):
+            response = TitleSearch(services, index, selection, title).page(SCANNED_MAX)
+            ids = [row.wf_run.id for row in response.rows if query.with_summaries]
+            found = (summaries.of_run(shard, id) for id in ids for shard in index.shards_of(id))
+            result.summaries.extend(filter(None, found))
+        else:
+            page = _Page(search, request, newest_first, max(SCANNED_MAX, limit + 1))
+            rows = []
+            for shard, id in page.matches(limit):
+                row = None if query.without_rows else index.run_row(shard, id)
+                summary = summaries.of_run(shard, id) if query.with_summaries else None
+                if selection.has_query and not page.reserve(sum(part.ByteSize() for part in (row, summary) if part)):
+                    break
+                rows += [row] if row else []
+                result.summaries.extend([summary] if summary else [])
+            # The number of candidates would reveal whether the index has a masked value.
+            examined = len(rows) if search.values.has_masks and not page.is_exhausted() else page.examined
+            until_ms = None if page.next is None else page.next.time_ms
+            response = ListWfRunsResponse(rows=rows, looked_at=examined, bookmark=page.bookmark, until_ms=until_ms)
+    return with_result(response, result) if selection.has_query else response
 
 
-def take_application(services: DataServices, call: Call, request: SearchWfRunRequest) -> set[str] | None:
-    """Removes an application from a request, and returns its workflows with those of its jobs (07/E-4240)."""
-    if not request.wf_spec_name.startswith(APPLICATION_PREFIX):
+def _count(
+    services: DataServices, call: Call, index: RunIndex, selection: RunSelection, search: WfRunSearch
+) -> WfRunIdList:
+    request = selection.request
+    if (total := _total_from_counters(services, call, index, selection)) is not None:
+        return with_result(WfRunIdList(), RunQueryResult(count=total))
+    page = _Page(search, request, False, SCANNED_MAX if request.variable_filters else COUNTED_MAX)
+    count = sum(1 for _ in page.matches())
+    return with_result(WfRunIdList(bookmark=page.bookmark), RunQueryResult(count=count))
+
+
+def _total_from_counters(services: DataServices, call: Call, index: RunIndex, selection: RunSelection) -> int | None:
+    """Counts without reading the ended runs; None if the counters of the shards (07/C-1) cannot answer the request.
+
+    Open runs are counted in the index, because the counters lack a run while it continues as new.
+    """
+    request = selection.request
+    views = [index.view(shard) for shard in index.shards]
+    is_narrower = any(map(request.HasField, ("earliest_start", "latest_start", "parent_wf_run_id")))
+    if is_narrower or request.variable_filters or request.bookmark:
         return None
-    application = request.wf_spec_name.removeprefix(APPLICATION_PREFIX)
-    request.wf_spec_name = ""
-    stored = (Ownership.FromString(entry.value) for entry in services.definitions.all(Kind.OWNERSHIP, call.tenant))
-    owned = [(definition.kind, definition.name) for definition in stored if definition.application == application]
-    generated = [companion for definition in owned for companion in companions(*definition)]
-    return {name for kind, name in owned + generated if kind == "workflow"}
+    if not all(read_applied(view).counts_runs for view in views):
+        return None
+    total = 0
+    ended = [status for status in _ENDED if status in selection.statuses]
+    if open_statuses := [LHStatus.Name(status) for status in selection.statuses if status not in ended]:
+        of_open_runs = replace(selection, query=RunQuery(statuses=open_statuses))
+        page = _Page(WfRunSearch(services, call, index, of_open_runs), request, False, COUNTED_MAX)
+        total = sum(1 for _ in page.matches())
+        if page.next is not None:
+            return None
+    for day in counts_in(services.keys, views, call.tenant, selection.workflow or None):
+        is_searched = selection.workflows is None or day.wf_spec in selection.workflows
+        if is_searched and selection.has_version(day.major_version, day.revision):
+            total += sum(day.counts.runs.get(status, 0) for status in ended)
+    return total

@@ -1,186 +1,277 @@
-"""Searches WfRuns (07 section 2), for SearchWfRun, lists of runs and repairs."""
+"""Searches WfRuns (07 section 2), for SearchWfRun, lists of runs, counts and repairs."""
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
 
-from littlehorse.definitions.searchable_fields import searchable_fields
-from littlehorse.model import LHStatus, SearchWfRunRequest, VariableMatch, WfRunId, WfSpec
+from google.protobuf.message import DecodeError
+
+from littlehorse.connection.admin.definition_owners_pb2 import Ownership
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX, companions
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
+from littlehorse.model import LHStatus, SearchWfRunRequest, VariableId, WfRunId, WfSpec
+from littlehorse.runs.search.query import query_in
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
-from littlehorse.server.search.definition_lookup import requested_wf_spec
-from littlehorse.server.search.run_index import Index, RunIndex, decode, requested_times
-from littlehorse.server.search.variable_filters import VariableFilters, entrypoint_variables, of_its_run
-from littlehorse.shard.intersect import Source, intersect
+from littlehorse.server.search.definition_lookup import resolve
+from littlehorse.server.search.masked_variables import require_unmasked_access
+from littlehorse.server.search.run_counts import counts_in
+from littlehorse.server.search.run_index import TEXT_END, Index, RunIndex, decode, requested_times
+from littlehorse.server.search.values.conditions import Condition, conditions_of
+from littlehorse.server.search.values.run_values import RunValues
+from littlehorse.server.search.values.value_index import ValueIndex
+from littlehorse.server.search.values.workflow_versions import WorkflowVersions
+from littlehorse.shard.intersect import Source, intersection_steps
 from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange
 from littlehorse.text.run_ids import run_name
 
 
-class WfRunSearch:
-    """One search: selects candidates from the indexes of each shard, and checks the filters that these do not cover.
+@dataclass(frozen=True, slots=True)
+class RunSelection:
+    """What a request asks for."""
 
-    If a variable filter is indexed, candidates are the intersection of the indexes of such filters (and of status and
+    request: SearchWfRunRequest
+    query: RunQuery
+    has_query: bool
+    """Whether the caller has sent the query, and so expects more than the contract (07/E-5210)."""
+    workflows: Collection[str] | None
+    """The workflows whose runs can match; None = all."""
+
+    @classmethod
+    def of(cls, services: DataServices, call: Call, request: SearchWfRunRequest, default: RunQuery) -> RunSelection:
+        """Reads the request of a client. `default` applies if it has no query. Raises RpcError."""
+        try:
+            query = query_in(request)
+        except DecodeError as error:
+            raise invalid("The query that extends the request is malformed.") from error
+        workflows = searched_workflows(services, call, request)
+        return cls(request, default if query is None else query, query is not None, workflows)
+
+    @property
+    def workflow(self) -> str:
+        """The single workflow that the request names; empty if it names none, or an application."""
+        name = self.request.wf_spec_name
+        return "" if name.startswith(APPLICATION_PREFIX) else name
+
+    @property
+    def statuses(self) -> list[int]:
+        """The statuses that match."""
+        wanted = set(self.query.statuses or ([self.request.status] if self.request.HasField("status") else ()))
+        return [status for status in LHStatus.values() if not wanted or status in wanted]
+
+    def has_version(self, major_version: int, revision: int) -> bool:
+        """Returns whether runs of this version match (07/W-1)."""
+        request = self.request
+        if request.HasField("wf_spec_major_version") and major_version != request.wf_spec_major_version:
+            return False
+        return not request.HasField("wf_spec_revision") or revision == request.wf_spec_revision
+
+
+def searched_workflows(services: DataServices, call: Call, request: SearchWfRunRequest) -> set[str] | None:
+    """Returns the workflows whose runs a client's search, list or count may contain; None = all.
+
+    An application stands for its workflows and those of its jobs (07/E-4240).
+    """
+    if not request.wf_spec_name.startswith(APPLICATION_PREFIX):
+        return {request.wf_spec_name} if request.wf_spec_name else None
+    application = request.wf_spec_name.removeprefix(APPLICATION_PREFIX)
+    stored = (Ownership.FromString(entry.value) for entry in services.definitions.all(Kind.OWNERSHIP, call.tenant))
+    owned = [(definition.kind, definition.name) for definition in stored if definition.application == application]
+    generated = [companion for definition in owned for companion in companions(*definition)]
+    return {name for kind, name in owned + generated if kind == "workflow"}
+
+
+class Candidate(NamedTuple):
+    """A run that a search examines."""
+
+    position: Position
+    shard: int
+    id: WfRunId | None
+    """None if the indexes already show that it does not match."""
+    untested: Sequence[Condition] = ()
+
+
+class WfRunSearch:
+    """One search: selects candidates from the indexes of each shard, and tests the conditions that these do not cover.
+
+    If a condition is indexed, candidates are the intersection of the indexes of such conditions (and of status and
     parent), whose smallest sets the cost. Otherwise they are all WfRuns of the name, or of the parent.
-    Each remaining filter requires a read of the candidate's record.
+    The remaining conditions require a read of the candidate's record.
     """
 
     def __init__(
         self,
         services: DataServices,
         call: Call,
-        request: SearchWfRunRequest,
-        wf_spec: WfSpec | None,
         index: RunIndex,
-        hidden: Collection[str] = (),
-        *,
-        with_names: bool = False,
-        workflows: Collection[str] | None = None,
+        selection: RunSelection,
+        has_masks: bool | None = None,
     ) -> None:
-        """`hidden` variables do not match in runs in which they are masked. See `Spellings` for `with_names`.
-
-        A request without a name searches only the `workflows`, if they are given.
-        """
-        self._workflows = workflows
-        self._hidden = hidden
-        self._services = services
-        self._call = call
-        self._request = request
+        """Raises RpcError. With `has_masks`, masked values never match; by default the caller's rights decide."""
+        request = selection.request
+        self._keys = services.keys
         self._index = index
+        self._selection = selection
         self._times = requested_times(request)
-        self._prefixes = [
-            index.prefix(Index.WF_RUN, name, str(status)) for name in self._names() for status in self._statuses()
-        ]
-        self._is_walk_of_tree = request.HasField("parent_wf_run_id") and request.show_full_tree
-        filters = list(request.variable_filters)
-        self._filters = None
-        self._indexed: dict[int, list[VariableMatch]] = {shard: [] for shard in index.shards}
-        if wf_spec is not None and filters:
-            self._filters = VariableFilters(services.keys, index, wf_spec, filters, self._times, with_names=with_names)
-            if not self._is_walk_of_tree:
-                self._indexed = {shard: self._filters.indexed(shard) for shard in index.shards}
-        self._remaining = {
-            shard: [match for match in filters if match not in indexed] for shard, indexed in self._indexed.items()
-        }
+        self._parent = request.parent_wf_run_id if request.HasField("parent_wf_run_id") else None
+        self._prefixes: dict[int, list[bytes]] = {}
+        wf_spec = _require_legal(services, call, index, selection)
+        self._versions = WorkflowVersions(services.keys, index, selection.workflow, wf_spec)
+        self._conditions = conditions_of(
+            request.variable_filters, self._versions, selection.query, is_strict=selection.has_query
+        )
+        if has_masks is None:
+            compared = {condition.declared.variable for condition in self._conditions}
+            has_masks = bool(require_unmasked_access(services, call, index, selection.workflow, compared))
+        self.values = RunValues(services, index, has_masks=has_masks)
 
-    def candidates(self, start: Position | None, *, newest_first: bool = False) -> Iterator[FoundEntry]:
+    def candidates(self, start: Position | None, *, newest_first: bool = False) -> Iterator[Candidate]:
         """Yields the candidates in order from `start` on; with `newest_first` backwards from `start`."""
         start = start or (LAST if newest_first else Position(0, b""))
-        if self._is_walk_of_tree:
-            return self._descendants(self._request.parent_wf_run_id, start, newest_first)
-        streams = [
-            self._intersection(shard, indexed, start, newest_first)
-            if indexed
-            else self._index.entries_in(
-                shard, self._unfiltered_prefixes(), self._times, start, newest_first=newest_first
-            )
-            for shard, indexed in self._indexed.items()
+        if self._parent is not None and self._selection.request.show_full_tree:
+            descendants = {found.position: found for found in self._descendants(self._parent)}
+            positions = self._in_order(descendants, start, newest_first)
+            return (self._child(descendants[position]) for position in positions)
+        streams = [stream for shard in self._index.shards for stream in self._streams(shard, start, newest_first)]
+        return heapq.merge(*streams, key=lambda candidate: candidate.position, reverse=newest_first)
+
+    def match(self, candidate: Candidate) -> WfRunId | None:
+        """Returns the id of a candidate if it passes all filters."""
+        # The index has the real values.
+        untested = self._conditions if self.values.has_masks else candidate.untested
+        is_match = candidate.id is not None and self.values.satisfy(candidate.shard, candidate.id, untested)
+        return candidate.id if is_match else None
+
+    def match_at(self, shard: int, position: Position) -> WfRunId | None:
+        """Returns the id of the run at this position if it passes all filters."""
+        return self.match(self._look_up(shard, position, self._conditions)) if self._is_in_period(position) else None
+
+    def _streams(self, shard: int, start: Position, newest_first: bool) -> list[Iterator[Candidate]]:
+        """Returns ordered streams that together have each matching run of a shard once."""
+        values = ValueIndex(self._keys, self._index, shard, self._versions)
+        older = {condition: values.older_runs(condition) for condition in self._conditions if values.covers(condition)}
+        sortable = {condition: runs for condition, runs in older.items() if runs is not None}
+        if not sortable:
+            return [self._scan(shard, start, newest_first)]
+        in_all = set.intersection(*({run.position.id for run in runs} for runs in sortable.values()))
+        common = [run for run in min(sortable.values(), key=len) if run.position.id in in_all]
+        others = [condition for condition in self._conditions if condition not in sortable]
+        positions = self._in_order(values.starts_of(common), start, newest_first)
+        indexed = {condition: values.prefixes(condition) for condition in older}
+        return [
+            self._intersection(shard, indexed, start, newest_first),
+            (self._look_up(shard, position, others) for position in positions),
         ]
-        return heapq.merge(*streams, key=lambda found: found.position, reverse=newest_first)
 
-    def accepts(self, found: FoundEntry, entry: IndexEntry) -> bool:
-        """Returns whether a candidate passes the filters that its index does not cover."""
-        attributes = entry if self._indexed[found.shard] else self._attributes_of(found, entry)
-        if attributes is None or not self._has_version(attributes):
-            return False
-        if self._filters is None:
-            return True
-        id = WfRunId.FromString(entry.id)
-        is_match = self._filters.match(found.shard, id, self._remaining[found.shard])
-        return is_match and not self._filters.has_masked(found.shard, id, self._hidden)
-
-    def _unfiltered_prefixes(self) -> list[bytes]:
-        has_parent = self._request.HasField("parent_wf_run_id")
-        return [self._children_of(self._request.parent_wf_run_id)] if has_parent else self._prefixes
+    def _scan(self, shard: int, start: Position, newest_first: bool) -> Iterator[Candidate]:
+        """Yields all runs of the workflows in the wanted statuses, or all children of the parent."""
+        if self._parent is not None:
+            return map(self._child, self._source(shard, [self._children_of(self._parent)], newest_first)(start))
+        entries = self._source(shard, self._run_prefixes(shard), newest_first)(start)
+        return (self._candidate(shard, found.position, decode(found.value), self._conditions) for found in entries)
 
     def _intersection(
-        self, shard: int, indexed: list[VariableMatch], start: Position, newest_first: bool
-    ) -> Iterator[FoundEntry]:
-        """Yields the WfRuns of a shard that match these filters, the status and the parent."""
-        assert self._filters is not None
-        of_runs = []
-        if self._request.HasField("parent_wf_run_id"):
-            of_runs.append(self._children_of(self._request.parent_wf_run_id))
-        if self._request.HasField("status"):
-            of_runs += self._prefixes
-        sources = [self._filters.source(shard, match, newest_first=newest_first) for match in indexed]
-        sources += [self._source(shard, prefix, newest_first) for prefix in of_runs]
-        for entries in intersect(sources, start, newest_first=newest_first):
-            yield entries[-1] if of_runs else of_its_run(entries[-1])
+        self, shard: int, indexed: dict[Condition, list[bytes]], start: Position, newest_first: bool
+    ) -> Iterator[Candidate]:
+        """Yields the runs that the indexes of these conditions, the statuses and the parent have in common."""
+        untested = [condition for condition in self._conditions if condition not in indexed]
+        of_runs = [] if self._parent is None else [[self._children_of(self._parent)]]
+        # The entry of a variable keeps its version when the run migrates.
+        is_restricted = self._has_status_filter() or self._versions.name not in (self._selection.workflows or ())
+        if is_restricted or self._selection.request.HasField("wf_spec_major_version"):
+            of_runs.append(self._run_prefixes(shard))
+        sources = [self._source(shard, prefixes, newest_first) for prefixes in (*indexed.values(), *of_runs)]
+        for position, entries in intersection_steps(sources, start, newest_first=newest_first):
+            if not entries:
+                yield Candidate(position, shard, None)
+            elif of_runs:
+                yield self._candidate(shard, position, decode(entries[-1].value), untested)
+            else:
+                yield Candidate(position, shard, VariableId.FromString(decode(entries[0].value).id).wf_run_id, untested)
 
-    def _source(self, shard: int, prefix: bytes, newest_first: bool) -> Source:
-        return lambda start: self._index.entries_in(shard, [prefix], self._times, start, newest_first=newest_first)
+    def _source(self, shard: int, prefixes: list[bytes], newest_first: bool) -> Source:
+        return partial(self._index.entries_in, shard, prefixes, self._times, newest_first=newest_first)
 
-    def _attributes_of(self, found: FoundEntry, entry: IndexEntry) -> IndexEntry | None:
-        """Returns the entry with the version of a candidate; None if its name or status does not match.
+    def _child(self, found: FoundEntry) -> Candidate:
+        """Entries of children are only by parent, so name and status are looked up (07/W-4)."""
+        if self._selection.workflows is None and not self._has_status_filter():
+            return self._candidate(found.shard, found.position, decode(found.value), self._conditions)
+        return self._look_up(found.shard, found.position, self._conditions)
 
-        Entries of children are only by parent, so the other criteria are looked up (any combination is allowed,
-        07/W-4).
-        """
-        if not self._request.HasField("parent_wf_run_id"):
-            return entry
-        if not self._request.wf_spec_name and not self._request.HasField("status") and self._workflows is None:
-            return entry
-        for prefix in self._prefixes:
-            attributes = self._index.value_at(found.shard, prefix, found.position)
-            if attributes is not None:
-                return attributes
-        return None
+    def _look_up(self, shard: int, position: Position, untested: Sequence[Condition]) -> Candidate:
+        """Returns the candidate for a run whose name, status and parent are not known to match."""
+        for prefix in self._run_prefixes(shard) if self._has_parent(position) else ():
+            if (entry := self._index.value_at(shard, prefix, position)) is not None:
+                return self._candidate(shard, position, entry, untested)
+        return Candidate(position, shard, None)
 
-    def _has_version(self, attributes: IndexEntry) -> bool:
-        """Returns whether a WfRun is on the requested version of the WfSpec (07/W-1)."""
-        request = self._request
-        if request.HasField("wf_spec_major_version") and attributes.major_version != request.wf_spec_major_version:
-            return False
-        return not request.HasField("wf_spec_revision") or attributes.revision == request.wf_spec_revision
+    def _candidate(self, shard: int, position: Position, run: IndexEntry, untested: Sequence[Condition]) -> Candidate:
+        has_version = self._selection.has_version(run.major_version, run.revision)
+        return Candidate(position, shard, WfRunId.FromString(run.id) if has_version else None, untested)
 
-    def _names(self) -> list[str]:
-        """Returns the names of the WfSpecs to search: the requested one, or all that exist (07/W-3)."""
-        if self._request.wf_spec_name:
-            return [self._request.wf_spec_name]
-        if self._workflows is not None:
-            return sorted(self._workflows)
-        return sorted({stored.name for stored in self._services.definitions.all(Kind.WF_SPEC, self._call.tenant)})
+    def _has_status_filter(self) -> bool:
+        return bool(self._selection.query.statuses) or self._selection.request.HasField("status")
 
-    def _statuses(self) -> list[int]:
-        return [self._request.status] if self._request.HasField("status") else list(LHStatus.values())
+    def _has_parent(self, position: Position) -> bool:
+        if self._parent is None:
+            return True
+        below = position.id.removeprefix(f"{run_name(self._parent)}_".encode())
+        return below != position.id and (self._selection.request.show_full_tree or b"_" not in below)
+
+    def _is_in_period(self, position: Position) -> bool:
+        return self._times.earliest_ms <= position.time_ms <= self._times.latest_ms
+
+    def _in_order(self, positions: Iterable[Position], start: Position, newest_first: bool) -> list[Position]:
+        remaining = (position for position in positions if (position <= start if newest_first else position >= start))
+        return sorted(filter(self._is_in_period, remaining), reverse=newest_first)
+
+    def _run_prefixes(self, shard: int) -> list[bytes]:
+        """Returns the prefixes of the runs of the searched workflows (07/W-3) in the wanted statuses."""
+        if shard not in self._prefixes:
+            statuses = list(map(str, self._selection.statuses))
+            if self._selection.workflows is None:
+                endings = tuple(TEXT_END + status.encode() + TEXT_END for status in statuses)
+                prefixes = [prefix for prefix in self._index.run_prefixes(shard) if prefix.endswith(endings)]
+            else:
+                names = sorted(self._selection.workflows)
+                prefixes = [self._index.prefix(Index.WF_RUN, name, status) for name in names for status in statuses]
+            self._prefixes[shard] = prefixes
+        return self._prefixes[shard]
 
     def _children_of(self, parent: WfRunId) -> bytes:
         return self._index.prefix(Index.CHILD, run_name(parent))
 
-    def _descendants(self, parent: WfRunId, start: Position, newest_first: bool) -> Iterator[FoundEntry]:
-        """Yields all descendants in range, at any depth (07/W-6)."""
-        found: list[FoundEntry] = []
+    def _descendants(self, parent: WfRunId) -> Iterator[FoundEntry]:
+        """Yields all descendants, at any depth (07/W-6)."""
         parents = [parent]
         while parents:
-            children = list(self._index.entries([self._children_of(parents.pop())], TimeRange()))
-            parents += [WfRunId.FromString(decode(child.value).id) for child in children]
-            found += children
-        in_range = (
-            entry
-            for entry in found
-            if self._times.earliest_ms <= entry.position.time_ms <= self._times.latest_ms
-            and (entry.position <= start if newest_first else entry.position >= start)
-        )
-        return iter(sorted(in_range, key=lambda entry: entry.position, reverse=newest_first))
+            for child in self._index.entries([self._children_of(parents.pop())], TimeRange()):
+                parents.append(WfRunId.FromString(decode(child.value).id))
+                yield child
 
 
-def require_legal(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfSpec | None:
-    """Performs the checks of 07/W-2 in order; returns the WfSpec that the request names, if any."""
-    has_major, has_revision = request.HasField("wf_spec_major_version"), request.HasField("wf_spec_revision")
-    if not request.wf_spec_name:
-        if has_major or has_revision:
+def _require_legal(services: DataServices, call: Call, index: RunIndex, selection: RunSelection) -> WfSpec | None:
+    """Performs the checks of 07/W-2 in order; returns the WfSpec that the request names, if it still exists."""
+    request, name = selection.request, selection.workflow
+    major = request.wf_spec_major_version if request.HasField("wf_spec_major_version") else None
+    revision = request.wf_spec_revision if request.HasField("wf_spec_revision") else None
+    if not name:
+        if major is not None or revision is not None:
             raise invalid("Cannot search by version without wfSpecName: set wf_spec_name.")
         if request.variable_filters:
             raise invalid("Cannot filter by variables without wfSpecName: set wf_spec_name.")
         return None
-    if has_revision and not has_major:
+    if revision is not None and major is None:
         raise invalid("Cannot search by revision without wfSpecMajorVersion: set wf_spec_major_version.")
-    wf_spec = requested_wf_spec(services, call, request)
-    declared = {variable.var_def.name for variable in entrypoint_variables(wf_spec)}
-    for match in request.variable_filters:
-        if match.var_name not in declared and match.var_name not in searchable_fields(wf_spec):
-            raise invalid(f"Variable '{match.var_name}' is not present in main thread of '{request.wf_spec_name}'.")
-    return wf_spec
+    if (wf_spec := resolve(services, call, name, major, revision)) is not None:
+        return wf_spec
+    days = counts_in(services.keys, map(index.view, index.shards), call.tenant, name)
+    if any(selection.has_version(day.major_version, day.revision) and any(day.counts.runs.values()) for day in days):
+        return None
+    raise invalid(f"Couldn't find wfSpec '{name}' in the version given.")

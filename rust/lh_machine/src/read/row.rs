@@ -10,6 +10,7 @@ use super::{
 use crate::{
     MachineConfig, State, admin,
     command::scheduled_wf_run,
+    internal::{RunHistory, RunRecord},
     pb::{self, LhStatus},
     run::{
         NodeRunRef,
@@ -67,6 +68,25 @@ pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
             .flat_map(|node| task_run_ref::all(node).map(|task_run| short(view.public_task_run(task_run))))
             .collect(),
     }))
+}
+
+/// Returns the part of a stored record that a search may show: the id, version, status, times and key of the run, and
+/// these variables of thread 0, with masks applied and in full length.
+///
+/// # Errors
+/// [`CorruptRecord`] if the record cannot be read.
+pub fn excerpt(stored: &[u8], names: &[String]) -> Result<RunRecord, CorruptRecord> {
+    let record = record::decode(stored)?;
+    let is_wanted = |id: &pb::VariableId| id.thread_run_number == 0 && names.contains(&id.name);
+    let variables = record.variables.into_iter().filter(|variable| variable.id.as_ref().is_some_and(is_wanted));
+    let pb::WfRun { id, wf_spec_id, status, start_time, end_time, .. } = record.wf_run.unwrap_or_default();
+    Ok(RunRecord {
+        wf_run: Some(pb::WfRun { id, wf_spec_id, status, start_time, end_time, ..Default::default() }),
+        variables: variables.map(public_variable).collect(),
+        spec_uid: record.spec_uid,
+        history: record.history.map(|history| RunHistory { key: history.key, ..Default::default() }),
+        ..Default::default()
+    })
 }
 
 /// Shortens long values: a list has many rows.

@@ -174,6 +174,9 @@ pub(super) fn activate_thread(
     let awaits_cancellation =
         parent.and_then(|parent| run.threads.get(&parent)).is_some_and(|it| it.awaits_cancellation);
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
+    if number == 0 {
+        crate::index::choose_value_index(run, context.machine_version);
+    }
     if number == 0 && context.machine_version.describes_runs() {
         history::inputs::begin(run);
         history::title::begin(run, context.machine_version);

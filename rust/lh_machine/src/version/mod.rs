@@ -15,6 +15,7 @@ mod order;
 mod outages;
 mod replays;
 mod retries;
+mod searches;
 mod signatures;
 mod timers;
 mod up_to_9;

@@ -100,8 +100,10 @@ pub fn check(simulation: &Simulation, stores: &[SimulatedStore]) -> Vec<Violatio
         let Some(minutes) = record.as_ref().and_then(minutes) else {
             return Some(violation(format!("{id} was acknowledged, and is not there or starts nothing")));
         };
-        let prefix = key::index_prefix(TENANT, IndexKind::Variable, &[SPEC, BY, &format!("str:{id}")]);
-        let started = stores.iter().flat_map(|entries| entries.keys()).filter(|key| key.starts_with(&prefix)).count();
+        let prefix = |kind| key::index_prefix(TENANT, kind, &[SPEC, BY, &format!("str:{id}")]);
+        let prefixes = [IndexKind::Variable, IndexKind::RunValue].map(prefix);
+        let keys = stores.iter().flat_map(|entries| entries.keys());
+        let started = keys.filter(|key| prefixes.iter().any(|prefix| key.starts_with(prefix))).count();
         (started as i64 != minutes).then(|| violation(format!("{id} has started {started} runs in {minutes} minutes")))
     });
     violations.collect()

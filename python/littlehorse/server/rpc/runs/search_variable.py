@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
+from decimal import Decimal
 
 from littlehorse.model import (
     SearchVariableRequest,
@@ -14,15 +15,19 @@ from littlehorse.model import (
     VariableValue,
     WfSpec,
 )
+from littlehorse.runs.search.declared import declared_values, primitive_type_of
+from littlehorse.runs.search.kinds import Kind, comparable
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import RpcError, invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.definition_lookup import requested_wf_spec
+from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
 from littlehorse.server.search.spellings import Spellings
-from littlehorse.server.search.variable_filters import RESERVED_NAME, index_texts, primitive_type_of
+from littlehorse.server.search.values.contents import scalar_in
+from littlehorse.server.search.values.workflow_versions import RESERVED_NAME
 from littlehorse.server.services import Services
 from littlehorse.shard.scan import FoundEntry, TimeRange
 
@@ -42,7 +47,7 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
     (07/V-1)."""
     limit, start = limit_of(request), start_of(request)
     wf_spec, value = _require_legal(services, call, request)
-    texts = index_texts(services.keys, value)
+    texts = set(filter(None, (services.keys.index_value(equal.SerializeToString()) for equal in equal_scalars(value))))
     if not texts:
         raise _unsupported(value)
 
@@ -59,11 +64,21 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
         def accept(found: FoundEntry, entry: IndexEntry) -> bool:
             return has_version(entry) and not (hidden and _is_masked(services, index, found.shard, entry))
 
-        spellings = Spellings(wf_spec, request.var_name, value)
-        texts = sorted({*texts, *(text for shard in index.shards for text in spellings.index_texts(index, shard))})
-        prefixes = [index.prefix(Index.VARIABLE, request.wf_spec_name, request.var_name, text) for text in texts]
+        spellings = Spellings(_decimal_in(wf_spec, request.var_name, value))
+        components = request.wf_spec_name, request.var_name
+        kinds = Index.VARIABLE, Index.RUN_VALUE
+        for kind, shard in itertools.product(kinds, index.shards):
+            texts.update(spellings.index_texts(index.view(shard), index.prefix(kind, *components)))
+        prefixes = [index.prefix(kind, *components, text) for kind in kinds for text in sorted(texts)]
         page = page_of(_distinct(index.entries(prefixes, TimeRange(), start)), limit, accept)
     return VariableIdList(results=[VariableId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)
+
+
+def _decimal_in(wf_spec: WfSpec, index_name: str, value: VariableValue) -> Decimal | None:
+    """Returns the searched number if the variable or field is a Decimal. Other texts differ by their zeros."""
+    kinds = {declared.index_name: declared.kind for declared in declared_values(wf_spec).values()}
+    number = comparable(scalar_in(value), Kind.DECIMAL)
+    return number if isinstance(number, Decimal) and kinds.get(index_name) is Kind.DECIMAL else None
 
 
 def _is_masked(services: Services, index: RunIndex, shard: int, entry: IndexEntry) -> bool:

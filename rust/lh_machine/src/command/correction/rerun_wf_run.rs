@@ -10,7 +10,7 @@ use crate::{
         AdmissionClass, CommandBehavior, CommandProperties, empty_command, rescue_thread_run, run_wf::key_runs,
         scheduled_wf_run, tree_has_moved,
     },
-    extensions,
+    extensions, index,
     internal::{self, KeptKey, NodeRecord, RerunOrigin},
     key,
     limits::run_start,
@@ -98,6 +98,7 @@ impl CommandBehavior for internal::RerunWfRun {
             history::rerun_start::withdraw_copied_attempts(&mut run);
         }
         run.wf_run.start_time = Some(timestamp(stamp.now_ms));
+        index::choose_value_index(&mut run, version);
         run.history.origin = Some(RerunOrigin {
             wf_run_id: Some(id.clone()),
             thread_run_number: step.thread,

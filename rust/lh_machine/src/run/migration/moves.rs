@@ -222,6 +222,9 @@ pub(super) fn switch_version(
         migration_state.specs.insert(number, destination.clone());
         migration_state.specs.retain(|_, spec| spec.uid != run.spec.uid);
     }
+    if number == 0 {
+        crate::index::choose_value_index(run, context.machine_version);
+    }
     let missing = destination.thread(&name).into_iter().flat_map(|thread| &thread.variable_defs);
     let missing = missing.filter(|it| it.access_level() != pb::WfRunVariableAccessLevel::InheritedVar);
     let values = missing.filter_map(|definition| definition.var_def.as_ref()).filter_map(|variable| {

@@ -1,0 +1,88 @@
+"""Takes the parts that a search compares or shows out of the value of a variable."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from datetime import UTC
+
+from littlehorse.model import VariableValue
+from littlehorse.runs.search.declared import DeclaredValue
+from littlehorse.values.readers.numbers import INT_MAX
+from littlehorse.values.readers.schema_values import unwrapped
+
+SCALAR_CASES = ("str", "int", "double", "bool")
+JSON_CASES = ("json_obj", "json_arr")
+
+
+def scalar_in(value: VariableValue) -> object:
+    """Returns a text, a number, a boolean or a time as a Python object; None for other values."""
+    case = value.WhichOneof("value")
+    if case == "utc_timestamp":
+        try:
+            return value.utc_timestamp.ToDatetime(tzinfo=UTC)
+        except (ValueError, OverflowError):  # it is outside the calendar, and so equals no time
+            return None
+    return getattr(value, case) if case in SCALAR_CASES else None
+
+
+def json_in(value: VariableValue) -> object:
+    """Returns the content of a JSON value; None if it is another value or invalid."""
+    try:
+        return json.loads(value.json_obj or value.json_arr or "null")
+    except (ValueError, RecursionError):
+        return None
+
+
+def items_of(value: VariableValue) -> list[VariableValue] | None:
+    """Returns the items of a list; None for other values."""
+    if value.HasField("array"):
+        return list(value.array.items)
+    content = json_in(value) if value.HasField("json_arr") else None
+    return list(map(_to_value, content)) if isinstance(content, list) else None
+
+
+def part_of(variable: VariableValue, declared: DeclaredValue) -> VariableValue | None:
+    """Returns the declared variable or field; None if it is missing. A field inside a list has a list of values."""
+    if not declared.keys and not declared.is_wrapped:
+        return variable
+    content = json_in(variable)
+    if content is None:
+        return None if declared.keys else variable
+    if declared.is_wrapped:
+        content = unwrapped(content)
+    keys = declared.keys
+    while keys and isinstance(content, dict) and keys[0] in content:
+        content = content[keys[0]]
+        keys = keys[1:]
+    if isinstance(content, list) and declared.keys:
+        return _to_value(list(_leaves(content, keys)))
+    return None if keys else _to_value(content)
+
+
+def _leaves(content: object, keys: Sequence[str]) -> Iterator[object]:
+    """Yields the values at a path as the index has them: a list stands for each of its items (07/V-5)."""
+    if isinstance(content, list):
+        for item in content:
+            yield from _leaves(item, keys)
+    elif not keys:
+        yield content
+    elif isinstance(content, dict) and keys[0] in content:
+        yield from _leaves(content[keys[0]], keys[1:])
+
+
+def _to_value(content: object) -> VariableValue:
+    match content:
+        case None:
+            return VariableValue()
+        case bool():
+            return VariableValue(bool=content)
+        case int() if -INT_MAX - 1 <= content <= INT_MAX:
+            return VariableValue(int=content)
+        case float():
+            return VariableValue(double=content)
+        case list():
+            return VariableValue(json_arr=json.dumps(content))
+        case dict():
+            return VariableValue(json_obj=json.dumps(content))
+    return VariableValue(str=str(content).encode(errors="replace").decode())

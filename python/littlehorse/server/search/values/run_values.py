@@ -1,0 +1,92 @@
+"""Reads variables from the records of runs, to test conditions and to fill the rows of a list."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from littlehorse.connection.admin.run_query_pb2 import RunSummary
+from littlehorse.model import INHERITED_VAR, VariableValue, WfRunId
+from littlehorse.runs.search.declared import DeclaredValue
+from littlehorse.runs.search.kinds import MASK
+from littlehorse.server.data_services import Call, DataServices
+from littlehorse.server.internal.record_pb2 import RunRecord
+from littlehorse.server.search.definition_lookup import resolve
+from littlehorse.server.search.run_index import RunIndex
+from littlehorse.server.search.values.conditions import Condition
+from littlehorse.server.search.values.contents import part_of
+from littlehorse.server.search.values.workflow_versions import WorkflowVersions
+
+ENTRYPOINT_THREAD = 0
+
+
+class RunValues:
+    """The variables of runs as of one search. With `has_masks`, they are what a client would read."""
+
+    def __init__(self, services: DataServices, index: RunIndex, *, has_masks: bool) -> None:
+        self._keys = services.keys
+        self._index = index
+        self.has_masks = has_masks
+        self.read_bytes = 0
+        """The size of the records that have been tested."""
+
+    def satisfy(self, shard: int, id: WfRunId, conditions: Sequence[Condition]) -> bool:
+        """Returns whether the variables of a run satisfy all conditions."""
+        record = self._index.run_record(shard, id) if conditions else None
+        self.read_bytes += len(record or b"")
+        for condition in conditions:
+            variable = self.variable(shard, id, record, condition.declared)
+            if variable is None or not condition.holds_for(variable, has_masks=self.has_masks):
+                return False
+        return True
+
+    def variable(self, shard: int, id: WfRunId, record: bytes | None, declared: DeclaredValue) -> VariableValue | None:
+        """Returns a variable of a run, or of the nearest ancestor if it is inherited; None if there is none."""
+        value = self._value_in(record, declared.variable)
+        while value is None and declared.definition.access_level == INHERITED_VAR and id.HasField("parent_wf_run_id"):
+            id = id.parent_wf_run_id
+            value = self._value_in(self._index.run_record(shard, id), declared.variable)
+        return value
+
+    def _value_in(self, record: bytes | None, name: str) -> VariableValue | None:
+        if record is None:
+            return None
+        if self.has_masks:
+            excerpt = RunRecord.FromString(self._keys.run_excerpt(record, [name]))
+            return next((variable.value for variable in excerpt.variables), None)
+        value = self._keys.variable_in(record, ENTRYPOINT_THREAD, name)
+        return None if value is None else VariableValue.FromString(value)
+
+
+class RunSummaries:
+    """Describes runs by their status, times, key and searchable values, with masks applied (07/E-5212)."""
+
+    def __init__(self, services: DataServices, call: Call, index: RunIndex) -> None:
+        self._services = services
+        self._call = call
+        self._index = index
+        self._values = RunValues(services, index, has_masks=True)
+        self._versions: dict[str, WorkflowVersions] = {}
+
+    def of_run(self, shard: int, id: WfRunId) -> RunSummary | None:
+        """Returns the summary of a run; None if there is no such run."""
+        record = self._index.run_record(shard, id)
+        if record is None:
+            return None
+        run = RunRecord.FromString(self._services.keys.run_excerpt(record, []))
+        key = "" if id.HasField("parent_wf_run_id") else run.history.key or id.id
+        summary = RunSummary(wf_run=run.wf_run, key=key)
+        searchable = self._versions_of(run.wf_run.wf_spec_id.name).searchable(shard, run.spec_uid)
+        excerpt = self._services.keys.run_excerpt(record, [declared.variable for declared in searchable])
+        own = {variable.id.name: variable.value for variable in RunRecord.FromString(excerpt).variables}
+        for declared in searchable:
+            variable = own.get(declared.variable) or self._values.variable(shard, id, None, declared)
+            value = variable if variable is None or variable.str == MASK else part_of(variable, declared)
+            summary.values.add(name=declared.name, value=value, kind=declared.kind)
+        summary.DiscardUnknownFields()  # type notes name classes that the reader may lack
+        return summary
+
+    def _versions_of(self, workflow: str) -> WorkflowVersions:
+        if workflow not in self._versions:
+            latest = resolve(self._services, self._call, workflow, None, None)
+            self._versions[workflow] = WorkflowVersions(self._services.keys, self._index, workflow, latest)
+        return self._versions[workflow]
