@@ -32,6 +32,7 @@ class Sizes:
     dormant_runs: int = 100_000
     finished_runs: int = 100_000
     search_runs: int = 100_000
+    listed_runs: int = 500_000
     searches: int = 500
     growth_steps: tuple[int, ...] = (10, 1_000, 100_000)
     stored_runs: tuple[int, ...] = (1_000, 100_000)
@@ -57,6 +58,7 @@ SMALL = Sizes(
     dormant_runs=200,
     finished_runs=200,
     search_runs=200,
+    listed_runs=5000,
     searches=20,
     growth_steps=(10, 50),
     stored_runs=(50, 100),

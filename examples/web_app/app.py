@@ -4,14 +4,26 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, MutableMapping
 from contextlib import asynccontextmanager
-from typing import Any
+from datetime import datetime
+from typing import Annotated, Any
 
-from fastapi import FastAPI, Request
+from fastapi import APIRouter, Depends, FastAPI, Query, Request
 from fastapi.responses import JSONResponse
 from pydantic import BaseModel
 
 from examples.web_app.process import Order, sell
-from littlehorse.client import AsyncClient, AsyncRun, ClientError, Conflict, InvalidRequest, NotFound, RunEvents
+from littlehorse.client import (
+    AsyncClient,
+    AsyncRun,
+    ClientError,
+    Conflict,
+    InvalidRequest,
+    NotFound,
+    Range,
+    RunEvents,
+    RunFilters,
+    Status,
+)
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
 
@@ -27,6 +39,65 @@ class Decision(BaseModel):
     approved: bool
 
 
+class ListedOrder(BaseModel):
+    """An order in a list."""
+
+    number: str
+    customer: str | None
+    amount: float
+    status: Status
+    placed: datetime
+
+
+class OrderPage(BaseModel):
+    """Some orders, and the cursor that leads to older orders."""
+
+    orders: list[ListedOrder]
+    next_cursor: str | None
+
+
+def order_filters(
+    customer: Annotated[list[str] | None, Query()] = None,
+    status: Annotated[list[Status] | None, Query()] = None,
+    min_amount: float | None = None,
+    max_amount: float | None = None,
+) -> RunFilters:
+    """Converts the query of a request to the filters of a search."""
+    variables: dict[str, object] = {"order.amount": Range(ge=min_amount, le=max_amount)}
+    if customer:
+        variables["order.customer"] = customer
+    return RunFilters(status=status, variables=variables)
+
+
+Filters = Annotated[RunFilters, Depends(order_filters)]
+lists = APIRouter()
+
+
+@lists.get("/orders")
+async def list_orders(request: Request, filters: Filters, limit: int = 20, cursor: str | None = None) -> OrderPage:
+    """Returns a page of orders, newest first."""
+    client: AsyncClient = request.app.state.client
+    page = await client.list_runs(sell, limit=limit, cursor=cursor, **filters)
+    orders = [
+        ListedOrder(
+            number=row.variables["order.number"],
+            customer=row.variables["order.customer"],
+            amount=row.variables["order.amount"],
+            status=row.status,
+            placed=row.started,
+        )
+        for row in page.rows
+    ]
+    return OrderPage(orders=orders, next_cursor=page.next_cursor)
+
+
+@lists.get("/order-count")
+async def count_orders(request: Request, filters: Filters) -> int:
+    """Returns the number of orders on all pages."""
+    client: AsyncClient = request.app.state.client
+    return await client.count_runs(sell, **filters)
+
+
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     """Runs the workers in the event loop of the application, for as long as it lives."""
@@ -40,6 +111,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
 def create_app() -> FastAPI:
     """Creates the application with its workers."""
     app = FastAPI(title="A shop", lifespan=lifespan)
+    app.include_router(lists)
 
     def client() -> AsyncClient:
         found: AsyncClient = app.state.client

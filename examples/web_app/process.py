@@ -18,6 +18,7 @@ class Order(BaseModel):
     number: str
     item: str
     amount: float
+    customer: str = "guest"
 
 
 @dataclass
@@ -53,7 +54,7 @@ async def refund(order: Order) -> str:
     return f"refund-of-{order.number}"
 
 
-@workflow
+@workflow(searchable=["order.number", "order.customer", "order.amount"])
 async def sell(order: Order) -> str:
     """After a day without an answer, any member of the office can decide."""
     answer = await ask(Approval, user="ada", group="office", reassign_after=DAY_SECONDS)

@@ -58,6 +58,7 @@ def test_cases_against_the_real_server(driver: Path, tmp_path: Path) -> None:
         "submit_bulk",
         "job_result",
         "search",
+        "run_lists",
         "fork_join",
         "user_task",
         "event",

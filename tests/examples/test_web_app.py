@@ -106,3 +106,20 @@ def test_mistakes_have_their_status(lh_server: Server) -> None:
         assert (await web.get("/health")).json() == {}
 
     play(scene)
+
+
+def test_orders_are_listed_filtered_paged_and_counted(lh_server: Server) -> None:
+    """The runs are the shop's only store."""
+
+    async def scene(web: Any) -> None:
+        for number, (customer, amount) in enumerate([("ann", 20), ("bob", 30), ("ann", 5), ("cy", 40), ("ann", 100)]):
+            await web.post("/orders", json=TEA | {"number": f"2026/{number}", "customer": customer, "amount": amount})
+        query = {"customer": ["ann", "bob"], "status": ["RUNNING", "COMPLETED"], "min_amount": 10, "limit": 2}
+        first = (await web.get("/orders", params=query)).json()
+        assert [(order["number"], order["amount"]) for order in first["orders"]] == [("2026/4", 100), ("2026/1", 30)]
+        last = (await web.get("/orders", params=query | {"cursor": first["next_cursor"]})).json()
+        assert ([order["number"] for order in last["orders"]], last["next_cursor"]) == (["2026/0"], None)
+        assert [(await web.get("/order-count", params=params)).json() for params in (query, {})] == [3, 5]
+        assert (await web.get("/orders", params={"cursor": "?"})).status_code == 422
+
+    play(scene)

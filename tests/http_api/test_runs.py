@@ -105,7 +105,7 @@ def test_searches_have_pages_and_typed_filters(api: httpx.Client) -> None:
     assert sorted(each["run"] for each in first["runs"] + second["runs"]) == sorted(runs[:3])
     assert "next_bookmark" not in second
     assert ok(api.get(path, params=query | {"latest": "2020-01-01T00:00:00Z"})) == {"runs": []}
-    assert "it can name: customer, count" in problem(api.get(path, params={"var.costumer": "42"}), 400)
+    assert "declares as searchable: customer, count" in problem(api.get(path, params={"var.costumer": "42"}), 400)
     assert "no parameter 'state'" in problem(api.get(path, params={"state": "ERROR"}), 400)
     assert "at most 100" in problem(api.get(path, params={"limit": 101}), 400)
     for listed in (path, f"/runs/{runs[0]}/events", "/user-tasks"):

@@ -9,7 +9,15 @@ import grpc
 import pytest
 
 from littlehorse import create_struct_def
-from littlehorse.connection.admin.admin_pb2 import RerunWfRunRequest, SetVariableRequest
+from littlehorse.client import Range
+from littlehorse.client.run_lists import search_request
+from littlehorse.connection.admin.admin_pb2 import (
+    CreateRepairRequest,
+    GetRepairRequest,
+    RerunWfRunRequest,
+    SetVariableRequest,
+)
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.lh_struct import LHStructField, lh_struct_def
 from littlehorse.model import (
     ERROR,
@@ -25,6 +33,7 @@ from littlehorse.model import (
     VariableMatch,
     VariableValue,
 )
+from littlehorse.runs.search.query import extension_of, with_query
 from littlehorse.worker import LHType
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.security.callers import ADMIN, Callers, acls
@@ -192,3 +201,30 @@ def test_searches_do_not_reveal_a_copy(server: ServerProcess) -> None:
         for rpc, request in [*searches, ("SearchVariable", SearchVariableRequest(var_name="indexed", value=value))]:
             request.wf_spec_name = "copies"
             assert [len(callers.call(caller, rpc, request).results) for caller in (ADMIN, "reader")] == [2, 1]
+
+
+def test_ranges_counts_and_repairs_do_not_reveal_a_copy(server: ServerProcess) -> None:
+    """07/V-8, E-5212: a few ranges would be enough to find a masked number."""
+
+    def body(thread: WorkflowThread) -> None:
+        thread.declare_int("copy").searchable().assign(thread.declare_int("pin").masked())
+
+    with Callers(server.address) as callers:
+        callers.lock()
+        callers.put(ADMIN, "operator", acls(("ACL_WORKFLOW", "READ"), ("ACL_WORKFLOW", "RUN")))
+        callers.call(ADMIN, "PutWfSpec", Workflow("copies", body).compile())
+        callers.call(ADMIN, "RunWf", RunWfRequest(wf_spec_name="copies", variables={"pin": VariableValue(int=1234)}))
+        by_pin = search_request("copies", variables={"pin": Range(gt=1000)})
+        assert callers.code("operator", "SearchWfRun", request=by_pin) == "PERMISSION_DENIED"
+
+        def found(caller: str, wanted: object) -> tuple[int, int, int]:
+            search = search_request("copies", status="COMPLETED", variables={"copy": wanted})
+            counted = callers.call(caller, "SearchWfRun", with_query(search, RunQuery(counts=True)))
+            repair = CreateRepairRequest(wf_spec="copies", does="rerun", step="exit", search=search, previews=True)
+            get = GetRepairRequest(id=callers.call(caller, "CreateRepair", repair).id)
+            eventually(lambda: callers.call(caller, "GetRepair", get).preview.is_complete, "the preview is complete")
+            previewed = callers.call(caller, "GetRepair", get).preview.runs
+            return extension_of(counted).result.count, callers.call(caller, "ListWfRuns", search).looked_at, previewed
+
+        for wanted in (Range(gt=1000), [1234, 5]):
+            assert (found(ADMIN, wanted), found("operator", wanted)) == ((1, 1, 1), (0, 0, 0))

@@ -32,6 +32,7 @@ from littlehorse.client.events import Event, SentEvent
 from littlehorse.client.following import Progress, StepChange
 from littlehorse.client.forms import Field, UserTaskStatus
 from littlehorse.client.run_events import RunEvents
+from littlehorse.client.run_lists import Range, RunFilters, RunPage, RunRow
 from littlehorse.client.schedule_status import ScheduleStart, ScheduleStatus
 from littlehorse.client.synchronous.client import Client
 from littlehorse.client.synchronous.prepared import PreparedStart
@@ -65,10 +66,14 @@ __all__ = [
     "NotFound",
     "PreparedStart",
     "Progress",
+    "Range",
     "RequestFailed",
     "Run",
     "RunEvents",
     "RunFailed",
+    "RunFilters",
+    "RunPage",
+    "RunRow",
     "Schedule",
     "ScheduleStart",
     "ScheduleStatus",

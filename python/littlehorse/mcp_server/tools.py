@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import binascii
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
@@ -22,23 +22,26 @@ from littlehorse.client import (
     TimedOut,
     Unreachable,
 )
+from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
-from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, summary
+from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, listed_run
 from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import answers_for, answers_in
 from littlehorse.client.keys import new_run_id, user_task_id_of
 from littlehorse.client.start_options import IF_ENDED
-from littlehorse.client.values import timestamp
+from littlehorse.client.values import timestamp, to_request_value
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.connection.any_spelling import with_any_spelling
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
-from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, WfRunId
-from littlehorse.text.run_ids import run_name
+from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, VariableValue
+from littlehorse.runs.search.declared import DeclaredValue, declared_values
+from littlehorse.runs.search.kinds import Kind, comparable
+from littlehorse.runs.search.query import with_query
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema
 
@@ -133,6 +136,7 @@ class Tools:
         latest: Annotated[datetime | None, Field(description="only runs that started at or before this time")] = None,
         limit: Limit = 20,
         bookmark: Annotated[str | None, Field(description="`next_bookmark` of the previous page")] = None,
+        newest_first: Annotated[bool, Field(description="reverses the order")] = False,
     ) -> State:
         """Search for runs of a workflow, the oldest first. Times without a time zone are in UTC."""
         request = SearchWfRunRequest(
@@ -140,17 +144,12 @@ class Tools:
             status=status,
             earliest_start=timestamp(_with_zone(earliest)),
             latest_start=timestamp(_with_zone(latest)),
-            limit=limit,
-            bookmark=None if bookmark is None else _bookmark(bookmark),
+            variable_filters=await self._variable_filters(workflow, variables) if variables else (),
         )
-        if variables:
-            declared = await self._catalog.latest(workflow)
-            request.variable_filters.extend(
-                VariableMatch(var_name=name, value=value) for name, value in declared.read_values(variables).items()
-            )
-        page = await self._connection.call(self._connection.rpcs.SearchWfRun, with_any_spelling(request))
-        state: State = {"runs": await asyncio.gather(*map(self._summary, page.results))}
-        return {**state, "next_bookmark": base64.b64encode(page.bookmark).decode()} if page.bookmark else state
+        search = AsyncRunSearch(self._connection, with_query(request, RunQuery(ignores_case=True)))
+        runs, rest = await search.summaries(newest_first, limit, _bookmark(bookmark or ""))
+        state: State = {"runs": list(map(listed_run, runs))}
+        return {**state, "next_bookmark": base64.b64encode(rest).decode()} if rest else state
 
     async def search_user_tasks(
         self,
@@ -218,9 +217,34 @@ class Tools:
         except ClientError as error:
             return {"run": run.id, "status": "unknown", "problem": f"The run has started, but: {error.message}"}
 
-    async def _summary(self, id: WfRunId) -> State:
-        run = await self._connection.read(self._connection.rpcs.GetWfRun, id)
-        return {"run": run_name(id), "status": "deleted"} if run is None else summary(run)
+    async def _variable_filters(self, workflow: str, wanted: Mapping[str, object]) -> list[VariableMatch]:
+        """Converts values to the types of their variables. The server reads fields and lists of alternatives."""
+        try:
+            latest = await self._catalog.latest(workflow)
+        except NotFound:  # its runs may be retained
+            return [VariableMatch(var_name=name, value=to_request_value(wanted[name], name)) for name in wanted]
+        declared = declared_values(latest.wf_spec)
+        names = {key: name for name, key in latest.keys.items()}
+        values: dict[str, VariableValue] = {}
+        for key, content in wanted.items():
+            name = names.get(key, key)
+            variable = declared.get(name)
+            if variable and variable.kind is Kind.TIME and isinstance(time := comparable(content, Kind.TIME), datetime):
+                values[name] = to_request_value(_with_zone(time), name, has_notes=False)
+            elif variable and _needs_declared_type(variable, content):
+                values |= latest.read_values({key: content})
+            else:
+                values[name] = to_request_value(content, name, has_notes=False)
+        return [VariableMatch(var_name=name, value=value) for name, value in values.items()]
+
+
+def _needs_declared_type(variable: DeclaredValue, content: object) -> bool:
+    """Returns whether JSON stands for the whole variable, which may be a struct, a native array or bytes."""
+    if variable.keys or variable.is_wrapped or not variable.is_kind_certain:
+        return False
+    if isinstance(content, list) or variable.is_list:
+        return isinstance(content, list) and variable.is_list
+    return variable.kind in (Kind.UNKNOWN, Kind.RECORD)
 
 
 def _with_zone(moment: datetime | None) -> datetime | None:

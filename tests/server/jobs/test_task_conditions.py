@@ -2,11 +2,14 @@
 
 import json
 import random
+from dataclasses import make_dataclass
+from decimal import Decimal
 
 import pytest
 
 from littlehorse.model import TASK_FAILED, TASK_SUCCESS, TaskRun, VariableValue
 from littlehorse.server.jobs.task_conditions import TaskCondition
+from littlehorse.values.schemas import schema_of
 
 RESULT = {
     "cents": 99,
@@ -56,6 +59,19 @@ def priced_task() -> TaskRun:
 )
 def test_a_condition_compares_as_an_operator_means_it(condition: str, holds: bool) -> None:
     assert TaskCondition.parse(condition).holds_for(priced_task()) is holds
+
+
+def test_a_condition_compares_by_the_declared_type() -> None:
+    """07/E-5202: an amount equals itself with fewer zeros, and a code does not."""
+    schemas = {"result": schema_of(make_dataclass("Price", [("amount", Decimal), ("code", str)]))}
+    texts = "result.amount=9.5", "result.amount!=9.5", "result.code=7"
+    assert [TaskCondition.parse(text).with_type(schemas).holds_for(priced_task()) for text in texts] == [
+        True,
+        False,
+        False,
+    ]
+    with pytest.raises(ValueError, match="must be compared with a number"):
+        TaskCondition.parse("result.amount<ten").with_type(schemas).require_applicable()
 
 
 def test_a_failed_task_has_inputs_but_no_result() -> None:

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import random
 from dataclasses import dataclass, field
+from unittest.mock import Mock
 
 import pytest
 
+from littlehorse.client import ClientError
+from littlehorse.client.run_lists import search_request
+from littlehorse.client.synchronous.run_search import RunSearch
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
 from littlehorse.model import (
     COMPLETED,
@@ -19,6 +23,7 @@ from littlehorse.model import (
     ThreadVarDef,
     TypeDefinition,
     VariableDef,
+    VariableId,
     VariableMatch,
     VariableType,
     VariableValue,
@@ -30,6 +35,8 @@ from littlehorse.model import (
 from littlehorse.server.data_services import Call
 from littlehorse.server.rpc.identity import store_first_objects
 from littlehorse.server.search import wf_run_rows
+from littlehorse.server.search.run_index import Index
+from littlehorse.server.search.values import value_index
 from littlehorse.shard.scan import Position, decode_position
 from littlehorse.text.run_ids import run_name
 from tests.server.fakes import TENANT, FakeServer
@@ -360,3 +367,49 @@ def test_pages_within_one_millisecond(server: FakeServer) -> None:
         request.bookmark = page.bookmark
     assert found == sorted(wf_run_id.id for wf_run_id in ids)
     assert not request.bookmark
+
+
+def test_too_many_older_entries_are_not_sorted(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    """07/E-5201: the search reads the runs instead, unless another filter has few entries."""
+    monkeypatch.setattr(value_index, "SORTED_MAX", 4)
+    store_first_objects(server.services)
+    put_indexed(server)
+    ids = add_runs(server, 300)
+    assert (find(server, count=VariableValue(int=7)), records_read(server)) == (ids[7::10], 300)
+    assert find(server, count=VariableValue(int=7), order=VariableValue(str="o17")) == [ids[17]]
+    assert records_read(server) == 1
+
+
+def test_the_client_continues_after_bounded_pages(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    """07/E-5204: two indexes alternate, and have only the last run in common."""
+    monkeypatch.setattr(wf_run_rows, "SCANNED_MAX", 10)
+    store_first_objects(server.services)
+    put_indexed(server)
+    for number in range(101):
+        id = VariableId(wf_run_id=WfRunId(id=f"r{number}"))
+        for remainder, components in enumerate([[SPEC, "order", "str:x"], [SPEC, "count", "int:5"]]):
+            if number % 2 == remainder or number == 100:
+                server.index(0, Index.RUN_VALUE, components, number, id, id.wf_run_id.id)
+    connection = Mock()
+    connection.call.side_effect = lambda _, request: server.call("SearchWfRun", request, WfRunIdList)
+    search = RunSearch(connection, search_request(SPEC, variables={"order": "x", "count": 5}))
+    assert (search.count(), connection.call.call_count) == (1, 6)
+    assert [id.id for id in search.ids(newest_first=False, limit=1)] == ["r100"]
+
+
+def test_the_client_notices_a_server_that_ignores_its_query() -> None:
+    """07/E-5210."""
+    connection = Mock()
+    connection.call.return_value = WfRunIdList(results=[WfRunId(id="r")])
+    connection.call_admin.return_value = ListWfRunsResponse()
+    plain = RunSearch(connection, search_request(SPEC, status="ERROR"))
+    several = RunSearch(connection, search_request(SPEC, status=["ERROR", "HALTED"]))
+    assert [id.id for id in plain.ids(False, None)] == ["r"]
+    for read in (
+        plain.count,
+        plain.ids(True, 1).__next__,
+        several.ids(False, 1).__next__,
+        lambda: plain.page(True, 1, ""),
+    ):
+        with pytest.raises(ClientError, match="earlier release"):
+            read()

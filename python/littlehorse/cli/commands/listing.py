@@ -55,6 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
             kind.add_argument("--thread", type=whole_number, help="only this thread")
     runs = add_command(kinds, "runs", newest.newest_runs, "runs, newest first", output)
     newest.add_arguments(runs)
+    newest.add_count_arguments(add_command(kinds, "run-count", newest.count_runs, "the number of runs", output))
     limit.declare_list(kinds, output)
     backup.declare_list(kinds, output)
 

@@ -6,6 +6,7 @@ from littlehorse.cli.grammar.words import Noun, Verb
 _RUNS = Noun("runs", "start, inspect, stop and correct runs of workflows", (
     Verb("start", "run", "start a run of a workflow", "order --id order-1 --var item=tea --wait"),
     Verb("list", "list runs", "list runs with their titles and errors, newest first", "order --status failed"),
+    Verb("count", "list run-count", "count the runs that match some filters", "order --status failed"),
     Verb("describe", "describe wf-run", "show everything that has happened in a run", "order-1"),
     Verb("logs", "logs", "show what a workflow and its tasks have logged in a run", "order-1 --follow"),
     Verb("wait", "wait", "wait until a run ends; the exit code is 0 only if it completed", "order-1 --timeout 5m"),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Mapping
 from datetime import date, datetime, timedelta
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
@@ -13,6 +13,7 @@ from littlehorse.client.asynchronous.completion import AsyncCompletionWait
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
+from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.asynchronous.schedule import AsyncSchedule, schedule_id, store_schedule
 from littlehorse.client.asynchronous.sending import send_to_key
 from littlehorse.client.asynchronous.starts import AsyncJobStarter, AsyncWorkflowStarter
@@ -26,10 +27,10 @@ from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
+from littlehorse.client.run_lists import RunFilters, RunPage, search_request
 from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.values import (
-    timestamp,
     to_request_values,
     to_scheduled_values,
 )
@@ -47,8 +48,6 @@ from littlehorse.model import (
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
-    SearchWfRunRequest,
-    VariableMatch,
     WfRunId,
 )
 from littlehorse.runs.fallback.names import named_task
@@ -452,35 +451,56 @@ class AsyncClient:
         self,
         workflow: AnyWorkflow,
         *,
-        status: Status | None = None,
+        status: Status | Collection[Status] | None = None,
         variables: Mapping[str, Any] | None = None,
         earliest: datetime | None = None,
         latest: datetime | None = None,
+        newest_first: bool = False,
+        limit: int | None = None,
     ) -> AsyncIterator[AsyncRun]:
         """Finds runs, oldest first. Fetches the next page only when the caller has read the previous one.
 
-        Raises InvalidRequest for an unknown workflow or variable, and ValueError for a datetime without a time zone.
+        Raises InvalidRequest for an unknown workflow or variable, and for a filter that does not fit its variable.
 
         Args:
             workflow: The workflow or its name.
-            status: Only runs that are in this status now, such as "RUNNING".
-            variables: Only runs whose variables have these values now, by name.
-            earliest: Only runs that started at or after this time.
+            status: Only runs that are in this status now, such as "RUNNING", or in any of a list.
+            variables: A value, a list of alternatives or a `Range`, by the name of a variable or a searchable field.
+            earliest: Only runs that started at or after this time. It needs a time zone, or ValueError is raised.
             latest: Only runs that started at or before this time.
+            newest_first: Reverses the order.
+            limit: Maximum number of runs; by default all.
         """
-        matches = [
-            VariableMatch(var_name=name, value=value)
-            for name, value in to_request_values(variables or {}, has_notes=False).items()
-        ]
-        request = SearchWfRunRequest(
-            wf_spec_name=workflow_name(workflow),
-            status=status,
-            variable_filters=matches,
-            earliest_start=timestamp(earliest),
-            latest_start=timestamp(latest),
-        )
-        async for id in self._connection.results(self._connection.rpcs.SearchWfRun, request):
+        filters = RunFilters(status=status, variables=variables, earliest=earliest, latest=latest)
+        async for id in self._search(workflow, filters).ids(newest_first, limit):
             yield AsyncRun(self._connection, id)._existing()
+
+    async def list_runs(
+        self,
+        workflow: AnyWorkflow,
+        *,
+        newest_first: bool = True,
+        limit: int = 20,
+        cursor: str | None = None,
+        **filters: Unpack[RunFilters],
+    ) -> RunPage:
+        """Returns a page of runs with their statuses, times, keys and searchable values, newest first.
+
+        Args:
+            workflow: The workflow or its name.
+            newest_first: False returns the oldest first.
+            limit: Number of rows, up to 1,000.
+            cursor: The `next_cursor` of the previous page, which had the same filters and order.
+            filters: As for `runs`.
+        """
+        return await self._search(workflow, filters).page(newest_first, limit, cursor)
+
+    async def count_runs(self, workflow: AnyWorkflow, **filters: Unpack[RunFilters]) -> int:
+        """Returns the number of runs of a workflow that match the filters, which are those of `runs`."""
+        return await self._search(workflow, filters).count()
+
+    def _search(self, workflow: AnyWorkflow, filters: RunFilters) -> AsyncRunSearch:
+        return AsyncRunSearch(self._connection, search_request(workflow_name(workflow), **filters))
 
     async def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> SentEvent:
         """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.

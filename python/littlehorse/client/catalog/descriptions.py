@@ -16,6 +16,7 @@ from littlehorse.client.errors import NotAllowed
 from littlehorse.client.forms import Field
 from littlehorse.client.values import moment
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.admin.run_query_pb2 import RunSummary
 from littlehorse.model import (
     LHStatus,
     ListVariablesRequest,
@@ -39,6 +40,17 @@ def summary(run: WfRun) -> dict[str, Any]:
         "started": time_text(run.start_time),
     }
     return {**state, "ended": time_text(run.end_time)} if run.HasField("end_time") else state
+
+
+def listed_run(found: RunSummary) -> dict[str, object]:
+    """Returns the `summary` of a run in a list, with its key and its searchable values."""
+    return summary(found.wf_run) | key_and_values(found)
+
+
+def key_and_values(found: RunSummary) -> dict[str, object]:
+    """Returns the searchable values of a run, and its key unless it is a child."""
+    values = {value.name: to_json(value.value) for value in found.values}
+    return {"key": found.key, "variables": values} if found.key else {"variables": values}
 
 
 async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> InboxTask:

@@ -5,7 +5,7 @@ Made of `asynchronous/client.py` by `python -m tests.client.make_twin`: change t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Mapping
 from datetime import date, datetime, timedelta
 from types import TracebackType
 from typing import Any, Literal, ParamSpec, Self, TypeVar, TypeVarTuple, Unpack, overload
@@ -19,6 +19,7 @@ from littlehorse.client.job_call import NOT_GIVEN, JobCall, PlainFunction, Task
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, id_of_key, key_text, user_task_id_of
 from littlehorse.client.other_versions import is_same_schedule, record_type
+from littlehorse.client.run_lists import RunFilters, RunPage, search_request
 from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
@@ -26,13 +27,13 @@ from littlehorse.client.synchronous.completion import CompletionWait
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_of_key import RunOfKey
+from littlehorse.client.synchronous.run_search import RunSearch
 from littlehorse.client.synchronous.schedule import Schedule, schedule_id, store_schedule
 from littlehorse.client.synchronous.sending import send_to_key
 from littlehorse.client.synchronous.starts import JobStarter, WorkflowStarter
 from littlehorse.client.synchronous.task_queue import TaskQueue
 from littlehorse.client.synchronous.user_task import Forms, UserTask
 from littlehorse.client.values import (
-    timestamp,
     to_request_values,
     to_scheduled_values,
 )
@@ -50,8 +51,6 @@ from littlehorse.model import (
     ScheduleWfRequest,
     SearchScheduledWfRunRequest,
     SearchUserTaskRunRequest,
-    SearchWfRunRequest,
-    VariableMatch,
     WfRunId,
 )
 from littlehorse.runs.fallback.names import named_task
@@ -447,35 +446,56 @@ class Client:
         self,
         workflow: AnyWorkflow,
         *,
-        status: Status | None = None,
+        status: Status | Collection[Status] | None = None,
         variables: Mapping[str, Any] | None = None,
         earliest: datetime | None = None,
         latest: datetime | None = None,
+        newest_first: bool = False,
+        limit: int | None = None,
     ) -> Iterator[Run]:
         """Finds runs, oldest first. Fetches the next page only when the caller has read the previous one.
 
-        Raises InvalidRequest for an unknown workflow or variable, and ValueError for a datetime without a time zone.
+        Raises InvalidRequest for an unknown workflow or variable, and for a filter that does not fit its variable.
 
         Args:
             workflow: The workflow or its name.
-            status: Only runs that are in this status now, such as "RUNNING".
-            variables: Only runs whose variables have these values now, by name.
-            earliest: Only runs that started at or after this time.
+            status: Only runs that are in this status now, such as "RUNNING", or in any of a list.
+            variables: A value, a list of alternatives or a `Range`, by the name of a variable or a searchable field.
+            earliest: Only runs that started at or after this time. It needs a time zone, or ValueError is raised.
             latest: Only runs that started at or before this time.
+            newest_first: Reverses the order.
+            limit: Maximum number of runs; by default all.
         """
-        matches = [
-            VariableMatch(var_name=name, value=value)
-            for name, value in to_request_values(variables or {}, has_notes=False).items()
-        ]
-        request = SearchWfRunRequest(
-            wf_spec_name=workflow_name(workflow),
-            status=status,
-            variable_filters=matches,
-            earliest_start=timestamp(earliest),
-            latest_start=timestamp(latest),
-        )
-        for id in self._connection.results(self._connection.rpcs.SearchWfRun, request):
+        filters = RunFilters(status=status, variables=variables, earliest=earliest, latest=latest)
+        for id in self._search(workflow, filters).ids(newest_first, limit):
             yield Run(self._connection, id)._existing()
+
+    def list_runs(
+        self,
+        workflow: AnyWorkflow,
+        *,
+        newest_first: bool = True,
+        limit: int = 20,
+        cursor: str | None = None,
+        **filters: Unpack[RunFilters],
+    ) -> RunPage:
+        """Returns a page of runs with their statuses, times, keys and searchable values, newest first.
+
+        Args:
+            workflow: The workflow or its name.
+            newest_first: False returns the oldest first.
+            limit: Number of rows, up to 1,000.
+            cursor: The `next_cursor` of the previous page, which had the same filters and order.
+            filters: As for `runs`.
+        """
+        return self._search(workflow, filters).page(newest_first, limit, cursor)
+
+    def count_runs(self, workflow: AnyWorkflow, **filters: Unpack[RunFilters]) -> int:
+        """Returns the number of runs of a workflow that match the filters, which are those of `runs`."""
+        return self._search(workflow, filters).count()
+
+    def _search(self, workflow: AnyWorkflow, filters: RunFilters) -> RunSearch:
+        return RunSearch(self._connection, search_request(workflow_name(workflow), **filters))
 
     def send_event(self, name: str, key: Key, content: Any = None, *, event_id: Key | None = None) -> SentEvent:
         """Sends an event to any run that waits for this key, now or later. The sender does not need a run id.

@@ -56,10 +56,9 @@ def with_statuses(request: SearchWfRunRequest, statuses: Sequence[str]) -> Searc
     return with_query(request, RunQuery(statuses=statuses))
 
 
-def query_in(request: SearchWfRunRequest) -> RunQuery | None:
-    """Returns the options of a request; None for a request of the plain contract. Raises DecodeError."""
-    extension = RunQueryExtension.FromString(request.SerializeToString())
-    return extension.query if extension.HasField("query") else None
+def extension_of(message: Message) -> RunQueryExtension:
+    """Returns what follows the contract's fields in a request or a response. Raises DecodeError."""
+    return RunQueryExtension.FromString(message.SerializeToString())
 
 
 def with_result(response: M, result: RunQueryResult) -> M:
@@ -69,13 +68,13 @@ def with_result(response: M, result: RunQueryResult) -> M:
 
 def result_in(response: Message) -> RunQueryResult | None:
     """Returns the result in a response; None if the server has ignored the options."""
-    extension = RunQueryExtension.FromString(response.SerializeToString())
+    extension = extension_of(response)
     return extension.result if extension.HasField("result") else None
 
 
 def is_misunderstood(request: SearchWfRunRequest, response: Message) -> bool:
     """Returns whether a server has ignored options without which its response is wrong."""
-    query = query_in(request) or RunQuery()
+    query = extension_of(request).query
     is_essential = bool(query.statuses) or query.newest_first or query.counts
     return is_essential and result_in(response) is None
 

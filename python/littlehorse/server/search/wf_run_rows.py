@@ -9,7 +9,6 @@ from dataclasses import replace
 from littlehorse.connection.admin.admin_pb2 import ListWfRunsResponse
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.connection.admin.run_query_pb2 import RunQuery, RunQueryResult
-from littlehorse.connection.any_spelling import wants_any_spelling
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, SearchWfRunRequest, WfRunId, WfRunIdList
 from littlehorse.runs.search.query import with_result
 from littlehorse.runs.titles import title_in
@@ -80,7 +79,7 @@ class _Page:
 
 def search_runs(services: DataServices, call: Call, request: SearchWfRunRequest) -> WfRunIdList:
     """Returns a page with the ids of the matching WfRuns, or with their number."""
-    selection = RunSelection.of(services, call, request, RunQuery(ignores_case=wants_any_spelling(request)))
+    selection = RunSelection.of(services, call, request, ignores_case=False)
     limit = limit_of(request)
     newest_first = selection.query.newest_first or request.wf_spec_name.startswith(APPLICATION_PREFIX)
     with open_index(services, call.tenant) as index:
@@ -105,7 +104,7 @@ def list_runs(
 
     Without summaries, it is as of about a second ago, so that open pages of the dashboard cause no work for the shards.
     """
-    selection = RunSelection.of(services, call, request, RunQuery(ignores_case=True))
+    selection = RunSelection.of(services, call, request, ignores_case=True)
     query = selection.query
     limit = limit_of(request)
     with open_index(services, call.tenant, is_exact=query.with_summaries) as index:

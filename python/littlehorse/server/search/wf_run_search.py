@@ -14,7 +14,7 @@ from littlehorse.connection.admin.definition_owners_pb2 import Ownership
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX, companions
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import LHStatus, SearchWfRunRequest, VariableId, WfRunId, WfSpec
-from littlehorse.runs.search.query import query_in
+from littlehorse.runs.search.query import extension_of
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.errors import invalid
@@ -44,14 +44,16 @@ class RunSelection:
     """The workflows whose runs can match; None = all."""
 
     @classmethod
-    def of(cls, services: DataServices, call: Call, request: SearchWfRunRequest, default: RunQuery) -> RunSelection:
-        """Reads the request of a client. `default` applies if it has no query. Raises RpcError."""
+    def of(cls, services: DataServices, call: Call, request: SearchWfRunRequest, *, ignores_case: bool) -> RunSelection:
+        """Reads the request of a client. `ignores_case` applies if it has no query. Raises RpcError."""
         try:
-            query = query_in(request)
+            extension = extension_of(request)
         except DecodeError as error:
             raise invalid("The query that extends the request is malformed.") from error
         workflows = searched_workflows(services, call, request)
-        return cls(request, default if query is None else query, query is not None, workflows)
+        if extension.HasField("query"):
+            return cls(request, extension.query, True, workflows)
+        return cls(request, RunQuery(ignores_case=ignores_case or extension.ignores_case), False, workflows)
 
     @property
     def workflow(self) -> str:

@@ -132,7 +132,7 @@ def from_milliseconds(milliseconds: int) -> Timestamp:
 
 def time_text(moment: Timestamp) -> str:
     """Formats a moment as local time with milliseconds and UTC offset. `parse_time` accepts this format."""
-    instant = _local(moment.ToDatetime(tzinfo=UTC))
+    instant = to_local(moment.ToDatetime(tzinfo=UTC))
     text = instant.isoformat(" ", "milliseconds")
     return f"{text[:23]} {'UTC' if instant.tzname() == 'UTC' else text[23:]}"
 
@@ -161,7 +161,7 @@ class _AmbiguousTime(Exception):
     """The format is known, but the text does not name one moment. The message continues a sentence."""
 
 
-def _local(instant: datetime) -> datetime:
+def to_local(instant: datetime) -> datetime:
     """Converts to local time; returns UTC if the local time cannot be represented."""
     try:
         local = instant.astimezone(_local_zone.get())

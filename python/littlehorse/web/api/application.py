@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from littlehorse.client.errors import ClientError, InvalidRequest
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.web.api import events, lists, openapi, run_calls, runs, schedules, starts, user_tasks
+from littlehorse.web.api import events, lists, openapi, run_calls, run_search, runs, schedules, starts, user_tasks
 from littlehorse.web.api.connection import Access
 from littlehorse.web.api.operation import Call, Operation, Services
 from littlehorse.web.api.responses import Problem, problem_of
@@ -26,6 +26,7 @@ logger = logging.getLogger(__name__)
 
 OPERATIONS: list[Operation] = [
     *starts.OPERATIONS,  # the router tries the paths in this order
+    *run_search.OPERATIONS,
     *runs.OPERATIONS,
     *run_calls.OPERATIONS,
     *lists.OPERATIONS,

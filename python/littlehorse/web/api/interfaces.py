@@ -18,6 +18,8 @@ from littlehorse.client.errors import InvalidRequest, NotAllowed
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.searchable_fields import searchable_fields
 from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValue, WfRunVariableAccessLevel
+from littlehorse.runs.search.declared import declared_values
+from littlehorse.runs.search.kinds import ORDERED
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import Schema, or_null
 from littlehorse.values.readers.json_text import WrittenFloat, write_json
@@ -72,6 +74,9 @@ class WorkflowInterface:
         """The schemas of the variables and fields that a search can name."""
         self.fields = searchable_fields(workflow.wf_spec)
         self.filters |= {name: {"type": "string"} for name in self.fields}
+        declared = declared_values(workflow.wf_spec)
+        self.ranges = {name: schema for name, schema in self.filters.items() if declared[name].kind in ORDERED}
+        """Those that a search can also limit to a range."""
         is_derived = not (workflow.is_checked or workflow.signature)
         optional = schemas.keys() - set(workflow.schema["required"]) if is_derived else set()
         properties = {name: _or_null(each) if name in optional else each for name, each in schemas.items()}

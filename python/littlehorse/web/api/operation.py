@@ -98,7 +98,9 @@ class Operation:
     """Whether the handler authenticates the request itself. It then gets an anonymous connection and no query."""
     media_type: str = JSON
     query_prefix: str = ""
-    """The beginning of further parameters, which the handler gets as text."""
+    """The beginning of further parameters, which the handler gets as lists of texts."""
+    repeatable: tuple[str, ...] = ()
+    """The parameters of `query` that may be given several times, and that the handler gets as lists."""
     typed: Callable[[Operation, WorkflowInterface], Operation] | None = None
     """Returns the operation with the schemas of a workflow."""
 
@@ -146,12 +148,14 @@ class Call:
         declared, prefix = self._operation.query, self._operation.query_prefix
         query: dict[str, Any] = {}
         for name, text in self.request.query_params.multi_items():
-            if name in query:
-                raise Problem(400, f"The parameter {name} is given twice")
-            if name in declared:
+            if name in self._operation.repeatable:
+                query.setdefault(name, []).append(read_parameter(name, text, declared[name]))
+            elif name in declared:
+                if name in query:
+                    raise Problem(400, f"The parameter {name} is given twice")
                 query[name] = read_parameter(name, text, declared[name])
             elif prefix and name.startswith(prefix):
-                query[name] = text
+                query.setdefault(name, []).append(text)
             else:
                 raise Problem(400, f"There is no parameter {name!r}; there are: {', '.join(declared) or 'none'}")
         return query

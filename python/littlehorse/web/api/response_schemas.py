@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 from typing import Any, get_args
 
+from littlehorse.client.errors import InvalidRequest
+from littlehorse.client.run_lists import bookmark_of, cursor_of
 from littlehorse.client.waiting import Status
 from littlehorse.values.converter.json_schema import Schema, text_schema
 from littlehorse.web.api.responses import Problem
@@ -14,7 +14,7 @@ WAIT_SECONDS_MAX = 55
 """Maximum time for which a response is held. Many proxies give up after a minute."""
 
 PAGE_SIZE, PAGE_SIZE_MAX = 20, 100
-"""Default and maximum number of results of a search. Each run costs a call."""
+"""Default and maximum number of results of a search."""
 
 TEXT: Schema = {"type": "string"}
 NAME: Schema = {"type": "string", "minLength": 1, "maxLength": 1000}
@@ -63,15 +63,14 @@ def page_of(name: str, item: Schema, **others: Schema) -> Schema:
 
 def next_page(bookmark: bytes) -> dict[str, str]:
     """Returns the member of a page that continues the search, if there is more."""
-    return {"next_bookmark": base64.urlsafe_b64encode(bookmark).decode().rstrip("=")} if bookmark else {}
+    return {"next_bookmark": cursor_of(bookmark)} if bookmark else {}
 
 
 def bookmark_in(query: dict[str, Any]) -> bytes | None:
     """Returns the bookmark of a request. Raises Problem."""
-    text = query.get("bookmark", "")
     try:
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True) or None
-    except (binascii.Error, ValueError) as error:
+        return bookmark_of(query.get("bookmark", "")) or None
+    except InvalidRequest as error:
         raise Problem(400, "The parameter bookmark is not the next_bookmark of an earlier page") from error
 
 
@@ -84,7 +83,11 @@ def run_schema(result: Schema, **others: Schema) -> Schema:
             "ended": TIME,
             "result": result,
             "is_masked": described(BOOLEAN, "The run has completed, but only tasks get its result"),
-            "variables": described({"type": "object"}, "For a completed builder workflow without a result"),
+            "variables": described(
+                {"type": "object"},
+                "In a list, the searchable values; else those of a completed builder workflow without a result",
+            ),
+            "key": described(TEXT, "In a list, the id of the key with which it was started"),
             "reasons": described(array_of(reason), "What the run waits for, or why it has failed"),
             "omitted_reasons": {"type": "integer"},
             "failure": reference("Failure"),

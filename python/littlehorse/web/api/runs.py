@@ -1,4 +1,4 @@
-"""Serves the status, result, steps, cancellation and rescue of a run, and searches for runs."""
+"""Serves the status, result, steps, cancellation and rescue of a run."""
 
 from __future__ import annotations
 
@@ -6,11 +6,9 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from datetime import datetime
 from functools import partial
 from typing import Any
 
-from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response, StreamingResponse
 
 from littlehorse.client.asynchronous.run import AsyncRun
@@ -18,14 +16,12 @@ from littlehorse.client.asynchronous.run_end import read_at_end
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.descriptions import outcome, summary, time_text
 from littlehorse.client.catalog.schemas import jsonable
-from littlehorse.client.errors import InvalidRequest, NotFound
 from littlehorse.client.failures import failure_of
 from littlehorse.client.repairs import rescue_run
 from littlehorse.client.run_events import ENDED_ID, STREAM_HEADERS, event_stream
 from littlehorse.client.waiting import ENDS, poll_delay
 from littlehorse.connection.admin.admin_pb2 import CancelWfRunRequest
-from littlehorse.connection.any_spelling import with_any_spelling
-from littlehorse.model import COMPLETED, SearchWfRunRequest, VariableMatch, VariableValue, WfRun, WfRunId
+from littlehorse.model import COMPLETED, WfRun
 from littlehorse.runs.story import describe_run, wait_reasons
 from littlehorse.runs.story.run_data import fetch_failed_steps
 from littlehorse.values.converter.json_schema import WRAPPED, record_schema
@@ -33,7 +29,7 @@ from littlehorse.values.readers.schema_values import is_wrapper, unwrapped
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.connection import CallerConnection
 from littlehorse.web.api.interfaces import WorkflowInterface
-from littlehorse.web.api.operation import Call, Operation, read_parameter
+from littlehorse.web.api.operation import Call, Operation
 from littlehorse.web.api.responses import Problem, json_response
 
 REASONS_MAX = 20
@@ -42,15 +38,7 @@ REASONS_MAX = 20
 FOLLOWERS_MAX = 256
 """Maximum number of event streams. They must leave half of the connections of the web process to other requests."""
 
-SEARCH_QUERY = {
-    "status": schemas.STATUS,
-    "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
-    "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
-    **schemas.PAGE,
-}
-
 MASK = "*****"
-_VARIABLE = "var."
 _RUN = schemas.reference("Run")
 
 
@@ -150,74 +138,7 @@ async def _rescue(call: Call) -> Response:
     return json_response(summary(await call.connection.call(call.connection.rpcs.GetWfRun, id)))
 
 
-async def _search(call: Call) -> Response:
-    query, connection = call.query, call.connection
-
-    async def search(workflow: WorkflowInterface) -> Any:
-        request = search_request(workflow.id.name, query)
-        request.variable_filters.extend(_match(workflow, it, query[it]) for it in query if it.startswith(_VARIABLE))
-        return await connection.call(connection.rpcs.SearchWfRun, with_any_spelling(request))
-
-    page = await call.services.workflows.use(connection, call.path["workflow"], search)
-    runs = await asyncio.gather(*(_summary_if_present(connection, id) for id in page.results))
-    return json_response({"runs": [run for run in runs if run is not None], **schemas.next_page(page.bookmark)})
-
-
-def search_request(workflow: str, query: dict[str, Any]) -> SearchWfRunRequest:
-    """Returns the request for the parameters of `SEARCH_QUERY`."""
-    return SearchWfRunRequest(
-        wf_spec_name=workflow,
-        status=query.get("status"),
-        earliest_start=_timestamp(query.get("earliest")),
-        latest_start=_timestamp(query.get("latest")),
-        limit=query.get("limit", schemas.PAGE_SIZE),
-        bookmark=schemas.bookmark_in(query),
-    )
-
-
-def _timestamp(text: str | None) -> Timestamp | None:
-    if text is None:
-        return None
-    # Times in the first and last hours of the calendar may be outside it in UTC.
-    milliseconds = min(max(round(datetime.fromisoformat(text).timestamp() * 1000), 0), 253402300799999)
-    return Timestamp(seconds=milliseconds // 1000, nanos=milliseconds % 1000 * 10**6)
-
-
-def _match(workflow: WorkflowInterface, parameter: str, text: str) -> VariableMatch:
-    name = parameter.removeprefix(_VARIABLE)
-    if name not in workflow.filters:
-        known = ", ".join(workflow.filters) or "none"
-        raise InvalidRequest(f"A search of {workflow.id.name} cannot name the variable {name!r}; it can name: {known}")
-    if name in workflow.fields:
-        return VariableMatch(var_name=name, value=VariableValue(str=text))
-    content = read_parameter(parameter, text, workflow.filters[name])
-    return VariableMatch(var_name=name, value=workflow.value_of(name, content))
-
-
-async def _summary_if_present(connection: CallerConnection, id: WfRunId) -> dict[str, Any] | None:
-    try:
-        return summary(await connection.call(connection.rpcs.GetWfRun, id))
-    except NotFound:  # deleted since the search
-        return None
-
-
-def _typed_search(operation: Operation, workflow: WorkflowInterface) -> Operation:
-    filters = {_VARIABLE + name: schema for name, schema in workflow.filters.items()}
-    return replace(operation, query={**operation.query, **filters})
-
-
 OPERATIONS = [
-    Operation(
-        "GET",
-        "/workflows/{workflow}/runs",
-        "search",
-        "Search for runs, the oldest first",
-        _search,
-        {200: ("A page of runs, without results and reasons", schemas.page_of("runs", _RUN))},
-        query=SEARCH_QUERY,
-        query_prefix=_VARIABLE,
-        typed=_typed_search,
-    ),
     Operation(
         "GET",
         "/workflows/{workflow}/runs/{run}/result",

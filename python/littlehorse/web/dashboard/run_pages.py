@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest, CountWfRunsResponse, ListWfRunsResponse, WfRunRow
+from littlehorse.connection.admin.run_query_pb2 import RunSummary
 from littlehorse.model import GetLatestWfSpecRequest, LHStatus, SearchWfRunRequest, WfSpec, WfSpecId
+from littlehorse.runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood
 from littlehorse.runs.story import RunData, fetch_permit_waits
 from littlehorse.runs.titles import has_title, title_in, title_of
 from littlehorse.web.dashboard.gaps import note_unexamined
@@ -58,6 +60,7 @@ class RunPage:
     bookmark: str
     examined: int
     until: int
+    summaries: Sequence[RunSummary] = ()
 
     @property
     def rows(self) -> list[dict[str, Any]]:
@@ -109,11 +112,14 @@ def fetch_page(
         except binascii.Error as error:
             raise RequestError(400, "no place", "before is not a position in the list.") from error
     found: ListWfRunsResponse = client.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
+    if is_misunderstood(request, found):
+        raise RequestError(400, "earlier release", EARLIER_SERVER)
     rows = list(found.rows)
     if title := title_in(search):  # a server of an earlier release ignores it
         rows = [row for row in rows if has_title(title_of(row.wf_run, row.variables, client.wf_spec), title)]
     runs = [ListedRun(client, row, with_limits) for row in rows]
-    return RunPage(runs, base64.urlsafe_b64encode(found.bookmark).decode(), found.looked_at, found.until_ms)
+    place = base64.urlsafe_b64encode(found.bookmark).decode()
+    return RunPage(runs, place, found.looked_at, found.until_ms, extension_of(found).result.summaries)
 
 
 def fetch_pages(client: ServerClient, search: SearchWfRunRequest, size: int, bookmark: str = "") -> Iterator[RunPage]:

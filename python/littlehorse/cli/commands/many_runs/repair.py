@@ -15,7 +15,7 @@ from littlehorse.cli.commands.many_runs.causes import (
     versions_of_reruns,
 )
 from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
-from littlehorse.cli.commands.runs.filters import search_request
+from littlehorse.cli.commands.runs.filters import add_variable_filter, search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.lookup import if_permitted
@@ -154,9 +154,7 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
 def add_run_filters(parser: argparse.ArgumentParser) -> None:
     """Declares the filters that apply to all actions, and the rate."""
     parser.add_argument("--node", metavar="STEP", help="only runs that are at this step, e.g. charge-card")
-    parser.add_argument(
-        "--var", action="append", default=[], metavar="NAME=VALUE", help="value of a variable; repeatable"
-    )
+    add_variable_filter(parser)
     parser.add_argument(
         "--earliest", type=earliest, metavar="TIME", help="earliest start: a date, a time, or an age (2h)"
     )

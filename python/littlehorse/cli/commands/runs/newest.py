@@ -1,4 +1,4 @@
-"""`lh runs list`: lists runs as the dashboard does, newest first, with their titles and why they wait or failed."""
+"""`lh runs list` lists runs as the dashboard does, with why they wait or failed. `lh runs count` counts them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from littlehorse.cli.owners import add_application_filter, owners_with
 from littlehorse.cli.parser import whole_number
 from littlehorse.connection.admin.admin_pb2 import ListFailedHandlersRequest, ListFailedHandlersResponse
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
-from littlehorse.model import SearchWfRunRequest
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
+from littlehorse.model import SearchWfRunRequest, WfRunIdList
+from littlehorse.runs.search.query import EARLIER_SERVER, extension_of, is_misunderstood, with_query
 from littlehorse.runs.titles import with_title
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import second_text
@@ -24,15 +26,23 @@ from littlehorse.values.readers.timestamps import from_milliseconds
 _PAGE_RUNS = 100
 """Runs per call. Each comes with its variables and current steps."""
 
+_APPLICATION_EXCLUDES = "--application excludes a WORKFLOW and --failed-handlers."
+
+
+def add_count_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declares the arguments of `lh runs count`."""
+    add_filters(parser, has_several_statuses=True)
+    add_span(parser)
+    add_application_filter(parser)
+
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh runs list`."""
-    add_filters(parser)
-    add_span(parser)
-    add_application_filter(parser)
+    add_count_arguments(parser)
     parser.add_argument("--title", metavar="TEXT", help="only runs with this title, or with this value in it")
     parser.add_argument("--limit", type=whole_number, metavar="N", default=30, help="number of runs (default: 30)")
     parser.add_argument("--before", default="", metavar="PLACE", help="continue where the previous list ended")
+    parser.add_argument("--oldest-first", action="store_true", help="reverse the order")
     parser.add_argument("--ids", action="store_true", help="print only the ids, one per line, e.g. for xargs")
     parser.add_argument("--failed-handlers", action="store_true", help="list the handlers that wait for a rescue")
 
@@ -41,24 +51,25 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     """Calls ListWfRuns until it has enough rows. The JSON has the same content as the table."""
     if arguments.limit < 1:
         raise CliError("--limit must be at least 1.", exit_code=2)
-    search = search_request(connection, arguments)
-    if arguments.application:
-        if search.wf_spec_name or arguments.failed_handlers:
-            raise CliError("--application excludes a WORKFLOW and --failed-handlers.", exit_code=2)
-        owners_with(connection, arguments.application)
-        search.wf_spec_name = APPLICATION_PREFIX + arguments.application
-    # A search waits until the store has all acknowledged writes, which ListWfRuns does not.
+    if arguments.application and arguments.failed_handlers:
+        raise CliError(_APPLICATION_EXCLUDES, exit_code=2)
+    if arguments.oldest_first and (arguments.title or arguments.failed_handlers):
+        raise CliError("--oldest-first excludes --title and --failed-handlers.", exit_code=2)
+    search = _search(connection, arguments)
+    # A search waits until the store has all acknowledged writes, which ListWfRuns of earlier releases does not.
     flush = SearchWfRunRequest(wf_spec_name="" if arguments.application else search.wf_spec_name, limit=1)
     try:
         connection.call("SearchWfRun", flush)
     except grpc.RpcError as refusal:
-        if refusal.code() is not grpc.StatusCode.PERMISSION_DENIED or not arguments.application or arguments.title:
+        needs_list = not arguments.application or arguments.title or arguments.oldest_first
+        if refusal.code() is not grpc.StatusCode.PERMISSION_DENIED or needs_list:
             raise
         return _ids_of_application(connection, search, arguments)
     if arguments.failed_handlers:
         return _failed_handlers(connection, search, arguments)
     search = with_title(search, arguments.title) if arguments.title else search
-    rows, place = _fetch(connection, search, arguments.limit, arguments.before)
+    search = with_query(search, RunQuery(ignores_case=True, with_summaries=True))
+    rows, place = _fetch(connection, search, arguments.limit, arguments.before, not arguments.oldest_first)
     table = Table(["RUN", "STATUS", "STARTED", "WORKFLOW", "TITLE", "ERROR OR WAIT"], complete=["RUN"])
     content: list[dict[str, Any]] = []
     for row in rows:
@@ -70,14 +81,45 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
         content.append(
             {name: row[name] for name in ("id", "status", "workflow", "version")}
             | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
+            | row["searchable"]
         )
     message = struct_of({"runs": content, "before": place or None})
     ids = Sentences([row["id"] for row in rows])
-    return CommandResult(message, [ids if arguments.ids else table], next_page=_next_page(place))
+    return CommandResult(message, [ids if arguments.ids else table], next_page=_next_page(place, arguments))
 
 
-def _next_page(place: str) -> str:
-    return f"There may be older runs. To see them, add --before={place}" if place else ""
+def count_runs(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls SearchWfRun, and adds up the counts of its pages."""
+    search = with_query(_search(connection, arguments), RunQuery(ignores_case=True, counts=True))
+    total = 0
+    while True:
+        page = _search_page(connection, search)
+        total += extension_of(page).result.count
+        if not page.bookmark:
+            return CommandResult(struct_of({"count": total}), [Sentences([str(total)])])
+        search.bookmark = page.bookmark
+
+
+def _search(connection: Connection, arguments: argparse.Namespace) -> SearchWfRunRequest:
+    search = search_request(connection, arguments)
+    if arguments.application:
+        if search.wf_spec_name:
+            raise CliError(_APPLICATION_EXCLUDES, exit_code=2)
+        owners_with(connection, arguments.application)
+        search.wf_spec_name = APPLICATION_PREFIX + arguments.application
+    return search
+
+
+def _search_page(connection: Connection, search: SearchWfRunRequest) -> WfRunIdList:
+    page: WfRunIdList = connection.call("SearchWfRun", search)
+    if is_misunderstood(search, page):
+        raise CliError(EARLIER_SERVER)
+    return page
+
+
+def _next_page(place: str, arguments: argparse.Namespace) -> str:
+    age = "newer" if arguments.oldest_first else "older"
+    return f"There may be {age} runs. To see them, add --before={place}" if place else ""
 
 
 def _ids_of_application(
@@ -90,19 +132,19 @@ def _ids_of_application(
             search.bookmark = bytes.fromhex(arguments.before)
         except ValueError as error:
             raise CliError("--before is not a position in the list.") from error
-    found = connection.call("SearchWfRun", search)
+    found = _search_page(connection, search)
     ids = list(map(run_name, found.results))
     place = found.bookmark.hex()
     message = struct_of({"runs": [{"id": id} for id in ids], "before": place or None})
     note = "" if arguments.ids else "Anything beyond the ids needs the right workflow:read."
-    return CommandResult(message, [Sentences(ids)], note, next_page=_next_page(place))
+    return CommandResult(message, [Sentences(ids)], note, next_page=_next_page(place, arguments))
 
 
 def _failed_handlers(
     connection: Connection, search: SearchWfRunRequest, arguments: argparse.Namespace
 ) -> CommandResult:
     """Calls ListFailedHandlers, and lists the open runs whose handlers wait."""
-    if arguments.title or arguments.before or any(field.name != "wf_spec_name" for field, _ in search.ListFields()):
+    if arguments.title or arguments.before or search != SearchWfRunRequest(wf_spec_name=search.wf_spec_name):
         raise CliError("--failed-handlers takes no other filter than WORKFLOW.", exit_code=2)
     found: ListFailedHandlersResponse = connection.call_admin("ListFailedHandlers", ListFailedHandlersRequest())
     waiting = [
@@ -120,9 +162,12 @@ def _failed_handlers(
     return CommandResult(listed, [ids if arguments.ids else table], next_page=older)
 
 
-def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place: str) -> tuple[list[Any], str]:
+def _fetch(
+    connection: Connection, search: SearchWfRunRequest, most: int, place: str, newest_first: bool
+) -> tuple[list[Any], str]:
     """Returns rows of the dashboard's list, and the place after them."""
-    from littlehorse.web.dashboard import ServerTarget  # slow to import
+    from littlehorse.client.catalog.descriptions import key_and_values  # slow to import
+    from littlehorse.web.dashboard import ServerTarget
     from littlehorse.web.dashboard.response import RequestError
     from littlehorse.web.dashboard.run_pages import fetch_page
     from littlehorse.web.dashboard.server_client import ServerClient
@@ -133,8 +178,11 @@ def _fetch(connection: Connection, search: SearchWfRunRequest, most: int, place:
     rows: list[Any] = []
     try:
         while True:
-            page = fetch_page(client, search, min(most - len(rows), _PAGE_RUNS), place, with_limits=True)
-            rows, place = [*rows, *page.rows], page.bookmark
+            size = min(most - len(rows), _PAGE_RUNS)
+            page = fetch_page(client, search, size, place, newest_first=newest_first, with_limits=True)
+            searchable = {run_name(found.wf_run.id): key_and_values(found) for found in page.summaries}
+            rows += [row | {"searchable": searchable.get(row["id"], {})} for row in page.rows]
+            place = page.bookmark
             if not place or len(rows) >= most:
                 return rows, place
     except RequestError as error:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import operator
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -26,7 +25,7 @@ from littlehorse.runs.search.query import ANY_OF, BOUNDS, EQUALS, name_and_opera
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.server.search.spellings import folded_name
-from littlehorse.server.search.values.contents import JSON_CASES, items_of, json_in, part_of, scalar_in
+from littlehorse.server.search.values.contents import content_of, items_of, part_of, scalar_in
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 from littlehorse.text.folding import folded
 from littlehorse.values.converter.json_schema import Schema
@@ -41,6 +40,7 @@ class SearchedValue:
     def __init__(self, value: VariableValue, kind: Kind, *, ignores_case: bool) -> None:
         self.value = _without_notes(value)
         self.kind = kind
+        self._content = content_of(value)
         self.scalars = equal_scalars(self.value)
         self.meaning = comparable(scalar_in(value), kind)
         self.name = folded_name(value.str) if ignores_case and self.meaning is None else ""
@@ -51,11 +51,7 @@ class SearchedValue:
             return compare(meaning, operator.eq, self.meaning)
         if stored in self.scalars or (self.name and folded(stored.str) == self.name):
             return True
-        case = stored.WhichOneof("value")
-        if case not in JSON_CASES or case != self.value.WhichOneof("value"):
-            return False
-        content = json_in(stored)
-        return content is not None and _is_equal_json(content, json_in(self.value), schema, ())
+        return isinstance(self._content, list | dict) and _is_equal_json(content_of(stored), self._content, schema, ())
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,8 +214,8 @@ def _is_equal_json(stored: object, searched: object, schema: Schema, path: tuple
     if isinstance(stored, list) and isinstance(searched, list):
         items = (_is_equal_json(*pair, schema, path) for pair in zip(stored, searched, strict=True))
         return len(stored) == len(searched) and all(items)
-    # Compared as text, because 1, 1.0 and true are equal in Python.
-    if type(stored) is type(searched) and json.dumps(stored) == json.dumps(searched):
+    # Without a schema, 1, 1.0 and true differ.
+    if type(stored) is type(searched) and stored == searched:
         return True
     kind = kind_at(schema, path)
     left, right = comparable(stored, kind), comparable(searched, kind)

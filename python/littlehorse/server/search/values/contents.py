@@ -10,9 +10,9 @@ from littlehorse.model import VariableValue
 from littlehorse.runs.search.declared import DeclaredValue
 from littlehorse.values.readers.numbers import INT_MAX
 from littlehorse.values.readers.schema_values import unwrapped
+from littlehorse.values.readers.variables import value_text
 
 SCALAR_CASES = ("str", "int", "double", "bool")
-JSON_CASES = ("json_obj", "json_arr")
 
 
 def scalar_in(value: VariableValue) -> object:
@@ -32,6 +32,22 @@ def json_in(value: VariableValue) -> object:
         return json.loads(value.json_obj or value.json_arr or "null")
     except (ValueError, RecursionError):
         return None
+
+
+def content_of(value: VariableValue) -> object:
+    """Returns a value with lists and dicts in place of JSON and of native containers, so that both can be equal."""
+    match value.WhichOneof("value"):
+        case "json_obj" | "json_arr":
+            return json_in(value)
+        case "array":
+            return list(map(content_of, value.array.items))
+        case "map":
+            return {value_text(entry.key): content_of(entry.value) for entry in value.map.entries}
+        case "struct":
+            return {name: content_of(field.value) for name, field in value.struct.struct.fields.items()}
+        case "bytes" | "wf_run_id":
+            return value_text(value)
+    return scalar_in(value)
 
 
 def items_of(value: VariableValue) -> list[VariableValue] | None:

@@ -85,7 +85,9 @@ def search_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
     if query.text("error"):
         text = "A repair cannot select runs by a part of their error. Select them in the list, or repair a cause."
         raise RequestError(400, "bad request", text)
-    return request_of(client, query)
+    if query.text("title"):
+        raise RequestError(400, "bad request", "A repair cannot select runs by their title. Select them in the list.")
+    return request_of(client, query, ignores_case=False)
 
 
 def _repair(found: Repair) -> dict[str, Any]:

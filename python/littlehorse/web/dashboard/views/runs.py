@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+import grpc
+
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
-from littlehorse.definitions.searchable_fields import searchable_fields
-from littlehorse.model import ERROR, SearchWfRunRequest, VariableValue, WfRunId
+from littlehorse.connection.admin.run_query_pb2 import RunQuery
+from littlehorse.connection.reads import ignoring
+from littlehorse.model import ERROR, SearchWfRunRequest, WfRunId
+from littlehorse.runs.search.declared import DeclaredValue, declared_values
+from littlehorse.runs.search.kinds import Kind
+from littlehorse.runs.search.query import EQUALS, with_query
+from littlehorse.runs.search.typed_filters import TypedFilter
 from littlehorse.runs.titles import with_title
-from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.rows import row
@@ -21,7 +27,6 @@ from littlehorse.web.dashboard.run_pages import (
     version_named,
 )
 from littlehorse.web.dashboard.server_client import ServerClient
-from littlehorse.web.dashboard.typed_value import typed_value
 from littlehorse.web.dashboard.views.limits import name_limits
 
 ROWS = 50
@@ -72,7 +77,7 @@ def _fill_a_page(rows: list[dict[str, Any]], query: Query) -> bool:
     return len(rows) >= ROWS and (not query.text("folded") or len(roots) >= min(LINES_MIN, ROWS))
 
 
-def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
+def request_of(client: ServerClient, query: Query, *, ignores_case: bool = True) -> SearchWfRunRequest:
     """Returns the search for these filters, except for `step`, `cause` and `error`."""
     request = SearchWfRunRequest(wf_spec_name=query.text("workflow"))
     if query.text("status"):
@@ -90,6 +95,7 @@ def request_of(client: ServerClient, query: Query) -> SearchWfRunRequest:
         request.wf_spec_major_version, request.wf_spec_revision = id.major_version, id.revision
     if values := query.with_prefix("var"):
         _add_variables(client, request, query.text("version"), values)
+        request = with_query(request, RunQuery(ignores_case=ignores_case))
     if query.text("application") and not request.wf_spec_name:
         request.wf_spec_name = APPLICATION_PREFIX + query.text("application")
     return with_title(request, query.text("title")) if query.text("title") else request
@@ -134,12 +140,14 @@ def _add_variables(client: ServerClient, request: SearchWfRunRequest, version: s
     """Adds filters by variables. `version` declares their types, by default the latest one."""
     if not request.wf_spec_name:
         raise RequestError(400, "no workflow", "Choose a workflow to search by its values.")
-    spec = chosen_version(client, request.wf_spec_name, version)
-    declared = {variable.var_def.name: variable.var_def for variable in inputs_of(spec)}
+    declared: dict[str, DeclaredValue] = {}
+    with ignoring(grpc.StatusCode.NOT_FOUND):  # the runs of a deleted workflow may be retained
+        declared = declared_values(chosen_version(client, request.wf_spec_name, version))
     for name, text in sorted(values.items()):
-        if name in searchable_fields(spec):
-            request.variable_filters.add(var_name=name, value=VariableValue(str=text))
-            continue
-        if name not in declared:
-            raise RequestError(400, "no variable", f"Workflow {request.wf_spec_name} has no variable {name[:100]!r}.")
-        request.variable_filters.add(var_name=name, value=typed_value(text, declared[name], name))
+        variable = declared.get(name)
+        # The zone of the browser is unknown here, so the server demands a zone in the text.
+        is_time = variable is not None and variable.kind is Kind.TIME
+        try:
+            request.variable_filters.append(TypedFilter(name, EQUALS, [text]).to_match(None if is_time else variable))
+        except ValueError as error:
+            raise RequestError(400, "no value", f"{text[:100]!r} is not a value of {name[:100]}: {error}.") from error

@@ -1,0 +1,83 @@
+"""Reads the results of a search for runs. The server bounds the work of each call, so a result may take several.
+
+Made of `asynchronous/run_search.py` by `python -m tests.client.make_twin`: change that file, not this one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from littlehorse.client.connection import Connection
+from littlehorse.client.errors import ClientError, InvalidRequest
+from littlehorse.client.run_lists import ROWS_MAX, RunPage, bookmark_of, cursor_of, row_of
+from littlehorse.connection.admin.run_query_pb2 import RunQuery, RunSummary
+from littlehorse.model import SearchWfRunRequest, WfRunId
+from littlehorse.runs.search.query import EARLIER_SERVER, is_misunderstood, result_in, with_query
+
+_IDS_PER_CALL = 100
+
+
+class RunSearch:
+    """One search. Its methods raise ClientError."""
+
+    def __init__(self, connection: Connection, request: SearchWfRunRequest) -> None:
+        self._connection = connection
+        self._request = request
+
+    def ids(self, newest_first: bool, limit: int | None) -> Iterator[WfRunId]:
+        """Yields the ids of the runs, and fetches further ids when they are needed."""
+        if limit is not None and limit < 0:
+            raise InvalidRequest(f"limit must not be negative, but is {limit}")
+        request = with_query(self._request, RunQuery(newest_first=newest_first))
+        has_list = any(match.value.HasField("json_arr") for match in request.variable_filters)
+        found = 0
+        while found != limit:
+            request.limit = _IDS_PER_CALL if limit is None else min(limit - found, _IDS_PER_CALL)
+            page = self._connection.call(self._connection.rpcs.SearchWfRun, request)
+            found += len(page.results)
+            # Earlier releases only compare a list as a whole.
+            if is_misunderstood(request, page) or (has_list and not found and result_in(page) is None):
+                raise ClientError(EARLIER_SERVER)
+            yield from page.results
+            if not page.HasField("bookmark"):
+                return
+            request.bookmark = page.bookmark
+
+    def count(self) -> int:
+        """Returns the number of runs."""
+        request = with_query(self._request, RunQuery(counts=True))
+        total = 0
+        while True:
+            page = self._connection.call(self._connection.rpcs.SearchWfRun, request)
+            result = result_in(page)
+            if result is None:
+                raise ClientError(EARLIER_SERVER)
+            total += result.count
+            if not page.bookmark:
+                return total
+            request.bookmark = page.bookmark
+
+    def page(self, newest_first: bool, limit: int, cursor: str | None) -> RunPage:
+        """Returns the rows from a cursor on."""
+        if not 1 <= limit <= ROWS_MAX:
+            raise InvalidRequest(f"limit must be 1 to {ROWS_MAX}, but is {limit}")
+        summaries, bookmark = self.summaries(newest_first, limit, bookmark_of(cursor or ""), needs_values=True)
+        return RunPage(list(map(row_of, summaries)), cursor_of(bookmark) or None)
+
+    def summaries(
+        self, newest_first: bool, limit: int, bookmark: bytes, *, needs_values: bool = False
+    ) -> tuple[list[RunSummary], bytes]:
+        """Returns a full page and the next bookmark. Servers of earlier releases give neither keys nor values."""
+        request = with_query(self._request, RunQuery(with_summaries=True, without_rows=True))
+        summaries: list[RunSummary] = []
+        while True:
+            request.limit = limit - len(summaries)
+            request.bookmark = bookmark
+            page = self._connection.call_admin("ListWfRuns" if newest_first else "ListOldestWfRuns", request)
+            result = result_in(page)
+            if result is None and (needs_values or is_misunderstood(request, page)):
+                raise ClientError(EARLIER_SERVER)
+            summaries += [RunSummary(wf_run=row.wf_run) for row in page.rows] if result is None else result.summaries
+            bookmark = page.bookmark
+            if not bookmark or len(summaries) >= limit:
+                return summaries, bookmark
