@@ -37,7 +37,7 @@ class Shop:
 
     def __init__(self, server: ServerProcess, stack: ExitStack) -> None:
         self.address = server.address
-        self.config = stack.enter_context(config_of(server))
+        self.config = stack.enter_context(config_of(server, LHC_CODE_KEY="the-key-of-the-search-tests"))
         self.client = Client(self.config)
         self.runs: list[ModelRun] = []
         self.has_region = False

@@ -17,7 +17,6 @@ from functools import partial
 from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import RescuePlan
-from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import (
     ERROR,
     EXCEPTION,
@@ -294,8 +293,7 @@ class RepairRunner:
             if error.code != Code.INVALID_ARGUMENT:
                 raise
             # The workflow has been deleted with all its runs, or its variables no longer fit the filters.
-            if repair.search_request().variable_filters:
-                repair.state = STOPPED
+            repair.state = STOPPED
             return
         found: Iterable[Candidate]
         if repair.task is None:
@@ -333,7 +331,7 @@ class RepairRunner:
 
     def _search(self, index: RunIndex, repair: RepairJob, statuses: tuple[LHStatus, ...]) -> WfRunSearch:
         """Returns one search for all statuses, so that no run is missed because its status changes."""
-        selection = RunSelection(repair.search_request(), RunQuery(statuses=statuses), True, {repair.wf_spec})
+        selection = RunSelection.of_repair(repair.search_request(), statuses)
         return WfRunSearch(self._services, Call(index.tenant, ""), index, selection, repair.has_masks)
 
     def _is_covered(self, index: RunIndex, repair: RepairJob, search: WfRunSearch, position: Position) -> bool:

@@ -20,7 +20,6 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListRepairsResponse,
     Repair,
 )
-from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import DeleteWfRunRequest, LHStatus, SearchWfRunRequest, WorkflowMigrationPlanId
 from littlehorse.runs.fallback.messages import pasted_cause
 from littlehorse.runs.search.query import EQUALS, name_and_operator
@@ -269,7 +268,7 @@ def _check_search(services: Services, call: Call, repair: RepairJob) -> None:
     if any(name_and_operator(match)[1] != EQUALS for match in search.variable_filters):
         require_upgraded_members(services, RANGES_SINCE, "A repair cannot select runs by a range or by several values")
     with open_index(services, call.tenant, is_exact=False) as index:
-        checked = WfRunSearch(services, call, index, RunSelection(search, RunQuery(), True, {repair.wf_spec}))
+        checked = WfRunSearch(services, call, index, RunSelection.of_repair(search, repair.statuses()))
     # Earlier releases cannot read a repair with this field.
     repair.has_masks = checked.values.has_masks and not earlier_members(services, RANGES_SINCE)
 

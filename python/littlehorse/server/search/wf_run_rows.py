@@ -105,32 +105,39 @@ def list_runs(
     Without summaries, it is as of about a second ago, so that open pages of the dashboard cause no work for the shards.
     """
     selection = RunSelection.of(services, call, request, ignores_case=True)
-    query = selection.query
     limit = limit_of(request)
-    with open_index(services, call.tenant, is_exact=query.with_summaries) as index:
+    with open_index(services, call.tenant, is_exact=selection.query.with_summaries) as index:
         search = WfRunSearch(services, call, index, selection)
         summaries = RunSummaries(services, call, index)
-        result = RunQueryResult()
         if title := title_in(request):
             response = TitleSearch(services, index, selection, title).page(SCANNED_MAX)
-            ids = [row.wf_run.id for row in response.rows if query.with_summaries]
-            found = (summaries.of_run(shard, id) for id in ids for shard in index.shards_of(id))
-            result.summaries.extend(filter(None, found))
+            found = [summaries.find(row.wf_run.id) for row in response.rows if selection.query.with_summaries]
+            result = RunQueryResult(summaries=filter(None, found))
         else:
             page = _Page(search, request, newest_first, max(SCANNED_MAX, limit + 1))
-            rows = []
-            for shard, id in page.matches(limit):
-                row = None if query.without_rows else index.run_row(shard, id)
-                summary = summaries.of_run(shard, id) if query.with_summaries else None
-                if selection.has_query and not page.reserve(sum(part.ByteSize() for part in (row, summary) if part)):
-                    break
-                rows += [row] if row else []
-                result.summaries.extend([summary] if summary else [])
-            # The number of candidates would reveal whether the index has a masked value.
-            examined = len(rows) if search.values.has_masks and not page.is_exhausted() else page.examined
-            until_ms = None if page.next is None else page.next.time_ms
-            response = ListWfRunsResponse(rows=rows, looked_at=examined, bookmark=page.bookmark, until_ms=until_ms)
+            response, result = _read_rows(index, selection, page, summaries)
+            if search.values.has_masks and not page.is_exhausted():
+                # The number of candidates would reveal whether the index has a masked value.
+                response.looked_at = len(response.rows)
     return with_result(response, result) if selection.has_query else response
+
+
+def _read_rows(
+    index: RunIndex, selection: RunSelection, page: _Page, summaries: RunSummaries
+) -> tuple[ListWfRunsResponse, RunQueryResult]:
+    rows = []
+    result = RunQueryResult()
+    for shard, id in page.matches(limit_of(selection.request)):
+        row = None if selection.query.without_rows else index.run_row(shard, id)
+        summary = summaries.of_run(shard, id) if selection.query.with_summaries else None
+        if selection.has_query and not page.reserve(sum(part.ByteSize() for part in (row, summary) if part)):
+            break
+        if row is not None:
+            rows.append(row)
+        if summary is not None:
+            result.summaries.append(summary)
+    until_ms = None if page.next is None else page.next.time_ms
+    return ListWfRunsResponse(rows=rows, looked_at=page.examined, bookmark=page.bookmark, until_ms=until_ms), result
 
 
 def _count(

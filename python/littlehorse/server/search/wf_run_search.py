@@ -42,6 +42,13 @@ class RunSelection:
     """Whether the caller has sent the query, and so expects more than the contract (07/E-5210)."""
     workflows: Collection[str] | None
     """The workflows whose runs can match; None = all."""
+    needs_definition: bool = True
+    """Whether an unknown workflow is an error."""
+
+    @classmethod
+    def of_repair(cls, request: SearchWfRunRequest, statuses: Sequence[LHStatus]) -> RunSelection:
+        """Returns the selection of a repair, which may delete the last runs of a deleted workflow."""
+        return cls(request, RunQuery(statuses=statuses), True, {request.wf_spec_name}, bool(request.variable_filters))
 
     @classmethod
     def of(cls, services: DataServices, call: Call, request: SearchWfRunRequest, *, ignores_case: bool) -> RunSelection:
@@ -123,7 +130,7 @@ class WfRunSearch:
         self._times = requested_times(request)
         self._parent = request.parent_wf_run_id if request.HasField("parent_wf_run_id") else None
         self._prefixes: dict[int, list[bytes]] = {}
-        wf_spec = _require_legal(services, call, index, selection)
+        wf_spec = _require_legal(services, call, index, selection) if selection.needs_definition else None
         self._versions = WorkflowVersions(services.keys, index, selection.workflow, wf_spec)
         self._conditions = conditions_of(
             request.variable_filters, self._versions, selection.query, is_strict=selection.has_query

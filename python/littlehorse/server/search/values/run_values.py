@@ -67,8 +67,12 @@ class RunSummaries:
         self._values = RunValues(services, index, has_masks=True)
         self._versions: dict[str, WorkflowVersions] = {}
 
+    def find(self, id: WfRunId) -> RunSummary | None:
+        """Returns the summary of a run wherever it is; None if there is no such run."""
+        return next(filter(None, (self.of_run(shard, id) for shard in self._index.shards_of(id))), None)
+
     def of_run(self, shard: int, id: WfRunId) -> RunSummary | None:
-        """Returns the summary of a run; None if there is no such run."""
+        """Returns the summary of a run in this shard; None if there is no such run."""
         record = self._index.run_record(shard, id)
         if record is None:
             return None
