@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 _VARIABLE = "var."
 _FILTERS = {
-    "status": schemas.described(schemas.STATUS, "Repeat it for runs in any of several statuses"),
+    "status": schemas.described(schemas.STATUS, "Give it several times for runs in any of these statuses"),
     "earliest": schemas.described(schemas.TIME, "Only runs that started at or after this time"),
     "latest": schemas.described(schemas.TIME, "Only runs that started at or before this time"),
 }
