@@ -101,7 +101,7 @@ class Dispatcher:
         self._host = None
         if task.activate is not None:
             self._host = ActivationHost(task.activate, task.task_name, config, servers, task.hooks)
-            self._hosts[task.task_name] = self._host
+            self._hosts[self._host.task_def_id] = self._host
         if slots.prefetch is not None:
             slots.prefetch.timeouts.append(self._shortest_timeout)
         self.claims = Claims.acquire(config, servers, self._unreported)
@@ -174,7 +174,7 @@ class Dispatcher:
         preview = None
         if self._hosts and self._task.has_checked_result and settings.USE_EARLY_ACTIVATIONS:
             delivered = attempt.delivered.activation_preview
-            if (host := self._hosts.get(delivered.task_def_id.name)) is not None:
+            if (host := self._hosts.get(delivered.task_def_id)) is not None:
                 preview = host.function.preview(host, delivered, attempt)
         self.running[self._loop.create_task(self._work_on(attempt, preview, None))] = attempt
 
@@ -305,8 +305,8 @@ class Dispatcher:
     def drain(self) -> None:
         """Must be called when the connection accepts no more tasks."""
         self._watch.is_draining = True
-        if self._host is not None and self._hosts.get(self._task.task_name) is self._host:
-            del self._hosts[self._task.task_name]
+        if self._host is not None and self._hosts.get(self._host.task_def_id) is self._host:
+            del self._hosts[self._host.task_def_id]
 
     async def wait_for_reports(self, ignores_running: bool = False) -> None:
         """Returns when all attempts are reported. Must be called after `drain`."""

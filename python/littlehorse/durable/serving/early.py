@@ -11,19 +11,21 @@ only if nothing that the worker knows of could cause that.
 from __future__ import annotations
 
 import contextlib
+import functools
 import threading
 import time
 from typing import TYPE_CHECKING
 
 import littlehorse.worker.settings as settings
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.connection.admin.worker_views_pb2 import TaskPreview
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.connection.admin.workflow_activation_pb2 import EarlyActivation as EarlyActivationMessage
 from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
-from littlehorse.durable.serving.versions import Version
+from littlehorse.durable.serving.versions import VERSIONS_MAX, Version
+from littlehorse.model import TaskRunSource, WfSpecId
 from littlehorse.values.compiled.wire import VARINTS, tag
 from littlehorse.values.passing.contents import content_of
 from littlehorse.worker.attempt import RunningAttempt
@@ -86,10 +88,12 @@ class Previews:
 class EarlyActivation(ActivationPreview):
     """The activation that would follow an attempt. `delivered` is the task that the server has sent for it."""
 
+    delivered: TaskPreview
+
     def __init__(
         self,
         host: ActivationHost,
-        delivered: DeliveredTask,
+        delivered: TaskPreview,
         request: bytes,
         attempt: RunningAttempt,
         activations: Activations,
@@ -162,7 +166,7 @@ class EarlyActivation(ActivationPreview):
         """Returns the state if only the tasks of this process can give it an outcome."""
         versions = self._activations.versions
         try:
-            version = versions.get(self, self.delivered.source.wf_spec_id, versions.own_header)
+            version = versions.get(self, _version_in(self.delivered.source), versions.own_header)
             if (external := version.program.facts["external"]) and self._attempt.delivered.task_def_id.name in external:
                 return None
             state = state_for(self, version, self.request, may_read_rows=False)
@@ -223,6 +227,12 @@ class EarlyActivation(ActivationPreview):
             if isinstance(self._outcome, BaseException):
                 raise self._outcome
             return self._outcome
+
+
+@functools.lru_cache(VERSIONS_MAX)
+def _version_in(source: bytes) -> WfSpecId:
+    """Parses the source of a preview, which is the same for all runs of a version."""
+    return TaskRunSource.FromString(source).wf_spec_id
 
 
 def encode_early_activation(task_def_name: str, request: bytes, result: bytes) -> bytes:

@@ -49,7 +49,7 @@ class Version:
     def accepts_unsigned_rows(self, call: ActivationCall) -> bool:
         """Returns whether a worker with a key may load rows that no key of its own has signed (03/E-1126, E-2453)."""
         if not (self.has_own_code or self.has_adopted_runs):  # an operator may have signed the version by now
-            code = call.rpc("GetWfSpecCode", call.delivered.source.wf_spec_id)
+            code = call.rpc("GetWfSpecCode", call.task.source.wf_spec_id)
             self.has_adopted_runs = self.trust.has_signed(self.header, code, runs=True)
         return self.has_own_code or self.has_adopted_runs
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any
 
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable import compat
 from littlehorse.durable.activation.execution import ProgramChanged, activate_in_stages
@@ -54,6 +54,7 @@ class Activations:
 
     def execute(self, call: ActivationCall, pauses: bool) -> Stages[bytes]:
         """See `ActivationFunction`."""
+        assert isinstance(call.delivered, DeliveredTask)
         inputs = call.delivered.variables
         request = ActivationRequest.FromString(inputs[-1].value.bytes)
         if self._previews.late and (result := self._previews.late_result(request)) is not None:
@@ -93,14 +94,12 @@ class Activations:
         """See `ActivationFunction`."""
         return interrupt(thread, seconds)
 
-    def preview(
-        self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt
-    ) -> EarlyActivation | None:
+    def preview(self, host: ActivationHost, delivered: TaskPreview, attempt: RunningAttempt) -> EarlyActivation | None:
         """See `ActivationFunction`."""
-        inputs = delivered.variables[:]
-        if inputs[0].value.str != self.versions.own_header:
+        inputs = delivered.variables.value
+        if inputs.str != self.versions.own_header:
             return None
-        return EarlyActivation(host, delivered, inputs[-1].value.bytes, attempt, self, self._previews)
+        return EarlyActivation(host, delivered, inputs.bytes, attempt, self, self._previews)
 
     def activate(
         self,

@@ -22,9 +22,10 @@ from google.protobuf.message import Message
 
 import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask
+from littlehorse.connection.admin.worker_views_pb2 import DeliveredTask, TaskPreview
 from littlehorse.connection.trace_context import continue_trace, task_headers
 from littlehorse.logs import Log, current_task
+from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.worker.calling import overruns
 from littlehorse.worker.calling.hooks import Hook, call_with_hooks, task_info
@@ -95,6 +96,7 @@ class ActivationHost:
     ) -> None:
         self.function = function
         self.task_def_name = task_def_name
+        self.task_def_id = TaskDefId(name=task_def_name).SerializeToString()
         self.config = config
         self.tenant = config.tenant_id or "default"
         self.code_keys = config.code_keys
@@ -109,7 +111,7 @@ class ActivationHost:
 class ActivationCall:
     """One attempt of an activation. A thread runs it, and the event loop reports its `output` or its `error`."""
 
-    def __init__(self, host: ActivationHost, delivered: DeliveredTask) -> None:
+    def __init__(self, host: ActivationHost, delivered: DeliveredTask | TaskPreview) -> None:
         self.host = host
         self.delivered = delivered
         self.output = b""
@@ -125,7 +127,7 @@ class ActivationCall:
 
     @functools.cached_property
     def task(self) -> ScheduledTask:
-        """The task as the contract has it, which few activations need."""
+        """The task as the contract has it, which few activations need. That of a preview has merged inputs."""
         return ScheduledTask.FromString(self.delivered.SerializeToString())
 
     def execute(self, pauses: bool) -> Stages[bytes]:
@@ -242,7 +244,7 @@ class ActivationFunction(Protocol):
         """Returns the output of the report. Raises CannotExecute, after which the task waits for another worker."""
 
     def preview(
-        self, host: ActivationHost, delivered: DeliveredTask, attempt: RunningAttempt
+        self, host: ActivationHost, delivered: TaskPreview, attempt: RunningAttempt
     ) -> ActivationPreview | None:
         """Registers the activation that would follow an attempt, unless it has another version than the worker."""
 

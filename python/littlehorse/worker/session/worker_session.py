@@ -85,7 +85,7 @@ class WorkerSession:
         is_refusal_logged: Whether a worker has logged that it must poll without the session.
         responses: Number of responses so far.
         receipt_listeners: Functions that get the receipts of heartbeats, in any thread.
-        activation_hosts: The connections that execute activations, by their TaskDefs.
+        activation_hosts: The connections that execute activations, by their serialized TaskDefIds.
     """
 
     def __init__(self, server: str, config: LHConfig) -> None:
@@ -93,7 +93,7 @@ class WorkerSession:
         self.is_refusal_logged = False
         self.responses = 0
         self.receipt_listeners: list[ReceiptListener] = []
-        self.activation_hosts: dict[str, ActivationHost] = {}
+        self.activation_hosts: dict[bytes, ActivationHost] = {}
         self._server = server
         self._config = config
         self._loop = asyncio.get_running_loop()

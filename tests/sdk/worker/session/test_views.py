@@ -14,6 +14,9 @@ ORIGINALS = {
     "StreamNews": admin_pb2.PollStreamResponse,
     "TaskDelivery": model.PollTaskResponse,
     "DeliveredTask": model.ScheduledTask,
+    "TaskPreview": model.ScheduledTask,
+    "MergedInputs": model.VarNameAndVal,
+    "MergedValues": model.VariableValue,
     "EncodedReport": model.ReportTaskRun,
 }
 DELIMITED = (FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_STRING, FieldDescriptor.TYPE_MESSAGE)
@@ -34,7 +37,21 @@ def test_a_view_has_fields_of_its_message(name: str, repository: Path) -> None:
             types = {FieldDescriptor.TYPE_BOOL: "Bool", **dict.fromkeys(DELIMITED, "String|Bytes")}[field.type]
             assert added_fields(repository, original, types)[field.name] == field.number
             continue
-        assert (field.number, field.is_repeated) == (own.number, own.is_repeated)
+        is_merged = field.message_type is worker_views_pb2.MergedInputs.DESCRIPTOR
+        assert (field.number, field.is_repeated or is_merged) == (own.number, own.is_repeated)
         assert field.type == own.type or (field.type == FieldDescriptor.TYPE_BYTES and own.type in DELIMITED)
         if field.message_type is not None and field.message_type is not own.message_type:
             assert ORIGINALS[field.message_type.name].DESCRIPTOR is own.message_type
+
+
+def test_a_preview_has_both_inputs_and_gives_the_rest_of_its_task_back() -> None:
+    task = model.ScheduledTask(
+        task_run_id={"wf_run_id": {"id": "order-7"}},
+        task_def_id={"name": "step"},
+        source={"wf_spec_id": {"name": "order", "revision": 3}},
+        variables=[{"value": {"str": "header"}}, {"value": {"bytes": b"request"}, "masked": True}],
+    )
+    preview = worker_views_pb2.TaskPreview.FromString(task.SerializeToString())
+    assert (preview.variables.value.str, preview.variables.value.bytes) == ("header", b"request")
+    del task.variables[0]
+    assert model.ScheduledTask.FromString(preview.SerializeToString()) == task
