@@ -1,6 +1,7 @@
 """Compiled converters agree with the general code, and take few Python calls for the values of applications."""
 
 import enum
+import itertools
 import json
 import sys
 from collections import Counter
@@ -13,7 +14,7 @@ from typing import Annotated, Any, Literal, Self
 from uuid import UUID
 
 import pytest
-from pydantic import BaseModel, Field, computed_field, field_validator, model_validator
+from pydantic import BaseModel, Field, computed_field, create_model, field_validator, model_validator
 
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue
@@ -218,3 +219,18 @@ def test_a_list_of_models_is_converted_as_its_items_are(model: BaseModel) -> Non
 def test_an_item_that_is_not_one_model_is_refused(text: str) -> None:
     with pytest.raises(SerdeException):
         converter_for(list[Card]).read(VariableValue(array={"items": [{"json_obj": text}]}))
+
+
+@pytest.mark.parametrize("count", [1, 4, 5])
+def test_unset_fields_get_the_note_of_the_general_code(count: int) -> None:
+    names = ["größe", "b", "a", "d", "c"][:count]
+    cls = create_model("Options", **dict.fromkeys(names, (int, 0)))
+    converter = converter_for(cls)
+    general = Sender(cls, "the value", Border.ARGUMENT)
+    for is_given in itertools.product((False, True), repeat=count):
+        value = cls(**dict.fromkeys(itertools.compress(names, is_given), 0))
+        written = VariableValue.FromString(converter.write(value))
+        assert converter.read(written).model_fields_set == value.model_fields_set
+        expected = general.send(value)
+        written.json_obj = expected.json_obj
+        assert written.SerializeToString() == expected.SerializeToString()

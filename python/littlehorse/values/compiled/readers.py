@@ -96,15 +96,16 @@ def _single_reader(
     content_of = attrgetter(field)
 
     def read(message: VariableValue) -> Any:
-        case = message.WhichOneof("value")
+        content = content_of(message)
+        case = field if content else message.WhichOneof("value")  # a field that is not set has an empty default
         if case is None:
             return None
         added = unknown_fields_of(message)
         try:
             if case == field and not added:
-                return parse(content_of(message))
+                return parse(content)
             if case == field and names_only_unset(notes := added[0].data) and added[0].field_number == FIELD:
-                return apply_unset(parse(content_of(message)), notes)
+                return apply_unset(parse(content), notes)
         except _UNUSUAL_ERRORS:
             pass  # the general reader meets the same error, and explains it
         return read_unusual(message)

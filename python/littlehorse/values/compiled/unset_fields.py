@@ -17,6 +17,9 @@ _TEXTS_MAX = 256
 
 _CACHED_BYTES_MAX = 1_000
 
+_TESTED_FIELDS_MAX = 4
+"""Number of optional fields up to which the code has the note for each of their combinations."""
+
 names_only_unset = re.compile(Kind.UNSET_FIELDS.value + rb'\{"(?:unset|parts|each)"').match
 """Recognises the notes that `apply_unset` can apply, as opposed to hints."""
 
@@ -30,8 +33,21 @@ def _unset_writer(fields: Iterable[str]) -> Callable[[frozenset[str]], str]:
     return write
 
 
+def _note_by_tests(given: str, untested: list[str], unset: list[str]) -> str:
+    """Returns an expression that chooses a note by looking for each untested field in the set `given`."""
+    if not untested:
+        return repr(compact({"unset": unset}) if unset else "")
+    field, *rest = untested
+    if_given = _note_by_tests(given, rest, unset)
+    if_unset = _note_by_tests(given, rest, [*unset, field])
+    return f"({if_given} if {field!r} in {given} else {if_unset})"
+
+
 def record_note(source: Source, name: str, optional_fields: list[str], parts: dict[str, str | None]) -> str | None:
     """Appends the statements for the note of a record. Notes are variables with JSON text, which may be empty."""
+    if 0 < len(optional_fields) <= _TESTED_FIELDS_MAX and not any(parts.values()):
+        given = source.assign(f"{name}.__pydantic_fields_set__")
+        return source.assign(_note_by_tests(given, optional_fields, []))
     members = []
     if optional_fields:
         write = source.constant(_unset_writer(optional_fields))
