@@ -105,7 +105,7 @@ def _is_plain_model(cls: Any) -> bool:
 def receiver(value: Any, name: str) -> Any:
     """Returns an object, or a stand-in for it, whose method is about to be called."""
     if type(value) in _CONTAINERS:
-        return view(value)
+        return _Receiver(value) if len(value) >= VIEWED_LENGTH_MIN else touch(value)
     method = getattr(type(value), name, None)
     if reports_receiver(method) and name not in getattr(value, "__dict__", ()):
         touch(method)
@@ -137,7 +137,7 @@ class _View:
         self._items = items
 
     def _edits(self) -> list[Any]:
-        return scope.edited.setdefault(id(self._items), [])
+        return scope.current.edited.setdefault(id(self._items), [])
 
     def __getitem__(self, key: Any) -> Any:
         if type(key) is slice and not isinstance(self._items, dict):
@@ -162,6 +162,12 @@ class _View:
     def __delitem__(self, key: Any) -> None:
         mark_changed(self._items)
         del self._items[key]
+
+
+class _Receiver(_View):
+    """The same for a call of a method. Its `__getattr__` would slow down all attributes of a `_View`."""
+
+    __slots__ = ()
 
     def add(self, item: Any) -> None:
         add, length = self._items.add, len(self._items)
