@@ -265,3 +265,21 @@ def test_both_agree_on_generated_programs(seeds: range) -> None:
         findings = compare(list(map(generate, seeds)))
     assert not [it.details for it in findings if it.is_fault]
     assert Both.compared_writes - before > 2 * len(seeds)
+
+
+def test_both_write_the_same_names_of_slots_and_classes() -> None:
+    """The extension encodes these names only once. A long name needs a row, and a name may also be a value."""
+    names = ("größe", "plain", "n" * 256, "n" * 257, "é" * 200)
+    classes = [type(name, (), {"__slots__": names}) for name in ("First", "Second")]
+    table = Table()
+    records = [cls() for cls in classes * 3]
+    for record in records:
+        for name, value in zip(names, (9, 10, 99, 100, "plain"), strict=True):
+            setattr(record, name, value)
+    with mock.patch.object(table, "own_name", lambda value: value.__name__ if value in classes else None):
+        heap = Both(table)
+        heap.write_all(records)
+        assert [row[1] for row in _rows(heap).values() if row[0] == "instance"] == [["@", "Second"], ["@", "First"]] * 3
+        records[0].größe, records[0].plain = classes
+        heap.write_changes(None)
+        assert len(_rows(heap)) == 1

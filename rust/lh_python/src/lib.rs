@@ -37,7 +37,7 @@ mod _core {
         groups::machine_version,
         heap::{
             HeapRules, NativeHeap,
-            recorder::{WhileRecording, mark_changed, recorded_ids, set_recording, touch},
+            recorder::{WhileRecording, recorded_ids, set_recording},
         },
         keys::{
             archived_part_keys, change_key, change_retention_key, counts_prefix, current_minute_key, index_prefix,
@@ -55,4 +55,9 @@ mod _core {
         tracer::Tracer,
         worker_client::{SessionClient, UnaryClient},
     };
+
+    #[pymodule_init]
+    fn init(module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
+        crate::heap::recorder::add_functions(module)
+    }
 }

@@ -31,7 +31,7 @@ impl<'py> Writer<'_, 'py> {
     pub fn write_changes(mut self, reads: Option<&Reads<'py>>) -> PyResult<()> {
         let mut compared = match reads {
             Some(reads) => self.candidates(reads)?,
-            None => self.entries.iter().map(|(slot, _)| slot).collect(),
+            None => self.entries.slots(),
         };
         compared.sort_unstable_by_key(|slot| (self.entries[*slot].number, *slot));
         compared.dedup();

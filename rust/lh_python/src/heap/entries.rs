@@ -99,6 +99,12 @@ impl Entries {
         self.slots.iter().enumerate().filter_map(|(position, entry)| Some((Slot(position), entry.as_ref()?)))
     }
 
+    pub fn slots(&self) -> Vec<Slot> {
+        let mut slots = Vec::with_capacity(self.len());
+        slots.extend(self.iter().map(|(slot, _)| slot));
+        slots
+    }
+
     /// Visits the entries of some objects, and of all that they led to when they were last stored, each once.
     pub fn walk(
         &mut self,

@@ -23,24 +23,16 @@ fn write_nested(data: &Object<'_>, text: &mut Vec<u8>, rules: &HeapRules, depth:
     if depth > DEPTH_MAX {
         return Err(PyRecursionError::new_err("the data is nested too deeply"));
     }
-    if let Ok(string) = data.cast_exact::<PyString>() {
-        return write_string(string, text, rules);
+    if write_scalar(data, usize::MAX, text, rules)? {
+        return Ok(());
     }
-    if let Some(number) = small_integer(data) {
-        write_integer(number, text);
-    } else if data.is_none() {
-        text.extend_from_slice(b"null");
-    } else if let Ok(truth) = data.cast_exact::<PyBool>() {
-        text.extend_from_slice(if truth.is_true() { b"true" } else { b"false" });
-    } else if let Ok(items) = data.cast_exact::<PyList>() {
+    if let Ok(items) = data.cast_exact::<PyList>() {
         text.push(b'[');
         for (position, item) in items.iter().enumerate() {
             text.extend((position > 0).then_some(b','));
             write_nested(&item, text, rules, depth + 1)?;
         }
         text.push(b']');
-    } else if data.cast_exact::<PyFloat>().is_ok_and(|number| number.value().is_finite()) {
-        text.extend_from_slice(data.repr()?.to_str()?.as_bytes());
     } else if let Ok(items) = data.cast_exact::<PyDict>()
         && items.iter().all(|(key, _)| key.is_exact_instance_of::<PyString>())
     {
@@ -58,6 +50,38 @@ fn write_nested(data: &Object<'_>, text: &mut Vec<u8>, rules: &HeapRules, depth:
     Ok(())
 }
 
+/// Appends `None`, a bool, a float, a small integer, or a text of at most `chars_max` characters. Returns `false`, and
+/// appends nothing, for any other value.
+#[inline]
+pub fn write_scalar(data: &Object<'_>, chars_max: usize, text: &mut Vec<u8>, rules: &HeapRules) -> PyResult<bool> {
+    if let Ok(string) = data.cast_exact::<PyString>() {
+        let chars = string.len()?;
+        if chars > chars_max {
+            return Ok(false);
+        }
+        write_string(string, chars, text, rules)?;
+    } else if data.is_none() {
+        text.extend_from_slice(b"null");
+    } else if let Some(number) = small_integer(data) {
+        write_integer(number, text);
+    } else if let Ok(truth) = data.cast_exact::<PyBool>() {
+        text.extend_from_slice(if truth.is_true() { b"true" } else { b"false" });
+    } else if let Ok(number) = data.cast_exact::<PyFloat>() {
+        write_float(number, text, rules)?;
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
+}
+
+fn write_float(number: &Bound<'_, PyFloat>, text: &mut Vec<u8>, rules: &HeapRules) -> PyResult<()> {
+    if !number.value().is_finite() {
+        return write_with_python(number, text, rules);
+    }
+    text.extend_from_slice(number.repr()?.to_str()?.as_bytes());
+    Ok(())
+}
+
 fn write_with_python(data: &Object<'_>, text: &mut Vec<u8>, rules: &HeapRules) -> PyResult<()> {
     let encoded = rules.encode_json.bind(data.py()).call1((data,))?;
     text.extend_from_slice(encoded.cast::<PyString>()?.to_str()?.as_bytes());
@@ -70,11 +94,15 @@ pub fn small_integer(data: &Object<'_>) -> Option<i64> {
 }
 
 pub fn write_integer(number: i64, text: &mut Vec<u8>) {
-    text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    match u8::try_from(number) {
+        Ok(digit @ 0..10) => text.push(b'0' + digit),
+        Ok(small @ 10..100) => text.extend_from_slice(&[b'0' + small / 10, b'0' + small % 10]),
+        _ => text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes()),
+    }
 }
 
-pub fn write_string(string: &Bound<'_, PyString>, text: &mut Vec<u8>, rules: &HeapRules) -> PyResult<()> {
-    if string.len()? <= BORROWED_CHARS_MAX {
+fn write_string(string: &Bound<'_, PyString>, chars: usize, text: &mut Vec<u8>, rules: &HeapRules) -> PyResult<()> {
+    if chars <= BORROWED_CHARS_MAX {
         if let Ok(borrowed) = string.to_str() {
             write_escaped(borrowed, text);
             return Ok(());
@@ -86,9 +114,34 @@ pub fn write_string(string: &Bound<'_, PyString>, text: &mut Vec<u8>, rules: &He
     write_with_python(string, text, rules) // UTF-8 cannot express its surrogates
 }
 
-fn write_escaped(string: &str, text: &mut Vec<u8>) {
-    let needs_escape = |byte: u8| !matches!(byte, b' '..=b'~') || byte == b'"' || byte == b'\\';
+/// Appends a text in quotes.
+#[inline]
+pub fn write_escaped(string: &str, text: &mut Vec<u8>) {
     text.push(b'"');
+    // Without a branch for each byte, the test is quicker for the usual text, which has no such character.
+    if string.bytes().fold(false, |found, byte| found | needs_escape(byte)) {
+        write_with_escapes(string, text);
+    } else {
+        text.extend_from_slice(string.as_bytes());
+    }
+    text.push(b'"');
+}
+
+fn needs_escape(byte: u8) -> bool {
+    static BY_BYTE: [bool; 256] = {
+        let mut table = [true; 256];
+        let mut printable = b' ';
+        while printable <= b'~' {
+            table[printable as usize] = printable == b'"' || printable == b'\\';
+            printable += 1;
+        }
+        table
+    };
+    BY_BYTE[usize::from(byte)]
+}
+
+#[cold]
+fn write_with_escapes(string: &str, text: &mut Vec<u8>) {
     let mut rest = string;
     while let Some(position) = rest.bytes().position(needs_escape) {
         text.extend_from_slice(&rest.as_bytes()[..position]);
@@ -99,7 +152,6 @@ fn write_escaped(string: &str, text: &mut Vec<u8>) {
         rest = characters.as_str();
     }
     text.extend_from_slice(rest.as_bytes());
-    text.push(b'"');
 }
 
 fn write_escape(character: char, text: &mut Vec<u8>) {

@@ -15,7 +15,7 @@ use pyo3::{
     types::{PyString, PyType},
 };
 
-use super::Object;
+use super::{Object, id_of, json};
 
 /// Number of the layouts that are kept. A class that a workflow defines is a new one in every run.
 const LAYOUTS_MAX: usize = 4096;
@@ -24,12 +24,13 @@ const LAYOUTS_MAX: usize = 4096;
 pub(super) struct Layouts {
     /// `layout_of` of `littlehorse/durable/state/instances.py`.
     describe: Py<PyAny>,
+    inline_text_max: usize,
     known: Mutex<HashMap<usize, Arc<Layout>>>,
 }
 
 impl Layouts {
-    pub fn new(describe: Py<PyAny>) -> Self {
-        Self { describe, known: Mutex::default() }
+    pub fn new(describe: Py<PyAny>, inline_text_max: usize) -> Self {
+        Self { describe, inline_text_max, known: Mutex::default() }
     }
 
     /// Returns the layout of an object's class.
@@ -38,7 +39,7 @@ impl Layouts {
         if let Some(layout) = self.lock().get(&address) {
             return Ok(Arc::clone(layout));
         }
-        let layout = Arc::new(Layout::new(value.get_type(), self.describe.bind(value.py()))?);
+        let layout = Arc::new(Layout::new(value.get_type(), self.describe.bind(value.py()), self.inline_text_max)?);
         let mut known = self.lock();
         let forgotten = (known.len() >= LAYOUTS_MAX).then(|| std::mem::take(&mut *known));
         known.insert(address, Arc::clone(&layout));
@@ -58,24 +59,47 @@ pub(super) struct Layout {
     pub class: Py<PyType>,
     pub has_dict: bool,
     pub slot_names: Vec<Py<PyString>>,
+    /// The JSON of the names that a row contains as they are, by their ids.
+    encoded_names: HashMap<usize, Vec<u8>>,
     /// The offset of each slot in an instance; `None` if any of them is not a plain reference.
     slot_offsets: Option<Vec<isize>>,
 }
 
 impl Layout {
-    fn new<'py>(class: Bound<'py, PyType>, describe: &Object<'py>) -> PyResult<Self> {
+    fn new<'py>(class: Bound<'py, PyType>, describe: &Object<'py>, inline_text_max: usize) -> PyResult<Self> {
         let described = describe.call1((&class,))?;
         let mut offsets = Vec::new();
         for getter in described.getattr("getters")?.try_iter()? {
             let descriptor = getter?.getattr("__self__")?;
             offsets.push(offset_of(&descriptor, &class)?);
         }
+        let slot_names: Vec<Py<PyString>> = described.getattr("names")?.extract()?;
+        let mut encoded_names: HashMap<usize, Vec<u8>> = HashMap::default();
+        for name in &slot_names {
+            if let Ok(plain) = name.bind(class.py()).cast_exact::<PyString>()
+                && let Ok(text) = plain.to_str()
+                && text.len() <= inline_text_max
+            {
+                let mut encoded = Vec::new();
+                json::write_escaped(text, &mut encoded);
+                encoded_names.insert(id_of(name), encoded);
+            }
+        }
         Ok(Self {
             class: class.unbind(),
             has_dict: !described.getattr("read_dict")?.is_none(),
-            slot_names: described.getattr("names")?.extract()?,
+            slot_names,
+            encoded_names,
             slot_offsets: offsets.into_iter().collect(),
         })
+    }
+
+    /// Returns the JSON of a part if it is the name of a slot, as half of the parts of the machine's objects are.
+    pub fn encoded_name(&self, part: &Object<'_>) -> Option<&[u8]> {
+        if !part.is_exact_instance_of::<PyString>() {
+            return None;
+        }
+        self.encoded_names.get(&id_of(part.as_unbound())).map(Vec::as_slice)
     }
 
     /// Visits the name and the value of each slot that has a value. Returns `false` if Python must read them.

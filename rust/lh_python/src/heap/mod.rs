@@ -43,6 +43,9 @@ type Object<'py> = Bound<'py, PyAny>;
 /// Number of the rows of a small run. A heap reserves space for them at once.
 const USUAL_ROWS: usize = 48;
 
+/// Size of the header of a change with a few notes.
+const USUAL_HEADER_BYTES: usize = 128;
+
 /// Returns what `id()` returns in Python.
 fn id_of<T>(value: &Py<T>) -> usize {
     value.as_ptr() as usize
@@ -118,7 +121,8 @@ impl NativeHeap {
 
     #[pyo3(signature = (header, /))]
     fn encode<'py>(&mut self, header: &Object<'py>) -> PyResult<Bound<'py, PyBytes>> {
-        let mut start = b"[".to_vec();
+        let mut start = Vec::with_capacity(USUAL_HEADER_BYTES);
+        start.push(b'[');
         json::write(header, &mut start, self.rules.get())?;
         start.extend_from_slice(b",{");
         let rows = self.written.take_text();

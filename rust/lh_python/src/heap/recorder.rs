@@ -3,12 +3,16 @@
 //! Frozen code reports every value that it reads, so these functions are called hundreds of times per run.
 //! `littlehorse/durable/machine/recorder.py` describes them, and has them in Python too.
 
-use std::cell::{Cell, RefCell};
+use std::{
+    cell::{Cell, RefCell},
+    ffi::CStr,
+    thread::LocalKey,
+};
 
 use foldhash::HashSet;
-use pyo3::{prelude::*, types::PyTuple};
+use pyo3::{ffi, prelude::*, types::PyTuple};
 
-use super::{Object, id_of};
+use super::Object;
 
 thread_local! {
     static IS_RECORDING: Cell<bool> = const { Cell::new(false) };
@@ -32,22 +36,56 @@ pub fn recorded_ids() -> Option<(Vec<usize>, Vec<usize>)> {
     IS_RECORDING.get().then(|| (TOUCHED.with_borrow(listed), CHANGED.with_borrow(listed)))
 }
 
+/// Adds `touch` and `mark_changed` to the module. They are plain functions of the C API, because pyo3's handling of a
+/// call costs several times as much as their work.
+pub fn add_functions(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    add_function(module, c"touch", c"touch($module, value, /)\n--\n\n", touch)?;
+    add_function(module, c"mark_changed", c"mark_changed($module, value, /)\n--\n\n", mark_changed)
+}
+
+fn add_function(
+    module: &Bound<'_, PyModule>,
+    name: &'static CStr,
+    signature: &'static CStr,
+    body: ffi::PyCFunction,
+) -> PyResult<()> {
+    let definition = Box::leak(Box::new(ffi::PyMethodDef {
+        ml_name: name.as_ptr(),
+        ml_meth: ffi::PyMethodDefPointer { PyCFunction: body },
+        ml_flags: ffi::METH_O,
+        ml_doc: signature.as_ptr(),
+    }));
+    let module_name = module.name()?;
+    // SAFETY: the definition and its texts are never freed. The call returns a new reference, or null with an exception.
+    let function = unsafe {
+        let created = ffi::PyCFunction_NewEx(definition, module.as_ptr(), module_name.as_ptr());
+        Bound::from_owned_ptr_or_err(module.py(), created)
+    }?;
+    module.add(&*name.to_string_lossy(), function)
+}
+
 /// Returns a value that the workflow may use in any way.
-#[pyfunction(signature = (value, /))]
-pub fn touch(value: Object<'_>) -> Object<'_> {
+unsafe extern "C" fn touch(_module: *mut ffi::PyObject, value: *mut ffi::PyObject) -> *mut ffi::PyObject {
     if IS_RECORDING.get() {
-        TOUCHED.with_borrow_mut(|ids| ids.insert(id_of(value.as_unbound())));
+        record(&TOUCHED, value as usize);
     }
+    // SAFETY: Python calls this function with a valid object, from an attached thread.
+    unsafe { ffi::Py_IncRef(value) };
     value
 }
 
 /// Returns a value that may change itself, but whose parts are not used.
-#[pyfunction(signature = (value, /))]
-pub fn mark_changed(value: Object<'_>) -> Object<'_> {
+unsafe extern "C" fn mark_changed(_module: *mut ffi::PyObject, value: *mut ffi::PyObject) -> *mut ffi::PyObject {
     if IS_RECORDING.get() {
-        CHANGED.with_borrow_mut(|ids| ids.insert(id_of(value.as_unbound())));
+        record(&CHANGED, value as usize);
     }
+    // SAFETY: as above.
+    unsafe { ffi::Py_IncRef(value) };
     value
+}
+
+fn record(ids: &'static LocalKey<RefCell<HashSet<usize>>>, id: usize) {
+    ids.with_borrow_mut(|ids| ids.insert(id));
 }
 
 /// A function that is only called during a recording. Otherwise, its first argument is returned.

@@ -84,8 +84,9 @@ impl HeapRules {
             text: shape_of(py.get_type::<PyString>())?,
             lost: Shape::new(given.get_item("lost_shape")?)?,
         };
+        let inline_text_max = given.get_item("inline_text_max")?.extract()?;
         Ok(Self {
-            inline_text_max: given.get_item("inline_text_max")?.extract()?,
+            inline_text_max,
             inline_items_max: given.get_item("inline_items_max")?.extract()?,
             inline_depth_max: given.get_item("inline_depth_max")?.extract()?,
             unchanging_tags: given.get_item("unchanging_tags")?.extract()?,
@@ -96,7 +97,7 @@ impl HeapRules {
             part_without_row: function("part_without_row")?,
             describe_row: function("describe_row")?,
             is_same: function("is_same")?,
-            layouts: Layouts::new(function("layout_of")?),
+            layouts: Layouts::new(function("layout_of")?, inline_text_max),
             reports_receiver: function("reports_receiver")?,
             encode_json: function("encode_json")?,
             intern: imported("sys", "intern")?.unbind(),

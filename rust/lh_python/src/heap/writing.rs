@@ -1,13 +1,16 @@
 //! Writes rows as JSON, and gives a row to each object that a part refers to for the first time.
 
+use std::ops::Range;
+
+use foldhash::HashMap;
 use pyo3::{
     exceptions::PyOverflowError,
     prelude::*,
-    types::{PyBool, PyFloat, PyInt, PyList, PyString, PyTuple},
+    types::{PyBool, PyFloat, PyInt, PyList, PyString, PyTuple, PyType},
 };
 
 use super::{
-    Object,
+    Object, USUAL_ROWS,
     entries::{Entries, HeapEntry, Slot},
     id_of, json,
     rules::{Context, has_class},
@@ -47,6 +50,8 @@ pub(super) struct Writer<'a, 'py> {
     pub written: &'a mut WrittenRows,
     /// The entries that have a number and no row yet.
     unwritten: Vec<Slot>,
+    /// The classes that Python has named during this write, by their ids, with the places of the names in the text.
+    named_classes: HashMap<usize, (Object<'py>, Range<usize>)>,
 }
 
 /// Whether a tuple is written in place.
@@ -69,9 +74,10 @@ impl<'a, 'py> Writer<'a, 'py> {
     pub fn new(context: Context<'a, 'py>, entries: &'a mut Entries, written: &'a mut WrittenRows) -> Self {
         written.text = Vec::with_capacity(Self::USUAL_BYTES);
         written.numbers.clear();
+        written.numbers.reserve(USUAL_ROWS);
         written.lost.clear();
         written.writes += 1;
-        Self { context, entries, written, unwritten: Vec::new() }
+        Self { context, entries, written, unwritten: Vec::with_capacity(USUAL_ROWS), named_classes: HashMap::default() }
     }
 
     pub fn write_all(mut self, root: &Object<'py>) -> PyResult<()> {
@@ -93,7 +99,7 @@ impl<'a, 'py> Writer<'a, 'py> {
                 Ok((shape, kind)) => {
                     self.begin_row(slot);
                     json::write(&shape.tag(py)?, &mut self.written.text, rules)?;
-                    self.end_row(&parts)?;
+                    self.end_row(slot, kind, &parts)?;
                     let entry = &mut self.entries[slot];
                     entry.shape = shape;
                     entry.kind = kind;
@@ -138,7 +144,7 @@ impl<'a, 'py> Writer<'a, 'py> {
         json::write(&tag, &mut self.written.text, self.context.rules)?;
         self.written.text.push(b',');
         json::write(text, &mut self.written.text, self.context.rules)?;
-        self.end_row(&[])
+        self.end_row(slot, ShapeKind::Unchanging, &[])
     }
 
     /// Writes the row that replaces the stored parts from `start` to `stop`.
@@ -149,7 +155,7 @@ impl<'a, 'py> Writer<'a, 'py> {
             self.written.text.push(b',');
             json::write_integer(position as i64, &mut self.written.text);
         }
-        self.end_row(parts)
+        self.end_row(slot, self.entries[slot].kind, parts)
     }
 
     fn begin_row(&mut self, slot: Slot) {
@@ -162,24 +168,36 @@ impl<'a, 'py> Writer<'a, 'py> {
         self.written.numbers.push(entry.number);
     }
 
-    fn end_row(&mut self, parts: &[Object<'py>]) -> PyResult<()> {
+    fn end_row(&mut self, slot: Slot, kind: ShapeKind, parts: &[Object<'py>]) -> PyResult<()> {
+        let Context { py, rules, .. } = self.context;
+        let layout = match kind {
+            ShapeKind::Instance => Some(rules.layouts.of(self.entries[slot].value.bind(py))?),
+            _ => None,
+        };
         self.written.visited_parts += parts.len();
         for part in parts {
-            self.written.text.push(b',');
-            self.write_part(part)?;
+            let text = &mut self.written.text;
+            text.push(b',');
+            if let Some(name) = layout.as_ref().and_then(|layout| layout.encoded_name(part)) {
+                text.extend_from_slice(name);
+            } else if !json::write_scalar(part, rules.inline_text_max, text, rules)? {
+                self.write_object(part)?;
+            }
         }
         self.written.text.push(b']');
         Ok(())
     }
 
-    fn write_part(&mut self, part: &Object<'py>) -> PyResult<()> {
+    /// Writes a part that is not a scalar: in place, by its name, or as a reference to its row.
+    fn write_object(&mut self, part: &Object<'py>) -> PyResult<()> {
         let Context { py, rules, table } = self.context;
-        if self.is_scalar(part)? {
-            return json::write(part, &mut self.written.text, rules);
-        }
         let id = id_of(part.as_unbound());
         if let Some(entry) = self.entries.of_object(id) {
             self.write_reference(entry.number);
+            return Ok(());
+        }
+        if let Some((_, place)) = self.named_classes.get(&id) {
+            self.written.text.extend_from_within(place.clone());
             return Ok(());
         }
         let id = PyInt::new(py, id);
@@ -197,11 +215,21 @@ impl<'a, 'py> Writer<'a, 'py> {
         if !needs_row || table.names.bind(py).contains(&id)? {
             let form = rules.part_without_row.bind(py).call1((&table.object, part))?;
             if !form.is_none() {
-                return json::write(&form, &mut self.written.text, rules);
+                return self.write_form(part, &form);
             }
         }
         let number = self.register(part)?;
         self.write_reference(number);
+        Ok(())
+    }
+
+    /// Writes the form that Python has given a part. Python is asked only once about the class of many records.
+    fn write_form(&mut self, part: &Object<'py>, form: &Object<'py>) -> PyResult<()> {
+        let start = self.written.text.len();
+        json::write(form, &mut self.written.text, self.context.rules)?;
+        if part.is_instance_of::<PyType>() {
+            self.named_classes.insert(id_of(part.as_unbound()), (part.clone(), start..self.written.text.len()));
+        }
         Ok(())
     }
 
@@ -267,7 +295,7 @@ impl<'a, 'py> Writer<'a, 'py> {
             }
         } else if has_class(value, &rules.classes.decimal) {
             self.written.text.extend_from_slice(b"[\"decimal\",");
-            json::write_string(&value.str()?, &mut self.written.text, rules)?;
+            json::write_escaped(value.str()?.to_str()?, &mut self.written.text);
         } else {
             return json::write(value, &mut self.written.text, rules);
         }
