@@ -1,5 +1,6 @@
 """Filters of unusual types, filters that are refused, masks, and what a search reads."""
 
+import json
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, time, timedelta
 from decimal import Decimal
@@ -17,12 +18,14 @@ from littlehorse.client.run_lists import search_request
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
 from littlehorse.durable import workflow
-from littlehorse.model import GetLatestWfSpecRequest
+from littlehorse.model import GetLatestWfSpecRequest, RunWfRequest, VariableValue
 from littlehorse.runs.search.declared import declared_values
 from littlehorse.runs.search.typed_filters import TypedFilter
 from littlehorse.testing import Server
+from littlehorse.workflow import Workflow, WorkflowThread
 from tests.cli.conftest import clocks as clocks
 from tests.durable.background_workers import served
+from tests.http_api.conftest import ok, serving
 
 NOON = datetime(2026, 12, 20, 12, tzinfo=UTC)
 
@@ -211,3 +214,25 @@ def test_a_page_examines_only_the_runs_that_it_needs(client: Client) -> None:
 
     assert (examined(), examined(customer="c1")) == (21, 21)
     assert examined(customer="c1", amount=Range(lt=10)) == 30
+
+
+def test_odd_values_do_not_spoil_a_list(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
+    """07/E-5212: JSON has no infinity, and a double cannot hold every integer."""
+
+    def body(thread: WorkflowThread) -> None:
+        thread.declare_int("number").searchable()
+        thread.declare_double("ratio").searchable()
+
+    number = 2**60 + 1
+    values = {
+        "number": VariableValue(int=number),
+        "ratio": VariableValue(double=float("inf")),
+    }
+    with LHConfig() as config:
+        config.stub().PutWfSpec(Workflow("odd", body).compile())
+        config.stub().RunWf(RunWfRequest(wf_spec_name="odd", variables=values))
+    assert client.list_runs("odd").rows[0].variables == {"number": number, "ratio": float("inf")}
+    main(["runs", "list", "odd", "--output", "json"])
+    assert int(json.loads(capsys.readouterr().out)["runs"][0]["variables"]["number"]) == number
+    with serving(config.bootstrap_server) as api:
+        assert ok(api.get("/workflows/odd/runs"))["runs"][0]["variables"]["number"] == number

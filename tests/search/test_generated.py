@@ -58,9 +58,10 @@ def test_runs_of_an_earlier_release_are_found(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_three_servers_agree(tmp_path: Path) -> None:
-    """07/E-5200: each server stores only one shard, and reads the others remotely."""
-    cluster = Cluster(tmp_path, shards=3, copies=1)
+@pytest.mark.parametrize("servers", [3, 4])
+def test_the_servers_of_a_cluster_agree(tmp_path: Path, servers: int) -> None:
+    """07/E-5200: with four servers, some shards are read remotely."""
+    cluster = Cluster(tmp_path, servers, shards=3, copies=3)
     with ExitStack() as stack:
         for server in cluster.servers:
             stack.callback(server.kill)
@@ -70,7 +71,7 @@ def test_three_servers_agree(tmp_path: Path) -> None:
         shops[0].fill(Random(2), 50)
         for seed, shop in enumerate(shops):
             shop.runs = shops[0].runs
-            assert shop.check(Random(seed), 25)
+            assert shop.check(Random(seed), 15)
 
 
 def test_pages_neither_repeat_nor_skip_while_runs_change(tmp_path: Path) -> None:

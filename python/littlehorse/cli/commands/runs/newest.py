@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import math
 from typing import Any
 
 import grpc
@@ -81,7 +82,7 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
         content.append(
             {name: row[name] for name in ("id", "status", "workflow", "version")}
             | {"started": started.ToJsonString(), "ended": ended, "title": title, "error": error, "wait": wait}
-            | row["searchable"]
+            | {name: _without_loss(part) for name, part in row["searchable"].items()}
         )
     message = struct_of({"runs": content, "before": place or None})
     ids = Sentences([row["id"] for row in rows])
@@ -189,6 +190,16 @@ def _fetch(
         raise CliError(str(error).replace("before is", "--before is")) from error
     finally:
         client.close()
+
+
+def _without_loss(content: object) -> object:
+    """Replaces the numbers that a Struct cannot hold by their texts."""
+    if isinstance(content, dict):
+        return {name: _without_loss(part) for name, part in content.items()}
+    if isinstance(content, list):
+        return list(map(_without_loss, content))
+    is_inexact = isinstance(content, int) and abs(content) > 2**53
+    return str(content) if is_inexact or (isinstance(content, float) and not math.isfinite(content)) else content
 
 
 def _reasons(stands: dict[str, Any] | None) -> tuple[str, str]:
