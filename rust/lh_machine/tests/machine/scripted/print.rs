@@ -263,7 +263,7 @@ fn describe_key(key: &[u8]) -> String {
 
 fn texts_of(table: char, parts: &[String]) -> usize {
     match (table, parts.get(2).map(String::as_str)) {
-        ('I', Some("3" | "30")) => 4,
+        ('I', Some("3" | "30" | "72")) => 4,
         ('I', Some("4" | "21")) => 2,
         ('I', _) => 3,
         ('D', _) | ('Q', _) => 2,
