@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -30,6 +31,10 @@ from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 from littlehorse.shard.intersect import Source, intersection_steps
 from littlehorse.shard.scan import LAST, FoundEntry, Position, TimeRange
 from littlehorse.text.run_ids import run_name
+
+# How long a search keeps Python's global lock. The shards need that lock to read and flush their stores, and would
+# otherwise wait for the interpreter's switch interval of 5 ms each time.
+TIME_SLICE_SECONDS = 0.0005
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +134,7 @@ class WfRunSearch:
         self._selection = selection
         self._times = requested_times(request)
         self._parent = request.parent_wf_run_id if request.HasField("parent_wf_run_id") else None
+        self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
         self._prefixes: dict[int, list[bytes]] = {}
         wf_spec = _require_legal(services, call, index, selection) if selection.needs_definition else None
         self._versions = WorkflowVersions(services.keys, index, selection.workflow, wf_spec)
@@ -152,6 +158,9 @@ class WfRunSearch:
 
     def match(self, candidate: Candidate) -> WfRunId | None:
         """Returns the id of a candidate if it passes all filters."""
+        if time.monotonic() > self._slice_end:
+            time.sleep(0)
+            self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
         # The index has the real values.
         untested = self._conditions if self.values.has_masks else candidate.untested
         is_match = candidate.id is not None and self.values.satisfy(candidate.shard, candidate.id, untested)
