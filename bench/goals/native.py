@@ -1,10 +1,13 @@
-"""Runs the cases of `lh_load`, which polls and reports through the contract, as the published workers do."""
+"""Runs the cases of `lh_load`, the native load driver."""
 
 import ssl
+from collections.abc import Iterator
 
+from bench.cases.throughput import IN_SESSION
 from bench.driver import Drive, drive
 from bench.goals.figures import TASKS_PER_SECOND, Figure, gap_figures
 from bench.goals.target import Options, Target
+from bench.process import wait_until_idle
 from bench.server import BenchError
 from bench.setting import LENGTH
 from bench.summary import problems
@@ -18,25 +21,44 @@ GAP_POLLS_PER_SERVER = 8
 """The default of the published Python worker."""
 
 
-def throughput(target: Target, options: Options) -> list[Figure]:
-    """Keeps runs of ten tasks in flight."""
+def throughput(target: Target, options: Options) -> Iterator[Figure]:
+    """Keeps runs of ten tasks in flight: without an engine, with the contract's polls, and over worker sessions."""
     is_alone = len(target.addresses) == 1
     in_flight = options.in_flight or (IN_FLIGHT_ALONE if is_alone else IN_FLIGHT_CLUSTER)
     # The runs are never spread evenly, so each server of a cluster needs spare polls.
     polls = in_flight if is_alone else 2 * in_flight
-    result = _drive("chain", {"in-flight": in_flight, "polls": polls}, target, options)
-    return [
-        Figure("throughput", f"tasks/s, {in_flight} runs in flight", result["tasks_per_s"], TASKS_PER_SECOND),
-        Figure("throughput", "ms between tasks at that load, p50", result["gap_ms"]["p50"]),
-        Figure("throughput", "ms between tasks at that load, p99", result["gap_ms"]["p99"]),
-        Figure("throughput", "calls refused and repeated", sum(result["refused"].values())),
-    ]
+    load: dict[str, object] = {"in-flight": in_flight, "polls": polls}
+    # The bare transport runs on this machine, so it says nothing about the hosts of an existing cluster.
+    bare_rate = _drive("transport", load, options)["tasks_per_s"] if target.process_ids else None
+    if bare_rate:
+        yield Figure("transport", "tasks/s without an engine", bare_rate)
+    yield from _saturate("throughput", load, bare_rate, target, options)
+    in_sessions = load | IN_SESSION | {"connections": len(target.addresses)}
+    yield from _saturate("session", in_sessions, bare_rate, target, options)
+
+
+def _saturate(
+    case: str, load: dict[str, object], bare_rate: float | None, target: Target, options: Options
+) -> Iterator[Figure]:
+    for process_id in target.process_ids:
+        wait_until_idle(process_id)
+    seconds_before = sum(target.processor_seconds())
+    result = _drive("chain", _access_options(target) | load, options)
+    seconds = sum(target.processor_seconds()) - seconds_before
+    yield Figure(case, f"tasks/s, {load['in-flight']} runs in flight", result["tasks_per_s"], TASKS_PER_SECOND)
+    if bare_rate:
+        yield Figure(case, "÷ transport", result["tasks_per_s"] / bare_rate)
+    if seconds:
+        yield Figure(case, "µs of all servers per task", seconds / result["total"]["tasks_reported"] * 1e6)
+    yield Figure(case, "ms between tasks at that load, p50", result["gap_ms"]["p50"])
+    yield Figure(case, "ms between tasks at that load, p99", result["gap_ms"]["p99"])
+    yield Figure(case, "calls refused and repeated", sum(result["refused"].values()))
 
 
 def poll_gap(target: Target, options: Options) -> list[Figure]:
     """Starts runs of ten tasks at a low rate."""
     load = {"rate": GAP_RUNS_PER_SECOND, "polls": GAP_POLLS_PER_SERVER * len(target.addresses)}
-    gaps = _drive("latency", load, target, options)["gap_ms"]
+    gaps = _drive("latency", _access_options(target) | load, options)["gap_ms"]
     return gap_figures("poll_gap", gaps["p50"], gaps["p99"], gaps["count"])
 
 
@@ -54,9 +76,9 @@ def _access_options(target: Target) -> dict[str, object]:
     return access
 
 
-def _drive(subcommand: str, load: dict[str, int], target: Target, options: Options) -> Drive:
+def _drive(subcommand: str, load: dict[str, object], options: Options) -> Drive:
     window = {"length": LENGTH, "seconds": options.seconds, "warmup": options.warmup}
-    result = drive(subcommand, _access_options(target) | window | load, options.driver)
+    result = drive(subcommand, window | load, options.driver)
     if found := problems(result):
         raise BenchError("; ".join(found))
     if not result["gap_ms"]["count"]:

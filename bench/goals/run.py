@@ -120,7 +120,7 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--in-flight", type=int, help="runs in flight for throughput (64 on one server, 768 in a cluster)")
     add("--capacity-rate", type=positive_number, default=5, help="orders/s per server for capacity (%(default)s)")
     add("--runs", type=int, help="stored runs (ten million retained, two million sleeping or queued)")
-    add("--memory-mib", type=int, default=1024, help="memory limit with stored runs (%(default)s, as by default)")
+    add("--memory-mib", type=int, default=1024, help="memory limit with stored runs (%(default)s)")
     add("--folder", type=absolute_path, default=OUT, help="place of data, logs and goals.json (%(default)s)")
     add("--lh", type=absolute_path, default=Path(sys.executable).with_name("lh"), help="`lh` (%(default)s)")
     add("--driver", type=absolute_path, default=driver_path(), help="lh_load (%(default)s)")

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bench.clusters.workers import address_settings
+from bench.process import cpu_seconds
 from littlehorse.config import LHConfig
 
 
@@ -39,3 +40,7 @@ class Target:
         config = LHConfig()
         config.load({**self.settings, **address_settings([address])})
         return config
+
+    def processor_seconds(self) -> list[float]:
+        """Returns the processor time of each server so far; nothing for an existing cluster, or without /proc."""
+        return [seconds for seconds in map(cpu_seconds, self.process_ids) if seconds is not None]

@@ -15,7 +15,6 @@ from bench.goals.figures import CAPACITY, Figure, gap_figures
 from bench.goals.programs import export, order
 from bench.goals.target import Options, Target
 from bench.percentile import percentile
-from bench.process import cpu_seconds
 from bench.server import BenchError
 from littlehorse.client import AsyncClient
 
@@ -58,9 +57,11 @@ async def capacity(target: Target, options: Options) -> list[Figure]:
     async with _clients(target) as clients:
         with _workers(order, math.ceil(size / SERVERS_PER_WORKER), target, options):
             await _orders(clients, rate, options.warmup)
-            before = _processor_seconds(target)
+            before = target.processor_seconds()
             runs = await _orders(clients, rate, options.seconds)
-            after = _processor_seconds(target)
+            after = target.processor_seconds()
+    if len(after) < size:
+        raise BenchError("the processor time of a server is not in /proc")
     used = [end - start for start, end in zip(before, after, strict=True)]
     if not any(used):
         raise BenchError("the servers used too little processor time to measure: raise --seconds")
@@ -71,13 +72,6 @@ async def capacity(target: Target, options: Options) -> list[Figure]:
         Figure("capacity", "cores that the servers used", sum(used) / options.seconds),
         Figure("capacity", "busiest server ÷ mean", max(used) / sum(used) * size),
     ]
-
-
-def _processor_seconds(target: Target) -> list[float]:
-    times = [seconds for seconds in map(cpu_seconds, target.process_ids) if seconds is not None]
-    if len(times) < len(target.addresses):
-        raise BenchError("the processor time of a server is not in /proc")
-    return times
 
 
 async def _orders(clients: Sequence[AsyncClient], rate: float, seconds: float) -> list[TaskTimes]:

@@ -66,6 +66,10 @@ def test_a_cluster_with_delays(tmp_path: Path, driver: Path) -> None:
     assert 1 <= figures["capacity", "busiest server ÷ mean"] < 3
     assert figures["queued", "peak MiB, 20 runs"] > 0
     assert {("queued", "failover in s"), ("throughput", "tasks/s, 6 runs in flight")} <= figures.keys()
+    bare_rate = figures["transport", "tasks/s without an engine"]
+    for case in ("throughput", "session"):
+        assert figures[case, "÷ transport"] == figures[case, "tasks/s, 6 runs in flight"] / bare_rate
+        assert figures[case, "µs of all servers per task"] > 0
 
 
 @pytest.mark.slow
@@ -77,8 +81,11 @@ def test_an_existing_server_that_asks_for_certificates(tmp_path: Path, driver: P
     settings = {"LHC_API_PROTOCOL": "TLS", "LHC_CA_CERT": ca, "LHC_CLIENT_CERT": certificate, "LHC_CLIENT_KEY": key}
     server.start()
     try:
-        figures = measure(tmp_path, driver, f"--servers={server.address}", "--only=gap,poll_gap", **settings)
+        cases = "--only=gap,poll_gap,throughput"
+        figures = measure(tmp_path, driver, f"--servers={server.address}", cases, **settings)
     finally:
         server.kill()
     assert figures["gap", "gaps measured"] == 80
     assert figures["poll_gap", "gaps measured"] > 0
+    assert figures["session", "tasks/s, 6 runs in flight"] > 0
+    assert not {("session", "÷ transport"), ("session", "µs of all servers per task")} & figures.keys()
