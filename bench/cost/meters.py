@@ -1,5 +1,6 @@
 """Lists the meters by name. Each measures one cost on all builds."""
 
+import shutil
 import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -86,6 +87,13 @@ def _server_per_order(build: Build) -> float:
     return _count("server_order", command, build, functions=MACHINE_FUNCTIONS) / orders
 
 
+def _compacted_bytes_per_order(build: Build) -> float:
+    store = build.folder / "large-store"
+    output = run(build.probe("store", build.recorded_data("order"), store))
+    shutil.rmtree(store)
+    return float(output)
+
+
 def _worker_microseconds(workload: str, builds: Sequence[Build]) -> Reading:
     total = Reading.from_rounds(*paired_time.seconds_by_round(workload, builds))
     return Reading([seconds * 1e6 / WORKLOADS[workload].runs for seconds in total.values], total.ratio)
@@ -107,6 +115,7 @@ METERS = {
         PER_TASK, _on_each(partial(live_server.instructions_per_task, "server_session", IN_SESSION)), is_default=False
     ),
     "server_order": Meter(PER_RUN, _on_each(_server_per_order)),
+    "store_order": Meter("compacted bytes per run", _on_each(_compacted_bytes_per_order), is_limited=False),
     "time_order": Meter(TIME, partial(_worker_microseconds, "order"), is_limited=False),
     "time_agent": Meter(TIME, partial(_worker_microseconds, "agent"), is_limited=False, is_default=False),
     "time_batch": Meter(TIME, partial(_worker_microseconds, "batch"), is_limited=False, is_default=False),

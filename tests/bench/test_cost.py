@@ -109,3 +109,11 @@ def test_a_few_percent_of_added_work_are_noticed(tmp_path: Path, monkeypatch: py
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     (with_sum,) = METERS["worker_task"].measure(builds).values
     assert 4_000 < with_sum - without_sum < 15_000
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_large_store_compacts_little_per_order(tmp_path: Path) -> None:
+    """09/E-5000: with random ids it compacts 18 KB. Each order's 2 KB are compacted at least once."""
+    (compacted_bytes,) = METERS["store_order"].measure([Build(LH, tmp_path, driver_path())]).values
+    assert 1_500 < compacted_bytes < 9_000
