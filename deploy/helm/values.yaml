@@ -28,7 +28,7 @@ zones: false
 tlsSecret: littlehorse-tls
 cpu: "1"
 memoryRequest: 1Gi
-# The server uses half of it by default.
+# The server uses up to half of it by default.
 memoryLimit: 2Gi
 # Fixed once the volumes exist. An empty class is the default one of the cluster.
 storageClass: ""

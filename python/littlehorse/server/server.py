@@ -75,6 +75,7 @@ from littlehorse.server.traces.exporter import SpanExporter
 from littlehorse.shard.scrubber import StoreScrubber
 from littlehorse.shard.store import Store, StoreMemory
 from littlehorse.shard.store_errors import StoreUnavailable
+from littlehorse.shard.store_options import background_threads, set_flush_threads
 from littlehorse.web_settings.process import WebSettings
 
 logger = logging.getLogger(__name__)
@@ -114,14 +115,16 @@ class Server:
         self._listeners = _configured_listeners(config)
         self._peers = PeerListenConfig.from_config(config)
         self._prepare_directory()
-        limit = config.memory_limit or default_limit()
+        threads = config.threads or default_threads(engine.available_processors())
+        limit = config.memory_limit or default_limit(threads)
+        self._store_threads = background_threads(threads, limit)
+        set_flush_threads(self._store_threads)
         self._memory_watch = MemoryWatch(limit, engine.resident_bytes)
         self._stores: ShardStores | None = None
         self._cold = ColdRpcs()
         self._spans = SpanExporter(os.environ, config.trace_url)
         self._lock: engine.Lock | None = None
         try:
-            threads = config.threads or default_threads(engine.available_processors())
             stores, files = self._open_directory(threads, limit)
             directory = stores.directory
             self._threads = 0 if config.shards else threads
@@ -351,9 +354,12 @@ class Server:
 
     def _create_space_jobs(self) -> list[JobThread]:
         return [
-            JobThread("reserve-space", lambda: reserve_space(self._engine, self._open_stores), lambda: True),
+            JobThread("reserve-space", self._reserve_space, lambda: True),
             JobThread("reclaim-space", self._reclaim_space, lambda: True),
         ]
+
+    def _reserve_space(self) -> float:
+        return reserve_space(self._engine, self._open_stores, self._store_threads)
 
     def _reclaim_space(self) -> float:
         return reclaim_space(MetricSamples(self._engine.member_metrics()), self._open_stores)

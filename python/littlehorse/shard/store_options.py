@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options
+import math
+
+from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Env, Options
 
 # A bloom filter of this size has about one per cent false positives.
 BLOOM_BITS_PER_KEY = 10
@@ -35,8 +37,29 @@ DELETED_SHARE_MIN = 0.1
 EARLY_FLUSH_SECONDS = 10.0
 # A larger store waits longer, as if each of them rewrote all tables at this rate: the deleted entries may be small.
 REWRITE_BYTES_PER_SECOND = 8 << 20
-# Compaction and flush threads of one shard. Most of the processor time belongs to the shards themselves.
+# Each store runs one compaction and one flush at a time, in thread pools that all stores of the process share.
 BACKGROUND_JOBS = 2
+# In a large store, compacting a run takes up to half as long as executing it.
+ENGINE_THREADS_PER_BACKGROUND_THREAD = 2
+# A compaction has buffers for each of its tables, so a small container on a large host must not run many at a time.
+MEMORY_BYTES_PER_BACKGROUND_THREAD = 256 << 20
+
+
+def background_threads(engine_threads: int, memory_limit: int) -> int:
+    """Returns the number of threads that a server needs for compactions, and also for flushes."""
+    wanted = math.ceil(engine_threads / ENGINE_THREADS_PER_BACKGROUND_THREAD)
+    affordable = memory_limit // MEMORY_BYTES_PER_BACKGROUND_THREAD
+    return max(min(wanted, affordable), 1)
+
+
+def set_flush_threads(count: int) -> None:
+    """Sets how many stores of this process can write their write buffers to the disk at a time."""
+    Env().set_high_priority_background_threads(count)
+
+
+def set_compaction_threads(count: int) -> None:
+    """Sets how many stores of this process can compact at a time. Compactions that have begun continue."""
+    Env().set_background_threads(count)
 
 
 def is_flush_due(seconds: float, deletions: int, entries: int, table_bytes: int, *, delay_reads: bool) -> bool:

@@ -9,6 +9,7 @@ import pytest
 
 from littlehorse.cgroups import available_processors
 from littlehorse.server.monitoring import memory
+from littlehorse.shard.store import StoreMemory
 
 MIB = 1 << 20
 
@@ -76,11 +77,29 @@ def test_quotas_of_control_groups(
     assert available_processors(tmp_path / "membership", tmp_path / "groups") == expected
 
 
-@pytest.mark.parametrize(("available", "limit"), [(64 << 30, 1024), (1 << 30, 512), (512 * MIB, 256), (100 * MIB, 64)])
-def test_the_default_leaves_half(monkeypatch: pytest.MonkeyPatch, available: int, limit: int) -> None:
-    """The default is at most 1 GiB, and at least what a server needs to start."""
+@pytest.mark.parametrize(
+    ("available", "threads", "limit"),
+    [
+        (64 << 30, 1, 1024),
+        (1 << 30, 1, 512),
+        (512 * MIB, 1, 256),
+        (100 * MIB, 1, 64),
+        (64 << 30, 8, 4608),
+        (2 << 30, 24, 1024),
+    ],
+)
+def test_the_default_leaves_half(monkeypatch: pytest.MonkeyPatch, available: int, threads: int, limit: int) -> None:
+    """08/E-5050: it grows with the threads, and is at least what a server needs to start."""
     monkeypatch.setattr(memory, "available_bytes", lambda: available)
-    assert memory.default_limit() == limit * MIB
+    assert memory.default_limit(threads) == limit * MIB
+
+
+@pytest.mark.parametrize("threads", [1, 2, 8, 24, 64])
+def test_write_buffers_keep_their_size_on_a_large_machine(monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
+    """08/E-5050: the machine has two processors and 4 GiB for each thread."""
+    monkeypatch.setattr(memory, "available_bytes", lambda: threads * (4 << 30))
+    shares = memory.split(memory.default_limit(threads))
+    assert 23 * MIB < StoreMemory.buffer_bytes(shares.stores, stores=threads + 1) < 26 * MIB
 
 
 @pytest.mark.parametrize("limit", [64, 256, 1024, 16_384])

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import heapq
 import logging
+import math
 import shutil
 from collections.abc import Iterable
 from typing import Protocol
 
 from littlehorse.server.monitoring.metric_samples import MetricSamples
 from littlehorse.shard.store import Store
+from littlehorse.shard.store_options import set_compaction_threads
 
 logger = logging.getLogger(__name__)
 
@@ -27,17 +30,21 @@ class SpaceEngine(Protocol):
     def reserve_for_compaction(self, size: int, /) -> None: ...
 
 
-def reserve_space(engine: SpaceEngine, stores: Iterable[Store]) -> float:
+def reserve_space(engine: SpaceEngine, stores: Iterable[Store], compaction_threads: int) -> float:
     """Makes new work leave the space for the largest compaction; returns the seconds to pause.
 
-    The stores share this space: RocksDB repeats a compaction that has failed for lack of it.
+    The stores share this space: RocksDB repeats a compaction that has failed for lack of it. They use all
+    `compaction_threads` only while the disk has ample space for that many compactions, and otherwise a single thread.
     """
     needs = {store.path: store.compaction_bytes() for store in stores}
     reserved = max(needs.values(), default=0)
     engine.reserve_for_compaction(reserved)
     # The metadata store comes last, and never leaves the server.
-    is_ample = not needs or shutil.disk_usage(next(reversed(needs))).free > reserved + GROWTH_BYTES_MAX
-    return INTERVAL_SECONDS if is_ample else SHORT_INTERVAL_SECONDS
+    free = shutil.disk_usage(next(reversed(needs))).free if needs else math.inf
+    spare = free - GROWTH_BYTES_MAX
+    concurrent_need = sum(heapq.nlargest(compaction_threads, needs.values()))
+    set_compaction_threads(compaction_threads if spare > concurrent_need else 1)
+    return INTERVAL_SECONDS if spare > reserved else SHORT_INTERVAL_SECONDS
 
 
 def reclaim_space(samples: MetricSamples, stores: Iterable[Store]) -> float:

@@ -12,8 +12,8 @@ from littlehorse.server.settings.setting import MEMORY_BYTES_MIN
 
 # The other half is for other processes and the page cache.
 SHARE = 0.5
-# Maximum of the default; a larger limit must be configured.
-LIMIT_BYTES_MAX = 1 << 30
+# Default for each store, which gives it write buffers of about 25 MiB. Smaller buffers cause more compactions.
+BYTES_PER_STORE = 512 << 20
 
 # Basic need of the process: the interpreter, libraries, threads.
 PROCESS_BYTES = 100 << 20
@@ -46,9 +46,10 @@ def split(limit: int) -> MemoryShares:
     )
 
 
-def default_limit() -> int:
-    """Returns the default of `--memory-limit` in bytes."""
-    return max(min(int(available_bytes() * SHARE), LIMIT_BYTES_MAX), MEMORY_BYTES_MIN)
+def default_limit(threads: int) -> int:
+    """Returns the default of `--memory-limit` in bytes, for an engine with this many threads."""
+    stores = threads + 1  # a shard for each thread, and the metadata
+    return max(min(int(available_bytes() * SHARE), stores * BYTES_PER_STORE), MEMORY_BYTES_MIN)
 
 
 def available_bytes(membership: Path = MEMBERSHIP, cgroups: Path = CGROUPS) -> int:

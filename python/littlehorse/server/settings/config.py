@@ -95,7 +95,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "memory_limit", "SIZE", None, parse_bytes, "bytes",
         "Limit for the memory of the process, at least 256MiB. Written as 512MB, 1G or 1.5GiB; unset = half of the "
-        "memory of the machine or container, at most 1GiB.",
+        "memory of the machine or container, at most 512MiB plus 512MiB for each of --threads.",
     ),
     Setting(
         "max_connections", "N", "10000", partial(parse_count, CONNECTIONS_MAX), "count",
