@@ -12,8 +12,7 @@ from bench.cost.probes.process import run_and_exit
 from bench.cost.probes.workloads import WORKLOADS, Delivery, Recording, Workload
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
-from littlehorse.connection.admin.worker_views_pb2 import SessionNews, StreamNews
+from littlehorse.connection.admin.admin_pb2 import PollStreamResponse, WorkerSessionRequest, WorkerSessionResponse
 from littlehorse.durable import deploy
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.model import WfRun
@@ -30,7 +29,7 @@ class RecordingPipe(ReplayPipe):
     def __init__(self) -> None:
         super().__init__()
         self.send = self._send_to_server
-        self._received = SessionNews()
+        self._received = WorkerSessionResponse()
         self._unanswered_calls = 0
         self._deadline = monotonic() + RECORDING_SECONDS_MAX
 
@@ -48,12 +47,12 @@ class RecordingPipe(ReplayPipe):
         responses, error = self._server.take()
         if error is not None:
             raise error
-        news = SessionNews.FromString(responses or b"")
-        news.ClearField("receipts")  # the number of heartbeats depends on the duration
-        if news.ByteSize():
+        response = WorkerSessionResponse.FromString(responses or b"")
+        response.ClearField("receipts")  # the number of heartbeats depends on the duration
+        if response.ByteSize():
             self._silent_since = monotonic()
-            self._unanswered_calls -= len(news.acknowledged_calls) + len(news.results)
-            self._received.MergeFrom(news)
+            self._unanswered_calls -= len(response.acknowledged_calls) + len(response.results)
+            self._received.MergeFrom(response)
 
     def next_delivery(self) -> Delivery:
         """Waits until the server has answered all calls and is silent."""
@@ -65,17 +64,17 @@ class RecordingPipe(ReplayPipe):
             self._receive()
         _join_streams(self._received)
         delivery = Delivery(time(), self._received.SerializeToString())
-        self._received = SessionNews()
+        self._received = WorkerSessionResponse()
         return delivery
 
 
-def _join_streams(news: SessionNews) -> None:
+def _join_streams(response: WorkerSessionResponse) -> None:
     """Leaves one entry for each poll stream, however the server has divided its tasks among responses."""
-    streams: dict[int, StreamNews] = {}
-    for part in news.streams:
-        streams.setdefault(part.number, StreamNews()).MergeFrom(part)
-    news.ClearField("streams")
-    news.streams.extend(streams[number] for number in sorted(streams))
+    streams: dict[int, PollStreamResponse] = {}
+    for part in response.streams:
+        streams.setdefault(part.number, PollStreamResponse()).MergeFrom(part)
+    response.ClearField("streams")
+    response.streams.extend(streams[number] for number in sorted(streams))
 
 
 def _execute(
