@@ -430,7 +430,7 @@ fn waiting_parent<'a>(
     let Some((parent, waiting)) = found else { return Ok(None) };
     let node_ref = NodeRunRef::new(waiting.thread_run_number, waiting.position);
     if parent.threads.get(&node_ref.thread).is_some_and(|thread| thread.branch.is_some()) {
-        return match activation::rescue::of_child(parent, node_ref) {
+        return match activation::rescue::of_child(parent, &id.id, node_ref) {
             ChildRescue::WithParent => check(parent, 0).map(|()| Some((parent, 0))),
             ChildRescue::Alone => Ok(None),
             ChildRescue::TooLate => {

@@ -77,10 +77,16 @@ fn checked_inputs(
     Ok(CheckedInputs { spec, values, masked: inputs.masked, shown })
 }
 
-fn record_start(run: &mut Run, node_ref: NodeRunRef, id: &pb::WfRunId, inputs: &mut CheckedInputs) {
+fn record_start(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    id: &pb::WfRunId,
+    wf_spec_id: pb::WfSpecId,
+    inputs: &mut CheckedInputs,
+) {
     if let Some(NodeType::RunChildWf(started)) = run.node_run_mut(node_ref).and_then(|it| it.node_type.as_mut()) {
         started.child_wf_run_id = Some(id.clone());
-        started.wf_spec_id = Some(inputs.spec.id.clone());
+        started.wf_spec_id = Some(wf_spec_id);
         started.inputs = std::mem::take(&mut inputs.shown);
     }
 }
@@ -97,7 +103,7 @@ pub(crate) fn command(
     context: &Context<'_>,
 ) -> Result<internal::RunWf, pb::Failure> {
     let mut inputs = checked_inputs(run, node_ref.thread, node, context)?;
-    record_start(run, node_ref, &id, &mut inputs);
+    record_start(run, node_ref, &id, inputs.spec.id.clone(), &mut inputs);
     let request = pb::RunWfRequest {
         wf_spec_name: inputs.spec.id.name.clone(),
         major_version: Some(inputs.spec.id.major_version),
@@ -120,6 +126,16 @@ pub(super) fn arrive(
     let invalid = |error: VarSubError| failure::value_failure("VAR_SUB_ERROR", error);
     let mut inputs = checked_inputs(run, node_ref.thread, node, context)?;
     let id = child_id(run, node_ref, node, context).map_err(invalid)?;
+    let is_keyed = node.child_id.is_some() && run.spec.is_resumable && context.machine_version.joins_keyed_children();
+    if is_keyed && let Some((first_id, wf_spec_id)) = child_with_key(run, &id) {
+        if wf_spec_id.name != inputs.spec.id.name {
+            let message =
+                format!("The key {} belongs to a run of {}, not of {}.", id.id, wf_spec_id.name, inputs.spec.id.name);
+            return Err(failure::technical("CHILD_FAILURE", message));
+        }
+        record_start(run, node_ref, &first_id, wf_spec_id, &mut inputs);
+        return Ok(());
+    }
     if related_runs::child(&run.children, &id.id).is_some() {
         let message = format!("WfRun with id {} already exists!", id.id);
         return Err(failure::technical("CHILD_FAILURE", message));
@@ -138,10 +154,13 @@ pub(super) fn arrive(
         let message = "The WfSpec has a tight loop: it started too many WfRuns in one command, or below each other.";
         return Err(failure::technical("INTERNAL_ERROR", message));
     }
-    record_start(run, node_ref, &id, &mut inputs);
+    record_start(run, node_ref, &id, inputs.spec.id.clone(), &mut inputs);
     let CheckedInputs { spec, values, masked, .. } = inputs;
     let entrypoint = spec.wf_spec.entrypoint_thread_name.clone();
     let below = related_runs::register_child(run, &id.id);
+    if is_keyed && let Some(registered) = run.children.get_mut(&id.id) {
+        registered.keyed_wf_spec_id = Some(spec.id.clone());
+    }
     let mut child = Box::new(start::new_run(&run.tenant, id, spec, context.now_ms));
     let triggering = run.node_run_id(node_ref);
     let trigger = pb::wf_run::ParentTriggerReference { triggering_node_run: Some(triggering), waiting_node_run: None };
@@ -160,6 +179,18 @@ pub(super) fn arrive(
     run_start::schedule(&mut child, None, context);
     context.related_runs.start(child);
     Ok(())
+}
+
+/// Returns the id and the WfSpec of the child that already has the key of `id`. In a rerun, that may be a child of the
+/// original run (03/E-5101).
+fn child_with_key(run: &Run, id: &pb::WfRunId) -> Option<(pb::WfRunId, pb::WfSpecId)> {
+    if let Some(child) = related_runs::child(&run.children, &id.id) {
+        return Some((id.clone(), child.keyed_wf_spec_id.clone()?));
+    }
+    run.history.ended_children.iter().find_map(|ended| {
+        let ended_id = ended.id.as_ref().filter(|ended_id| ended_id.id == id.id)?;
+        Some((ended_id.clone(), ended.result.as_ref()?.keyed_wf_spec_id.clone()?))
+    })
 }
 
 /// Returns the latest revision of the pinned major version, or, if the name is computed at run time, of the major

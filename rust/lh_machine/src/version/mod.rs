@@ -6,6 +6,7 @@
 
 mod applications;
 mod calls;
+mod child_keys;
 mod deadlines;
 mod dispatch;
 mod history;

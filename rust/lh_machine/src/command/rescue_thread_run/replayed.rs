@@ -103,7 +103,14 @@ pub(crate) fn begin_rerun(
         id: Some(pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(origin.id())) }),
         result: Some(ChildRun { waiting: None, void_wait: None, ..child.clone() }),
     });
-    run.history.ended_children = origin.history.ended_children.iter().cloned().chain(ended).collect();
+    // Only the children from before that step keep their keys, and the rerun has listed those already.
+    run.history.ended_children.retain(|kept| kept.result.as_ref().is_some_and(|it| it.keyed_wf_spec_id.is_some()));
+    for mut child in origin.history.ended_children.iter().cloned().chain(ended) {
+        if let Some(result) = &mut child.result {
+            result.keyed_wf_spec_id = None;
+        }
+        run.history.ended_children.push(child);
+    }
     run.history.replayed_repair = Some(new_repair(run, vec![run.id()], stamp));
     run.history.activations.get_or_insert_default().needs_replay = true;
     replay::request(run, run.id(), &migration, ReplayRequest { is_forced, ..Default::default() }, &state.definitions);

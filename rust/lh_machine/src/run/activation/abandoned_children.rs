@@ -30,7 +30,9 @@ pub(in crate::run) fn has_pending_cleanup(run: &Run) -> bool {
 /// Returns the failed children with such branches whose errors the workflow has got for good.
 pub(super) fn caught(run: &Run) -> Vec<pb::WfRunId> {
     let is_caught = |child: &&ChildRun| {
-        child.waiting.is_some_and(|wait| matches!(rescue::of_child(run, node_ref_of(wait)), ChildRescue::TooLate))
+        child
+            .waiting
+            .is_some_and(|wait| matches!(rescue::of_child(run, &child.id, node_ref_of(wait)), ChildRescue::TooLate))
     };
     let failed = run.children.values().filter(|child| child.has_pending_cleanup);
     failed.filter(is_caught).map(|child| id_of(run, child)).collect()

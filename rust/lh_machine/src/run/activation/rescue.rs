@@ -203,10 +203,13 @@ pub enum ChildRescue {
     TooLate,
 }
 
-/// Returns what the rescue of a child means for a run that waits or has waited for it at this NodeRun.
-pub fn of_child(run: &Run, waiting: NodeRunRef) -> ChildRescue {
+/// Returns what the rescue of a child means for a run that waits or has waited for it at this NodeRun. Several
+/// NodeRuns may have waited for a child with a key, and each of them counts.
+pub fn of_child(run: &Run, child: &str, waiting: NodeRunRef) -> ChildRescue {
+    let is_keyed = run.children.get(child).is_some_and(|child| child.keyed_wf_spec_id.is_some());
     let is_it = |pending: &PendingOutcome| {
         pending.outcome.as_ref().is_some_and(|it| NodeRunRef::new(it.thread_run_number, it.position) == waiting)
+            || is_keyed && retries::awaited_child(pending).is_some_and(|id| id.id == child)
     };
     let is_open = run.current_node_ref(waiting.thread) == Some(waiting)
         && run.node_run(waiting).is_some_and(|node_run| !is_terminal(node_run.status()));

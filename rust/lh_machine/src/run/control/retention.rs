@@ -73,7 +73,7 @@ pub(crate) fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bo
         || may_be_raised && version.spares_failed_children()
         || is_rescuable && has_failed
         || cancelled_children::is_listed(parent, &id.id)
-        || parent.spec.is_resumable && !matches!(rescue::of_child(parent, waiting), ChildRescue::TooLate)
+        || parent.spec.is_resumable && !matches!(rescue::of_child(parent, &id.id, waiting), ChildRescue::TooLate)
 }
 
 fn waits_for_children(wf_spec: &pb::WfSpec) -> bool {

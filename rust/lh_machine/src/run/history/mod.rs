@@ -6,6 +6,7 @@
 
 pub mod inputs;
 pub(crate) mod interventions;
+mod keyed_children;
 pub mod moment;
 mod open_nodes;
 pub(super) mod outcome;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    arrival, child_result,
+    arrival, child_result, keyed_children,
     open_nodes::{handles_failed_parent, reopen, restart, with_handler, with_waited_threads, without_open_tasks},
 };
 use crate::{
@@ -115,7 +115,7 @@ impl<'a> Builder<'a> {
 
     fn place_of(&self, thread: &pb::ThreadRun) -> Option<(i32, (i32, bool))> {
         let positions = NodeRunRef::new(thread.number, 0)..=NodeRunRef::new(thread.number, i32::MAX);
-        let began = self.nodes.range(positions).take_while(|(at, record)| super::arrival(**at, record) < self.arrival);
+        let began = self.nodes.range(positions).take_while(|(at, record)| arrival(**at, record) < self.arrival);
         let last = began.last()?.0.position;
         let end_ms = thread.end_time.as_ref().map_or(i64::MAX, milliseconds);
         let has_ended = is_terminal(thread.status())
@@ -260,7 +260,9 @@ impl<'a> Builder<'a> {
             }
         }
         let open = started.into_iter().filter(|(_, id)| is_awaited.get(&key::path(id)) != Some(&true));
-        open.map(|(node_name, id)| self.ended_child(node_name, id)).collect()
+        let open = open.map(|(node_name, id)| self.ended_child(node_name, id));
+        let keyed = keyed_children::kept(self.run, &self.nodes, |at| self.is_kept(at));
+        keyed.into_iter().map(Ok).chain(open).collect()
     }
 
     fn ended_child(&self, node_name: &str, id: &pb::WfRunId) -> Result<EndedChild, String> {
