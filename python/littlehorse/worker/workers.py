@@ -303,8 +303,14 @@ class Workers:
         return any(worker.stuck_functions() for worker in self._all)
 
     def _clogged(self) -> list[str]:
-        """Returns the TaskDefs that have lost half of their concurrency to such code."""
-        return [name for name, it in self._workers.items() if 2 * it.stuck_functions() >= it.slots.limit]
+        """Returns the TaskDefs that have lost half of their own or of the total concurrency to such code."""
+        stuck = [(name, it.slots, count) for name, it in self._workers.items() if (count := it.stuck_functions())]
+        in_total = sum(count for _, slots, count in stuck if slots.total is not None)
+        return [
+            name
+            for name, slots, count in stuck
+            if 2 * count >= slots.limit or (slots.total is not None and 2 * in_total >= slots.total.limit)
+        ]
 
     def _has_open_attempts(self) -> bool:
         """Returns whether an attempt is running that has not used up its time."""

@@ -78,6 +78,18 @@ def test_the_program_keeps_its_signals_its_options_and_its_exit_code(tmp_path: P
         assert work.process.wait(SECONDS) == 7
 
 
+def test_the_program_keeps_its_signals_with_a_limit_on_memory(tmp_path: Path) -> None:
+    """09/E-4620: that option implies `--processes`."""
+    handler = "import signal; signal.signal(signal.SIGUSR1, lambda *_: print('reopened the log', flush=True))"
+    write(tmp_path, {"app.py": f"{handler}\nfrom {programs.__name__} import process_id"})
+    with lh_work(tmp_path, "app.py", "--max-memory=2000") as work:
+        work.wait_for("Working on")
+        worker = result("process-id")
+        work.process.send_signal(signal.SIGUSR1)
+        work.wait_for("reopened the log")
+        assert result("process-id") == worker
+
+
 @pytest.mark.slow
 def test_a_successor_waits_for_what_its_predecessor_holds(tmp_path: Path) -> None:
     """09/E-4620: its failure at the start does not end the command."""

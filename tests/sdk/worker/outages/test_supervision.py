@@ -78,11 +78,19 @@ def test_the_attempts_of_a_dead_process_end_at_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("lh_server")
-@pytest.mark.parametrize("options", [(), pytest.param(("--processes=1",), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.parametrize(
+    "options",
+    [
+        ("--concurrency=1",),
+        ("--total-concurrency=2",),
+        pytest.param(("--concurrency=1", "--processes=1"), marks=pytest.mark.slow),
+    ],
+    ids=str,
+)
 def test_hung_calls_do_not_stop_a_task(tmp_path: Path, options: tuple[str, ...]) -> None:
     """09/E-2840: a long attempt of another task neither delays the successor nor is cancelled."""
     source = program(tmp_path, STUCK_FUNCTION_SECONDS=0.5)
-    with lh_work(tmp_path, source, "--concurrency=1", "--drain=0.1", *options) as work, Client() as client:
+    with lh_work(tmp_path, source, "--drain=0.1", *options) as work, Client() as client:
         long = client.task(programs.in_loop, timeout=3600)(str(tmp_path / "long"))
         begun(tmp_path / "long")
         assert client.task(programs.in_thread, timeout=2)(str(tmp_path / "hung")).wait(SECONDS) == "ERROR"

@@ -91,7 +91,7 @@ class Supervisor:
     def run(self) -> int:
         """Runs until it is stopped and all processes have ended. Returns an exit code, or the negative of a signal."""
         stopping = stop_signals()
-        for number in stopping + (program_signals() if self.ends_with_child else []):
+        for number in stopping + program_signals():
             signal.signal(number, lambda received, _frame: self._signals.put(received))
         while not self._is_stopping or self._children():
             for place in self._places:
@@ -105,7 +105,7 @@ class Supervisor:
             with contextlib.suppress(queue.Empty):
                 received = self._signals.get(timeout=_CHECK_SECONDS)
                 is_claimed = any(received in child.facts.own_signals for child in self._children())
-                self._pass_on(received, stops=received in stopping and not (self.ends_with_child and is_claimed))
+                self._pass_on(received, stops=received in stopping and not is_claimed)
         self._calls.shutdown()
         return self._exit_code
 
