@@ -326,3 +326,30 @@ def test_a_workflow_logs_in_every_story(world: World, caplog: pytest.LogCaptureF
     world.allow(refund)
     world.run(announced)
     assert caplog.messages.count("refunding") == 1
+
+
+@task(retries=3)
+def set_card(state: str) -> None: ...
+
+
+@task(retries=3)
+async def set_card_in_loop(state: str) -> None: ...
+
+
+@workflow
+async def check_card(is_threaded: bool) -> None:
+    for state in ("blocked", "active"):
+        await (set_card if is_threaded else set_card_in_loop)(state)
+
+
+@pytest.mark.parametrize("is_threaded", [True, False])
+def test_a_thread_may_have_its_effect_after_its_retry_has_succeeded(is_threaded: bool) -> None:
+    @explore(faults=1, cancel=False)
+    def ends_active(world: World) -> None:
+        world.allow(set_card, set_card_in_loop)
+        world.rely_on(set_card, set_card_in_loop)
+        world.run(check_card, is_threaded)
+        assert world.done(set_card if is_threaded else set_card_in_loop)[-1].arguments == {"state": "active"}
+
+    with pytest.raises(AssertionError, match="while it is retried") if is_threaded else contextlib.nullcontext():
+        ends_active()

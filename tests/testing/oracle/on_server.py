@@ -42,6 +42,7 @@ ERRORS = {
     Fate.FAILS: ConnectionError(),
     Fate.TIMES_OUT: TimeoutError(),
     Fate.OVERRUNS: TimeoutError(),
+    Fate.OVERLAPS: TimeoutError(),
     Fate.REPEATS: TimeoutError(),
     Fate.RAISES: tasks.Declined(),
     Fate.STOPS_BEFORE: InterruptedError(),
@@ -208,7 +209,7 @@ class Performance:
             report.status = model.TASK_FAILED
             report.error.type = model.TASK_ERROR
         if ERRORS[fate] is not None:
-            advice = RetryAdvice(is_final=fate is not Fate.REPEATS)
+            advice = RetryAdvice(is_final=fate not in (Fate.REPEATS, Fate.OVERLAPS))
             report.MergeFromString(describe(ERRORS[fate]) + advice.SerializeToString())
         self._stage.stub.ReportTask(report)
 

@@ -165,6 +165,8 @@ class StoryDirector(Director):
             yield Move(Fate.OVERRUNS, item)
         if not is_cancelled:
             yield from self._absences()
+        if isinstance(item, Attempt) and not is_cancelled and _may_overrun(item) and self.retry_time(item) is not None:
+            yield Move(Fate.OVERLAPS, item)
 
     def _other_orders(
         self, item: Attempt | Arrival, others: list[Attempt | Arrival], is_cancelled: bool
@@ -254,10 +256,12 @@ class StoryDirector(Director):
             case Fate.UNSERVED, _, timedelta() as absence:
                 self.send_workers_away(now_ms + absence // timedelta(milliseconds=1))
             case Fate.OVERRUNS, Attempt() as attempt, _:
-                remainder = replace(attempt, rank=Rank.LAST, is_left=True)
-                self.overrunning.add(remainder)
-                self.engine.agenda.add(remainder)
+                self._keep_running(attempt, attempt.due_ms)
                 self.report(attempt, _TIMEOUT)
+            case Fate.OVERLAPS, Attempt() as attempt, _:
+                retry_ms = cast(int, self.retry_time(attempt))
+                self._keep_running(attempt, retry_ms)
+                self.retry(attempt, retry_ms)
             case Fate.LANDS, Attempt() as attempt, _:
                 self.report(attempt, self.execute(attempt))
             case Fate.SUCCEEDS | Fate.EXPIRES, Attempt() | Timer() as due, _:
@@ -276,6 +280,12 @@ class StoryDirector(Director):
                     self.engine.agenda.move(delayed, now_ms + delay // timedelta(milliseconds=1), delayed.rank)
             case _, Attempt() as attempt, _:
                 self._disturb(attempt, move)
+
+    def _keep_running(self, attempt: Attempt, until_ms: int) -> None:
+        """Lets an attempt that times out have its effect after everything else that is due at a time."""
+        remainder = replace(attempt, due_ms=until_ms, rank=Rank.LAST, is_left=True)
+        self.overrunning.add(remainder)
+        self.engine.agenda.add(remainder)
 
     def _disturb(self, attempt: Attempt, move: Move) -> None:
         fate = move.fate

@@ -36,6 +36,7 @@ class Fate(enum.Enum):
     FAILS = "fails before its effect, in all attempts"
     TIMES_OUT = "has its effect, but times out"
     OVERRUNS = "times out before its effect, but keeps running"
+    OVERLAPS = "times out before its effect, and keeps running while it is retried"
     LANDS = "has its effect after its timeout"
     REPEATS = "has its effect, but its reply is lost, so it is retried"
     RAISES = "raises {!r}"
