@@ -61,6 +61,7 @@ class _Deferring(Coroutine[Any, Any, Any]):
         self.latest: Any = None
         """The message of the latest cancellation."""
         self.earlier: set[Any] | None = None
+        self.cancels_at_await = 0
 
     def __await__(self) -> Any:
         raise NotImplementedError
@@ -80,10 +81,24 @@ class _Deferring(Coroutine[Any, Any, Any]):
         try:
             waiter = method(*arguments)
         except StopIteration:
-            self._cancel_outside(None)
+            self._on_return()
             raise
+        self.cancels_at_await = asyncio.current_task().cancelling()
         self._cancel_outside(self.inner)
         return waiter
+
+    def _on_return(self) -> None:
+        """Defers the cancellation in the tasks that have passed it to this task, which keeps its result."""
+        task: Any = asyncio.current_task()
+        if self.earlier is None or not task.cancelling():
+            return
+        waiting: list[Any] = [other for other in asyncio.all_tasks() if other._fut_waiter is task]
+        cancelled = [other for other in waiting if other.cancelling() > other.get_coro().cancels_at_await]
+        if any(other.cancelling() > 1 for other in cancelled):
+            self._cancel_outside(None)
+            return
+        for coroutine in (other.get_coro() for other in cancelled):
+            coroutine.earlier, coroutine.message = _cleanups(_suspended_frames(coroutine.inner)), self.message
 
     def _cancel_outside(self, suspended: Any) -> None:
         if self.earlier is None:
@@ -94,6 +109,7 @@ class _Deferring(Coroutine[Any, Any, Any]):
             self.earlier = None
         elif present <= self.earlier:
             self.earlier = None
+            self.cancels_at_await = 0
             task.cancel(self.message)
             task.uncancel()
         else:

@@ -148,7 +148,7 @@ class Delivery:
         if not is_child or self.error is not None or playing.player is not None:
             return
         is_work = self._program.plan.node_kinds.get(last.node_name) in (kinds.TASK, kinds.CHILD)
-        if last.kind != _FINISHED or (is_work and last.branch != MAIN_BRANCH):  # a cancelled branch loses its result
+        if last.kind != _FINISHED or (is_work and last.branch != MAIN_BRANCH):  # a cancelled group drops results
             return
         place = outcomes.index(last)
         cancellation = [outcome.kind for outcome in outcomes].index(_RUN_CANCELLED)

@@ -216,6 +216,8 @@ class Task(Future):
             return True
         if not getattr(self.waiter, "is_stopping", False):  # as in CPython, the first message is raised
             self.value = msg
+        if isinstance(self.waiter, Task):
+            self.waiter.remove_done_callback(self._cleanup_mark)
         if self.waiter is None or not self.waiter.cancel(msg):
             self.must_cancel = True
         return True
@@ -282,10 +284,32 @@ class Task(Future):
         current.task = None
 
     def _on_return(self, result: Any) -> None:
-        if self.must_cancel or (self.deferral is not None and self is not scope.loop.main):  # 03/E-2902
+        if self.must_cancel or (self.deferral is not None and not self._pass_deferral_on()):
             self._end(CANCELLED, self.value, None)
         else:
             self._end(FINISHED, result, None)
+
+    def _pass_deferral_on(self) -> bool:
+        """Gives a postponed cancellation back to the tasks that were cancelled while they awaited this task.
+
+        They get its result, and their next `await` is cancelled (03/E-5132). Returns False if the result must be
+        discarded instead, because a timeout inside a cleanup could not take that cancellation back (03/E-4462).
+        """
+        waiting = [task for task in self.callbacks if isinstance(task, Task) and task.cancels]
+        cancelled = [task for task in waiting if task._cleanup_mark not in self.callbacks]
+        if any(task.cancels > 1 for task in cancelled):
+            return False
+        for task in cancelled:
+            touch(task).deferral = 0
+        return True
+
+    @property
+    def _cleanup_mark(self) -> object:
+        """Among the callbacks of the task that it awaits, says that all its cancellations precede that `await`.
+
+        The method has no effect as a callback. Unlike a new slot or class, workers of all releases can load it.
+        """
+        return self.remove_done_callback
 
     def _end(self, state: str, value: Any, error: BaseException | None) -> None:
         current = scope.current
@@ -307,3 +331,5 @@ class Task(Future):
             waiter.add_done_callback(self)
             if self.must_cancel and waiter.cancel(self.value):
                 self.must_cancel = False
+            elif self.cancels and isinstance(waiter, Task) and not waiter.done():
+                waiter.add_done_callback(self._cleanup_mark)
