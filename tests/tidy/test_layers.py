@@ -69,6 +69,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "frozen_workflow",
         "spec",
         "freezing lowering",
+        "_failures",
         "syntax refusal",
     ),
     "worker.": (

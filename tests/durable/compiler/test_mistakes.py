@@ -11,6 +11,7 @@ import pytest
 from littlehorse.durable import CompileError, deploy
 from littlehorse.durable.compiler.spec.mistakes import unknown_syntax
 from littlehorse.durable.deploying.deployment import Deployment
+from littlehorse.testing import World
 from tests.durable.simulated.runs import Failed, simulate
 from tests.durable.simulated.workers import Mode
 from tests.durable.values.modules import main_with, module_of
@@ -171,3 +172,19 @@ def test_a_task_has_its_docstring_and_signature(tmp_path: Path) -> None:
     expected = ["Takes the money.", "(cents: int = 1) -> bool", repr({"cents": int, "return": bool})]
     assert simulate(module.main, mode=Mode.RELOADED) == expected
     assert asyncio.run(module.main())[:2] == expected[:2]
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [
+        "@task\nasync def mail(): pass",
+        "@task(retries=3)\ndef mail(): pass",
+        "@workflow\nasync def mail(): pass",
+        "mail = task(lambda: 1, name='mail')",
+    ],
+)
+def test_a_task_or_a_workflow_inside_a_workflow_is_refused(definition: str, tmp_path: Path) -> None:
+    """03/E-5120"""
+    with World() as world, pytest.raises(CompileError, match="top level of a module") as refusal:
+        world.run(program(f"{definition}\nawait mail()", tmp_path).main)
+    assert refusal.value.source_line == definition.splitlines()[0]

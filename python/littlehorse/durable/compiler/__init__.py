@@ -15,6 +15,7 @@
 | `frozen_workflow.py` | freezes a workflow function, and describes its interface |
 | `freezing/` | collects what the workflow reaches, and decides what stays the worker's own |
 | `syntax/` | walks, copies and builds syntax trees |
+| `_failures.py` | turns a bug of the compiler into a safe answer or a refusal |
 | `refusal.py` | the error for a workflow that cannot be deployed |
 
 What the compiler writes is declared in `format/`. A worker without a key executes only code with the digest that it has

@@ -11,9 +11,10 @@ import contextvars
 from dataclasses import replace
 from functools import partial
 
+from littlehorse.durable.compiler._failures import refusing_on_failure
 from littlehorse.durable.compiler._live_settings import has_worker, with_live_settings
 from littlehorse.durable.compiler._releases import released_code, released_forms
-from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
+from littlehorse.durable.compiler.frozen_workflow import FreezingChoices, location_of
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
 from littlehorse.durable.definitions import AnyWorkflow
@@ -26,7 +27,8 @@ _TODAY = FreezingChoices(
 
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
-    compiled = _deployed_form(definition)
+    with refusing_on_failure(location_of(definition)):
+        compiled = _deployed_form(definition)
     assert compiled.code is not None
     # The context has the precision of decimals, which another thread would lack.
     earlier = EarlierForms(partial(contextvars.copy_context().run, released_code, definition))

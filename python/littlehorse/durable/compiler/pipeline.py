@@ -19,6 +19,7 @@ lists them all.
 from __future__ import annotations
 
 import ast
+import contextvars
 import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -28,6 +29,7 @@ from littlehorse.connection.admin.admin_pb2 import WfSpecSource
 from littlehorse.definitions.calls import PLAIN_CALLS, spelling_variable
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
+from littlehorse.durable.compiler._failures import optional_analysis
 from littlehorse.durable.compiler.bundling import shared_caches, shared_classes, store_code, stored_nodes, uses_context
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
 from littlehorse.durable.compiler.freezing.settings._stored import Setting, stored_settings, varying_data
@@ -65,7 +67,7 @@ from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
 from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
-from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, refuse_unknown_syntax
+from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, nested_definitions, refuse_unknown_syntax
 from littlehorse.durable.compiler.spec.places import Places
 from littlehorse.durable.compiler.spec.searchable_fields import add_index
 from littlehorse.durable.compiler.spec.signatures import require_signature
@@ -133,7 +135,7 @@ class CompiledWorkflow:
     replaced_packages: frozenset[str] = frozenset()
     """As in `UnitTable`."""
     forgotten_awaits: tuple[CompileError, ...] = ()
-    """These, and awaits that must fail, refuse a new version. Workers still serve one that is deployed."""
+    """These, and other code that must fail, refuse a new version. Workers still serve one that is deployed."""
     warnings: tuple[str, ...] = ()
     has_exact_masks: bool = True
     """As `Derivation.is_exact`."""
@@ -162,25 +164,38 @@ class _Analysis:
     shared_classes: dict[Entry, type]
 
 
+class _ShortcutsFailed(Exception):
+    """The search for shortcuts has failed. It may have changed the graph, so all passes must begin again."""
+
+
 def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
     token = stores_settings.set(not choices.follows_worker)
     application_token = compiled_application.set(definition.application)
     try:
+        return _compile_standalone_if_possible(definition, choices)
+    except _ShortcutsFailed:
+        context = contextvars.copy_context()
+        context.run(omits_shortcuts.set, True)
+        return context.run(_compile_standalone_if_possible, definition, choices)
+    finally:
+        compiled_application.reset(application_token)
+        stores_settings.reset(token)
+
+
+def _compile_standalone_if_possible(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
+    try:
         return _compile(definition, choices, may_expand=choices.may_stand_alone)
     except NeedsWorker as need:  # the expansion has changed the trees, so all passes begin again
         compiled = _compile(definition, choices, may_expand=False)
         return replace(compiled, worker_location=Location(location_of(definition).file, need.line))
-    finally:
-        compiled_application.reset(application_token)
-        stores_settings.reset(token)
 
 
 def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool) -> CompiledWorkflow:
     workflow = freeze(definition, choices)
     freezer = workflow.freezer
     refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
-    forgotten = (*forgotten_awaits(freezer.own_trees()), *undeployed_calls(freezer))
+    mistakes = _find_mistakes(workflow)
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) and not _masks_paths(workflow) else None
     analysis = _analyse(workflow, expansion)
     lowered = _lower(workflow, analysis, expansion)
@@ -232,12 +247,17 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),
-        forgotten_awaits=forgotten,
+        forgotten_awaits=mistakes,
         warnings=_mask_warnings(workflow, analysis, graph, masks),
         has_exact_masks=analysis.derivation.is_exact,
         asks_for_secrets=any(map(asks_for_secret, graph.steps)),
         choices=choices,
     )
+
+
+def _find_mistakes(workflow: FrozenWorkflow) -> tuple[CompileError, ...]:
+    trees = workflow.freezer.own_trees()
+    return *forgotten_awaits(trees), *nested_definitions(trees), *undeployed_calls(workflow.freezer)
 
 
 def _expand(workflow: FrozenWorkflow) -> Expansion:
@@ -261,6 +281,9 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
     places = Places(freezer)
     _require_signatures(workflow, places)
     parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
+    flow: set[tuple[Stop, Stop]] = set()
+    with optional_analysis(workflow.location, "its diagram has no arrows"):
+        flow = find_flow(places, tree)
     return _Analysis(
         variables=variables,
         annotations=annotations,
@@ -269,7 +292,7 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         choices=tuple(frozen_choices(freezer)),
         awaits_services=bool(freezer.revisions.services) or any(find_services(freezer)),
         places=places,
-        flow=find_flow(places, tree),
+        flow=flow,
         survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
         derivation=derive(workflow, places, list(variables.values())),
         shared_caches=shared_caches(freezer),
@@ -345,23 +368,25 @@ def _add_shortcuts(
     masks: MaskedSources,
     expansion: Expansion | None,
 ) -> ShortcutsResult:
-    """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker."""
+    """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker and _ShortcutsFailed."""
     needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
     # Before anything happens, a worker must fill in its defaults, and compare a stored choice with its own.
     has_choices = bool(analysis.choices) and not stores_settings.get()
     only_corrects = has_choices or call_rules(workflow.definition) != PLAIN_CALLS
     needs_worker |= only_corrects and expansion is not None
     if not needs_worker and not omits_shortcuts.get():
-        return add_shortcuts(
-            workflow,
-            analysis.survey,
-            expansion,
-            lowered,
-            graph,
-            analysis.variables,
-            analysis.annotations,
-            only_corrects,
-        )
+        with optional_analysis(workflow.location, "a worker executes all of its code", NeedsWorker):
+            return add_shortcuts(
+                workflow,
+                analysis.survey,
+                expansion,
+                lowered,
+                graph,
+                analysis.variables,
+                analysis.annotations,
+                only_corrects,
+            )
+        raise _ShortcutsFailed
     if expansion is not None:
         raise NeedsWorker(workflow.location.line)
     return ShortcutsResult(stored={}, annotations=analysis.annotations)

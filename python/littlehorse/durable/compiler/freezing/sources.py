@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeGuard
 from littlehorse.durable.compiler.syntax.names import Function, first_line, imported_name
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
 from littlehorse.text.installed import installed_with, is_in_library_folder
+from littlehorse.values.notes.program_source import MUTATING_METHODS
 
 Namespace = Mapping[str, object]
 """The globals of a module, or the variables of a closure."""
@@ -26,11 +27,6 @@ Path = tuple[str, ...]
 
 LIBRARY = "littlehorse.durable.library."
 _AGENT_WORKFLOW = "littlehorse.pydantic_ai.in_memory"
-
-_MUTATORS = frozenset((
-    "add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop", "popitem", "popleft", "remove",
-    "reverse", "setdefault", "sort", "update", "put", "put_nowait",
-))  # fmt: skip
 
 
 class Module:
@@ -123,7 +119,7 @@ def changed_path(node: ast.AST) -> Path:
     in `x.a[k] = v` and `x.a.append(v)`.
     """
     if isinstance(node, ast.Call):
-        if not (isinstance(node.func, ast.Attribute) and node.func.attr in _MUTATORS):
+        if not (isinstance(node.func, ast.Attribute) and node.func.attr in MUTATING_METHODS):
             return ()
         holder = node.func.value
     elif isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load):

@@ -5,7 +5,7 @@ masks all that the previous one would have masked:
 
 1. A helper has variables of its own for each chain of calls.
 2. All calls of a helper share its variables.
-3. Every value derives from every source, which needs no interpretation.
+3. Every value derives from every source, which needs no interpretation. It is also the answer if an attempt fails.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import contextlib
 from collections.abc import Callable, Collection
 from typing import NamedTuple, cast
 
+from littlehorse.durable.compiler._failures import optional_analysis
 from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
 from littlehorse.durable.compiler.masking.derivation import Interpreter
 from littlehorse.durable.compiler.masking.derived_values import OverBudget
@@ -65,6 +66,14 @@ def _has_masked_fields(workflow: FrozenWorkflow, places: Places) -> bool:
 
 def derive(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation:
     """Interprets a workflow whose code is not lowered yet."""
+    derivation = None
+    with optional_analysis(workflow.location, "a masked value masks all other values of its run"):
+        derivation = _interpret(workflow, places, variables)
+    return derivation or _from_everything(workflow, places, variables)
+
+
+def _interpret(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation | None:
+    """Makes the first two attempts. Returns None if both exceed the budget."""
     budget = _BUDGET + _BUDGET_PER_NODE * sum(len(walk(tree)) for tree in workflow.freezer.own_trees().values())
     if declares_masks(workflow, places):
         budget *= _DECLARED_FACTOR
@@ -79,7 +88,7 @@ def derive(workflow: FrozenWorkflow, places: Places, variables: Collection[str])
 
     whole = interpret(Interpreter)
     if whole is None:
-        return _from_everything(workflow, places, variables)
+        return None
     flows = whole.flows()
     # Without the fields, a run masks such a value as a whole.
     if _has_masked_fields(workflow, places) and (by_field := interpret(FieldInterpreter)):

@@ -284,4 +284,5 @@ def _values_of(arguments: Arguments) -> list[Value]:
 
 
 def _may_have(cls: type | None, method: Closure) -> bool:
-    return cls is None or method.owner is None or issubclass(cls, method.owner)
+    """Returns whether a class may inherit a method. `issubclass` would ask the metaclass, and a protocol refuses."""
+    return cls is None or method.owner is None or method.owner in cls.__mro__

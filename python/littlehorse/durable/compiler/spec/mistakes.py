@@ -8,8 +8,11 @@ from collections.abc import Iterator, Mapping
 
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import CompileError, Location, Refusals
+from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.compiler.syntax.resolution import static_value
-from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.durable.compiler.syntax.trees import line_of, walk
+from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
+from littlehorse.durable.external_workflows import external_workflow
 from littlehorse.text.forgotten_awaits import explanation, unawaited_calls
 
 _KNOWN_CLASSES = frozenset("""
@@ -61,6 +64,27 @@ def forgotten_awaits(trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:
         for call in sorted(unawaited_calls(tree), key=lambda call: call.lineno):
             if (name := _async_callee(call.func)) is not None:
                 yield CompileError(explanation(name), Location(unit.file, call.lineno))
+
+
+def nested_definitions(trees: Mapping[Unit, ast.AST]) -> Iterator[CompileError]:
+    """Yields an error for each task or workflow that a run would define. No worker could serve it (03/E-5120)."""
+    decorators = {id(decorator): decorator.__name__ for decorator in (task, external_task, workflow, external_workflow)}
+    for unit, tree in trees.items():
+        uses = [node for node in walk(tree) if id(static_value(node)) in decorators]
+        for use in uses:
+            if _is_in_called_code(use, unit, tree):
+                reason = (
+                    f"@{decorators[id(static_value(use))]} cannot be used while a workflow runs: define the function "
+                    "at the top level of a module, and pass it the variables that it needs as arguments"
+                )
+                yield CompileError(reason, Location(unit.file, line_of(use)), unit.callers)
+
+
+def _is_in_called_code(node: ast.AST, unit: Unit, tree: ast.AST) -> bool:
+    """Returns whether a node is in the body of a function. A class may have plain methods that no run calls."""
+    kinds = ast.AsyncFunctionDef if unit.kind == "class" else NamedFunction
+    functions = [function for function in walk(tree) if isinstance(function, kinds)]
+    return any(node in walk(statement) for function in functions for statement in function.body)
 
 
 def _async_callee(callee: ast.expr) -> str | None:
