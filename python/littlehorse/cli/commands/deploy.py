@@ -119,6 +119,8 @@ def _check(connection: Connection, source: str, module: ModuleType, only: str, p
         for it in findings.harms
     ]
     findings.notes += findings.changes
+    with _refusals(source, module):
+        findings.notes += _masked_columns()
     content = struct_of({"harms": harms, "conflicts": findings.conflicts, "notes": findings.notes})
     lines = [*map(str, findings.harms), *findings.conflicts] or ["No open run or schedule would be harmed."]
     return CommandResult(
@@ -183,11 +185,25 @@ def deploy_module(
     """
     logging.getLogger("littlehorse.workflow").setLevel(logging.WARNING)  # some mistakes are only warnings
     workflows, decorated = _definitions(source, module, only, is_dev)
+    with _refusals(source, module):
+        columns = _masked_columns()
     # Scripts may parse the contract's words for the workflows of the builder.
     with spelled(is_current=is_current() or not workflows):
         result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, prunes=prunes)
     next_step = "Next: lh tasks start TASK" if has_workers else f"Next: lh work {source}"
-    return replace(result, note=result.note or next_step)
+    return replace(result, note="\n".join([*columns, result.note or next_step]))
+
+
+def _masked_columns() -> list[str]:
+    """Returns a line that lists the masked columns of the program's tables, if there are any (03/E-4507)."""
+    from littlehorse.values.classes import is_row_class
+    from littlehorse.values.notes.program_source import program_modules
+    from littlehorse.values.registry.hooks import orm
+
+    values = (value for module in program_modules() for value in list(vars(module).values()))
+    tables = {value for value in values if issubclass(type(value), type) and is_row_class(value)}
+    columns = sorted(f"{cls.__name__}.{name}" for cls in tables for name in orm().encrypted_columns(cls))
+    return [f"Masked columns: {', '.join(columns)}"] if columns else []
 
 
 def _register(

@@ -8,13 +8,13 @@
 | `sessions.py` | expires stale values when a row enters a session, and refuses a lost update |
 | `recorder.py` | finds what a task has committed or rolled back |
 | `callers.py` | gives that to the rows of its caller |
-| `_encryption.py` | finds the columns to mask |
+| `_masks.py` | finds the columns to mask |
 | `forms.py` | the results of queries, and mutable containers |
 """
 
 from typing import cast
 
-from littlehorse.integrations.sqlalchemy import _encryption, callers, forms, held, recorder, state, table  # noqa: F401
+from littlehorse.integrations.sqlalchemy import _masks, callers, forms, held, recorder, state, table  # noqa: F401
 from littlehorse.values.registry.hooks import Hooks
 
 
@@ -23,7 +23,7 @@ class _SqlAlchemy:
 
     blank_row = staticmethod(state.blank_row)
     column_names = staticmethod(state.column_names)
-    encrypted_columns = staticmethod(_encryption.encrypted_columns)
+    encrypted_columns = staticmethod(_masks.masked_columns)
     expired_columns = staticmethod(state.expired_columns)
     identity_of = staticmethod(state.identity_of)
     unsaved_values = staticmethod(state.unsaved_values)

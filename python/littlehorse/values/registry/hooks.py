@@ -60,7 +60,7 @@ class Orm(Protocol):
         """Returns the columns to pass. An open session loads what its commit has expired."""
 
     def encrypted_columns(self, cls: type, /) -> frozenset[str]:
-        """Returns the columns that the database has only in encrypted form."""
+        """Returns the columns that are declared as masked, or that the database has only in encrypted form."""
 
     def expired_columns(self, row: object, /) -> set[str]:
         """Returns the columns that a session would load when they are read."""

@@ -216,10 +216,11 @@ async def test_what_only_comes_back_from_a_task_is_not_shown(tmp_path: Path) -> 
 ENCRYPTED = """
 import sqlalchemy as sa
 from sqlalchemy import orm
+def encrypt(text): return text[::-1]
 class Reversed(sa.TypeDecorator):
     impl = sa.String
     cache_ok = True
-    def process_bind_param(self, value, dialect): return value and value[::-1]
+    def process_bind_param(self, value, dialect): return value and encrypt(value)
     process_result_value = process_bind_param
 class Lower(Reversed):
     cache_ok = True
