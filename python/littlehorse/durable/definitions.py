@@ -35,9 +35,11 @@ from littlehorse.durable.decorator_arguments import TaskArguments, WorkflowArgum
 from littlehorse.durable.direct import (
     UNFINISHED_HANDLER,
     Continued,
+    check_inline_call,
     current_call,
     current_mailbox,
     id_of_call,
+    inside_task,
     require_uncancelled,
     run_directly,
     start_directly,
@@ -158,6 +160,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if self.is_external:
             raise NotImplementedError(f"{self.name} is an external task: only a deployed workflow or a job can run it")
+        check_inline_call(self.name, self.overrides, self.options.limits)
         if (call_instead := call_in_world.get()) is not None:
             return cast(R, await call_instead(self, *args, **kwargs))
         working = mailbox.working if (mailbox := current_mailbox.get()) else set()
@@ -203,7 +206,8 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
     async def _call(self, call: partial[Any]) -> R:
         await asyncio.sleep(0)  # as in a run, other branches continue during every task
         call = with_direct_context(self._with_sent_defaults(call), self.__signature__, self.name)
-        with as_task(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped) as call:
+        is_wrapped = self.call_rules.is_wrapped
+        with inside_task(self.name), as_task(call, self._passed_signature, self.__name__, is_wrapped) as call:
             result: Any = call() if is_coroutine_function(self.function) else await asyncio.to_thread(call)
             result = await result if inspect.isawaitable(result) else result
         return cast(R, passed_task_result(result, self.signature.return_annotation, self.__name__))
@@ -358,6 +362,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         call = self._checked(partial(self.function, *args, **kwargs))
         require_await(self, sys._getframe(1))
+        check_inline_call(self.name, self.overrides, self.options.limits)
 
         async def run() -> R:
             with as_one_run():
@@ -377,7 +382,10 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         return with_passed_arguments(call, self._passed_signature, self.__name__, self.call_rules.is_wrapped)
 
     def with_options(self, *, key: Key | None = None) -> Self:
-        """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`."""
+        """Returns the workflow with a key for its run: `await ship.with_options(key=order.number)(order)`.
+
+        The key of a child is local to its parent, in which a repeated key waits for the first child.
+        """
         return self._with(workflow_overrides(key=key))
 
     async def start(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
@@ -386,6 +394,7 @@ class WorkflowDefinition(_Definition, Generic[P, R]):
         Nothing that happens to the calling run affects it. As with `client.start`, a key that has a run starts none:
         the result is then the id of its latest run.
         """
+        check_inline_call(self.name, self.overrides, self.options.limits)
         return start_directly(partial(self, *args, **kwargs), self.overrides.get("key"))
 
     def continue_as_new(self, /, *args: P.args, **kwargs: P.kwargs) -> NoReturn:
@@ -475,7 +484,7 @@ def task(function: Any = None, /, **options: Unpack[TaskArguments]) -> Any:
         @task(retries=5, timeout=30, masked="card")
         async def charge(card: str, amount: Decimal) -> Receipt: ...
 
-    Any other callable needs a name: `ask = task(client.responses.create, name="ask")`.
+    Any other callable needs a name: `reply = task(client.responses.create, name="reply")`.
     A last parameter `context: WorkerContext = CONTEXT` gets the context of the attempt. `set_task_defaults` changes the
     defaults for all tasks. Raises TypeError or ValueError for an invalid option.
 

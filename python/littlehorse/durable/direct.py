@@ -9,16 +9,17 @@ import inspect
 import logging
 import uuid
 from collections import Counter, defaultdict, deque
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, cast, overload
 from weakref import WeakValueDictionary
 
 from littlehorse.connection.admin.scheduled_time import local_time
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable.machine.scope import scope
+from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.text.keys import Key, id_of_key
@@ -27,6 +28,7 @@ from littlehorse.worker.context import CheckpointContext, WorkerContext
 
 if TYPE_CHECKING:
     from littlehorse.definitions.signers import SignedForm
+    from littlehorse.durable.limit import Limit
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -46,6 +48,12 @@ CANCELLED_HANDLER = (
     "The handler of the event %s was cancelled before its end, because the workflow of the run %s has ended: "
     "put `await finish_handlers()` before its end"
 )
+
+_OPTION_NAMES = {"timeout_seconds": "timeout", "exponential_backoff": "backoff"}
+_INLINE_ADVICE = "Call it from the workflow, or start it with a client"
+
+_direct_task: contextvars.ContextVar[str | None] = contextvars.ContextVar("direct_task", default=None)
+"""The name of the task that is being called without a worker, as in a unit test."""
 
 
 class _DirectContext(WorkerContext):
@@ -72,6 +80,47 @@ def with_direct_context(call: partial[Any], signature: inspect.Signature, task: 
     scheduled.created_at.GetCurrentTime()
     resources = mailbox.resources if (mailbox := current_mailbox.get()) else None
     return partial(call, **{name: _DirectContext(scheduled, cast(Any, None), resources=resources)})
+
+
+@contextlib.contextmanager
+def inside_task(name: str) -> Iterator[None]:
+    """Surrounds the direct call of a task, so that the calls inside it are checked as on a worker."""
+    token = _direct_task.set(name)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
+            _direct_task.reset(token)
+
+
+def check_inline_call(callee: str, overrides: Collection[str], limits: Sequence[Limit]) -> None:
+    """Inside a task, raises RuntimeError for options from `with_options`, and warns once about declared limits.
+
+    Only the calls of a workflow reach the server. Inside a task, the same call is a plain function call, which has no
+    attempts, no permit and no key of its own (09/E-5140).
+    """
+    caller = _calling_task() if overrides or limits else None
+    if caller is None:
+        return
+    if overrides:
+        options = ", ".join(_OPTION_NAMES.get(name, name) for name in overrides)
+        raise RuntimeError(
+            f"The task {caller} calls {callee} as a plain function, which cannot have options ({options}). "
+            f"{_INLINE_ADVICE}"
+        )
+    if caller != callee:  # a decorator above `@task` calls the task under the permit of its own attempt
+        _warn_once(caller, callee, ", ".join(limit.name for limit in limits))
+
+
+def _calling_task() -> str | None:
+    attempt = current_task.get()
+    return _direct_task.get() if attempt is None else attempt.task.task_def_id.name
+
+
+@cache
+def _warn_once(caller: str, callee: str, limits: str) -> None:
+    text = "The task %s calls %s as a plain function, so its limits (%s) do not apply. %s"
+    logging.getLogger("littlehorse.workflow").warning(text, caller, callee, limits, _INLINE_ADVICE)
 
 
 @dataclass(frozen=True)
@@ -211,6 +260,9 @@ current_mailbox: contextvars.ContextVar[Mailbox | None] = contextvars.ContextVar
 current_call: contextvars.ContextVar[tuple[str, str, object] | None] = contextvars.ContextVar("call", default=None)
 """The id of the innermost direct call of a workflow, the name of that workflow, and its asyncio task."""
 
+_keyed_children = contextvars.ContextVar[dict[str, tuple[str, asyncio.Task[object]]] | None]("children", default=None)
+"""The children of that call that have keys, each with the name of its workflow."""
+
 _mailboxes: WeakValueDictionary[tuple[object, str], Mailbox] = WeakValueDictionary()
 """Those of the direct runs, by event loop and id."""
 
@@ -232,10 +284,24 @@ def mailboxes() -> dict[str, Mailbox]:
 
 
 async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
+    """Executes the call of a workflow. A child with a repeated key waits for the first child instead (03/E-5100)."""
+    children = _keyed_children.get()
+    if key is None or children is None:
+        return await _run_generations(name, key, call)
+    if key not in children:
+        children[key] = name, asyncio.create_task(_run_generations(name, key, call))
+    first_name, child = children[key]
+    if first_name != name:
+        raise RuntimeError(f"The key {key} belongs to a run of {first_name}, not of {name}.")
+    return cast(R, await child)
+
+
+async def _run_generations(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
     """Executes the call of a workflow, and those with which it continues as new."""
     parent, mailbox, own = current_call.get(), current_mailbox.get(), key or uuid.uuid4().hex
     id = own if parent is None else f"{parent[0]}_{own}" if parent[1] else parent[0]
     token = current_call.set((id, name, asyncio.current_task()))
+    children_token = _keyed_children.set({})
     try:
         while True:
             try:
@@ -251,6 +317,7 @@ async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[
     finally:
         with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
             current_call.reset(token)
+            _keyed_children.reset(children_token)
 
 
 def start_directly(call: Callable[[], Coroutine[Any, Any, Any]], key: str | None) -> str:
