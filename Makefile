@@ -259,6 +259,7 @@ control-seeds: $(STAMPS)/requirements ## apply random operations to random runs,
 
 durable-seeds: build ## compare generated Python workflows with CPython (SEEDS=10000 FIRST=0, or SEED=7)
 	$(PY) -m tests.durable.generated $(if $(SEED),--first $(SEED) --seeds 1,--first $(or $(FIRST),0) --seeds $(or $(SEEDS),10000))
+	$(if $(SEED),,$(PY) -m tests.durable.generated.objects --first $(or $(FIRST),0) --seeds $(or $(SEEDS),2000))
 
 call-seeds: build ## compare generated calls and settings with plain Python (SEEDS=2000 FIRST=0)
 	$(PY) -m tests.durable.calls --first $(or $(FIRST),0) --seeds $(or $(SEEDS),2000)

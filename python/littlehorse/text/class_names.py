@@ -42,7 +42,7 @@ def stable_module_name(name: str) -> str:
     if file is None or name.partition(".")[0] in sys.stdlib_module_names:
         return str(attributes.get(FROZEN_MODULE, name))
     # Stored workflows catch the converter's errors by their released names.
-    name = _module_name(file)
+    name = module_name_of_file(file)
     for present, released in _RELEASED_MODULES.items():
         if name.startswith(present):
             return released + name.removeprefix(present)
@@ -50,7 +50,7 @@ def stable_module_name(name: str) -> str:
 
 
 @functools.cache
-def _module_name(file: str) -> str:
+def module_name_of_file(file: str) -> str:
     """Returns the name of a file with those of the packages around it."""
     path = Path(file).absolute()
     stem = path.name.partition(".")[0]

@@ -21,6 +21,7 @@ from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.utils import to_type, unwrap_annotation
 from littlehorse.values.compiled import Writer, converter_for
 from littlehorse.values.notes.annotations import accepts_anything
+from littlehorse.values.notes.lazy_imports import allow_lazy_imports
 from littlehorse.values.passing.saved_rows import may_have_rows
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.expected_schemas import OwnSchemas
@@ -64,6 +65,7 @@ class LHTask:
         processes: ProcessPool | None = None,
         log_level: int | None = None,
     ) -> None:
+        allow_lazy_imports()
         self.task_def = task_def
         self.log_level = log_level
         """The lowest level of the function's records that are stored with its attempts; None if none is."""

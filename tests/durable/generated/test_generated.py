@@ -11,7 +11,7 @@ import pytest
 from littlehorse.durable.machine import futures, statements, tracking
 from littlehorse.durable.state import instances, shapes
 from littlehorse.runs.story.rescue_target import planned_request
-from tests.durable.generated import snippets
+from tests.durable.generated import objects, snippets
 from tests.durable.generated.comparison import Finding, Verdict, compare
 from tests.durable.generated.programs import Program, generate, only
 from tests.durable.generated.shares import on_new_server
@@ -30,6 +30,12 @@ def faults(findings: Sequence[Finding]) -> list[str]:
 def test_programs_do_what_cpython_does(seeds: range) -> None:
     """`make durable-seeds SEED=N` shrinks the program of a seed that fails here."""
     assert not faults(compare(list(map(generate, seeds))))
+
+
+@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 72), marks=pytest.mark.slow)], ids=str)
+def test_classes_constants_and_aliases_do_what_cpython_does_on_every_worker(seeds: range) -> None:
+    """03/E-5130, E-5150"""
+    assert not objects.differences(seeds)
 
 
 @pytest.mark.slow

@@ -2,9 +2,11 @@
 
 import copy
 import importlib
+import inspect
 import json
 import random
 import sys
+import traceback
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -65,7 +67,7 @@ NAMES = [
     f"{__name__}.sys.exit", "..", "",
 ]  # fmt: skip
 KEYS = ["type", "class", "of", "with", "secret", "member", "raw", "unset", "extra", "own", "attributes", "private"]
-KEYS += ["parts", "each", "at", "key", "keys", "hints", "__class__", "__dict__", "a", "0"]
+KEYS += ["parts", "each", "at", "key", "keys", "hints", "constant", "__class__", "__dict__", "a", "0"]
 
 _EFFECTS = ("os.", "subprocess.", "socket.", "pickle.", "ctypes.", "shutil.", "tempfile.")
 _seen: list[list[str]] = []
@@ -75,7 +77,10 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     is_own_import = event == "import" and arguments[0].startswith("littlehorse.integrations.")
     is_time_zone = event in ("import", "os.listdir") and "tzdata" in str(arguments[0])
     if _seen and not (is_own_import or is_time_zone) and (event == "import" or event.startswith(_EFFECTS)):
-        _seen[-1].append(f"{event} {arguments[:1]}")
+        # The search for the program's own imports lists folders. No data has a part in it.
+        callers = [frame.f_code.co_name for frame, _ in traceback.walk_stack(inspect.currentframe())]
+        if not (event in ("os.listdir", "os.scandir") and "_lazy_imports" in callers):
+            _seen[-1].append(f"{event} {arguments[:1]}")
 
 
 sys.addaudithook(_audit)

@@ -226,7 +226,19 @@ async def leave_runs(client: AsyncClient, scenes: Mapping[str, Scene], serve: Se
             await action(client, client.run(f"answered-{key}"))
 
 
-async def finish_runs(client: AsyncClient, scenes: Mapping[str, Scene], serve: Serve, address: str) -> None:
+RELEASES_THAT_COPY_GLOBALS = ("0.2.0", "0.3.0")
+"""Their workers load a live list as a copy, and do not store which global it was."""
+
+
+def outcome_with_copied_global() -> list[str]:
+    """Returns the outcome of the scene `objects` after such a worker, in which `seen is SEEN` is false."""
+    *others, identities = SCENES["objects"].outcome
+    return [*others, identities.replace("'office', True", "'office', False")]
+
+
+async def finish_runs(
+    client: AsyncClient, scenes: Mapping[str, Scene], serve: Serve, address: str, may_copy_globals: bool = False
+) -> None:
     """Ends the runs that `leave_runs` has left, and checks their outcomes and effects."""
     scenes = {**scenes, **ANSWERED}
     async with serve("complete"):
@@ -239,6 +251,8 @@ async def finish_runs(client: AsyncClient, scenes: Mapping[str, Scene], serve: S
         moment = max(clock.now(address), SAVED) + timedelta(seconds=waiting.CENTURY_SECONDS, days=2)
         await asyncio.to_thread(clock.skip_to, address, moment, SECONDS)
         outcomes = {key: await outcome(client.run(key), scene) for key, scene in scenes.items()}
+    if may_copy_globals and outcomes["objects"] == outcome_with_copied_global():
+        outcomes["objects"] = scenes["objects"].outcome
     assert outcomes == {key: scene.outcome for key, scene in scenes.items()}
     effects = {key: sorted(waiting.EFFECTS[key]) for key in scenes}
     assert effects == {key: sorted(scene.effects) for key, scene in scenes.items()}

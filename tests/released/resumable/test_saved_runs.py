@@ -15,7 +15,7 @@ from tests.released.operated import settings
 from tests.released.resumable import program
 from tests.released.resumable.archives import CODE_KEY, SIGNED, UNSIGNED, archive_of
 from tests.released.resumable.program import Functions, own_functions, successor_functions
-from tests.released.resumable.scenes import SCENES, finish_runs
+from tests.released.resumable.scenes import RELEASES_THAT_COPY_GLOBALS, SCENES, finish_runs, outcome_with_copied_global
 from tests.released.workflows import waiting
 from tests.released.workflows.scenes import Scene
 from tests.support.driver import ServerProcess
@@ -23,12 +23,10 @@ from tests.support.driver import ServerProcess
 
 def scenes_in(archive: Path) -> dict[str, Scene]:
     """Returns the scenes with the outcomes that the archive's release gives them."""
-    if archive in (UNSIGNED, SIGNED):
-        return SCENES
-    # Later releases store a container by value if a run takes it from a live global, so `seen is SEEN` is false.
-    *others, identities = SCENES["objects"].outcome
-    outcome = [*others, identities.replace("'office', True", "'office', False")]
-    return SCENES | {"objects": replace(SCENES["objects"], outcome=outcome)}
+    has_copy = any(copies.PINNED_RELEASES[release] in archive.name for release in RELEASES_THAT_COPY_GLOBALS)
+    return (
+        SCENES | {"objects": replace(SCENES["objects"], outcome=outcome_with_copied_global())} if has_copy else SCENES
+    )
 
 
 async def finish(scenes: dict[str, Scene], functions: Functions, address: str) -> None:

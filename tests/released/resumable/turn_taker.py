@@ -1,12 +1,14 @@
 """The process of one release's workers in `worker_upgrade.py`. It obeys the lines of its input.
 
 * `compile` compiles the workflows, and prints an empty line. `deploy` also deploys them.
+* `aliases` prints whether this release keeps the identity of the worker's globals.
 * `STAGE PART` starts workers for `activations`, `tasks` or `all`, and prints an empty line when they are ready. The
   next line stops them, and the process prints as JSON the runs whose activations it has executed, and the
   effects of its tasks.
 """
 
 import asyncio
+import importlib.util
 import json
 import sys
 from collections.abc import Iterator
@@ -48,6 +50,8 @@ async def obey() -> None:
         if words in (["deploy"], ["compile"]):
             program.own_functions()
             print(flush=True)
+        elif words == ["aliases"]:
+            print(importlib.util.find_spec("littlehorse.durable.state.aliases") is not None, flush=True)
         else:
             print(await take_turn(*words), flush=True)
 

@@ -7,6 +7,9 @@ The older build must be a59bcc16 or later, with Pydantic AI. It deploys the work
 * `rollback`: this build takes the runs to their waits, with every stored form, and the older one finishes them.
 * `in-turn`: the builds alternate after each round of tasks and activations.
 * `together`: both execute everything at the same time, which includes early activations.
+
+Workers of 0.2.0 and 0.3.0 may turn a live list into a copy, which is accepted only if the older build has that fault.
+`test_mixed_workers.py` runs this with the latest release, and with two processes of this build.
 """
 
 import argparse
@@ -132,7 +135,7 @@ async def serve_runs(scene: str, older_python: Path, folder: Path, address: str)
         rollout = Rollout(older, newer)
         serve = {"rollback": rollout.rollback, "in-turn": rollout.in_turn, "together": rollout.together}[scene]
         await leave_runs(client, scenes, serve)
-        await finish_runs(client, scenes, serve, address)
+        await finish_runs(client, scenes, serve, address, may_copy_globals=await older.ask("aliases") == "False\n")
     shared = sum(len(set(builds)) == 2 for builds in rollout.activators.values())
     activations = sum(map(len, rollout.activators.values()))
     print(f"{scene}: all runs have ended correctly; {activations} activations, {shared} runs with both builds")

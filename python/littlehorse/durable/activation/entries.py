@@ -60,6 +60,7 @@ from littlehorse.durable.state.table import Table
 from littlehorse.durable.values.user_tasks import accepting_timedeltas
 from littlehorse.integrations import LATER_EXCEPTIONS
 from littlehorse.values.errors import stand_in_class
+from littlehorse.values.notes.constants import VersionConstants
 from littlehorse.worker.calling.activations import CannotExecute
 
 Namespace = dict[str, object]
@@ -137,6 +138,7 @@ class Entries(Table):
             self._new_module(f"_littlehorse_{number}_{index}", stored)
             for index, stored in enumerate(self.facts["namespaces"])
         ]
+        self.constants = VersionConstants([vars(module) for module in self._modules])
         try:
             self._load()
         except (Exception, Fault) as error:

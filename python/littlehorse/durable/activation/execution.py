@@ -73,7 +73,7 @@ _log = logging.getLogger("littlehorse.workflow")
 
 
 class ProgramChanged(Exception):
-    """Another run has changed a constant during a pause. The activation must be repeated with a new program."""
+    """Another activation has changed a constant, or has used the run's aliases. The state must be loaded again."""
 
 
 def activate_in_stages(
@@ -89,6 +89,8 @@ def activate_in_stages(
     If it `pauses`, any thread may continue it. `validated` has the parameters whose validators the inputs must pass
     first. Without a `logger`, the result has no log. Raises MustHold, MustReorder and ProgramChanged.
     """
+    if state.aliases is not None and not state.aliases.claim():
+        raise ProgramChanged
     is_large = len(state.heap) > COMPARED_ROWS_MAX
     pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
     own_scope = ScopeState()
@@ -242,9 +244,11 @@ class _Activation:
     def add_variables(self) -> None:
         """Adds the Variables of a run that continues."""
         self.next_stage = _Activation.complete_result
-        if self._is_over:
-            return
         state = self._state
+        if self._is_over:
+            if state.aliases is not None:
+                state.aliases.forget()
+            return
         if self._scope.entered:
             require_no_shared_effect(state)
         if state.heap.lost:
@@ -253,6 +257,10 @@ class _Activation:
             self._variables.add_all(self.result)
         else:
             self._variables.add_changed(self.result, is_last=False)
+        if (found := self._variables.worker_objects) is not None:
+            state.find_aliases(found.with_rows, found.is_complete)
+        elif self._program.constants.received:
+            state.find_aliases((), is_complete=True)
 
     def complete_result(self) -> None:
         """Adds the last Variables or the next state, and what repairs will need."""

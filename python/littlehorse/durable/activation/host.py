@@ -22,6 +22,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.reflection import field_annotations
 from littlehorse.values.notes.classes import class_sources
+from littlehorse.values.notes.constants import VersionConstants, version_sources
 from littlehorse.values.passing.annotations import plain_annotation
 from littlehorse.values.passing.conditions import require_conditions
 from littlehorse.values.passing.contents import NotedContent, read_data
@@ -126,7 +127,13 @@ def _classes_of_version() -> Mapping[str, type]:
     return host.program.classes if isinstance(host, RunHost) else {}
 
 
+def _constants_of_version() -> VersionConstants | None:
+    host = getattr(scope, "host", None)
+    return host.program.constants if isinstance(host, RunHost) else None
+
+
 class_sources.append(_classes_of_version)
+version_sources.append(_constants_of_version)
 
 
 def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:

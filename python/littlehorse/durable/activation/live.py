@@ -2,7 +2,7 @@
 
 | A run holds | It is stored |
 |---|---|
-| a container, or a record of the project | by value |
+| a container, or a record of the project | by value; `state/aliases.py` keeps its identity |
 | a plain instance of the project, unless it is a fixed variable itself | by value, with the place of its original |
 | settings, a client or a plain instance from a cached function without parameters | as the place of that call |
 | anything else, such as a client | as its place and the name of its class |
@@ -286,6 +286,10 @@ class LiveVariables:
             self._find_all()
         bindings = list(self._bindings.items())
         return [(entry, namespace[name]) for entry, (namespace, name) in bindings if name in namespace]
+
+    def fixed_values(self) -> dict[str, object]:
+        """Returns the values of the variables that no function assigns, by their entries."""
+        return {entry: value for entry, value in self.items() if "is_rebound" not in self._units[entry]}
 
     def _all_caches(self) -> dict[str, functools._lru_cache_wrapper[object]]:
         return {entry: value for entry, value in (*self.caches.items(), *self.items()) if type(value) is _CACHE}

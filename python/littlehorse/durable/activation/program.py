@@ -126,6 +126,9 @@ class Program(Entries):
             value = self._entries.get(entry)
             if unit["kind"] == "class":
                 found += [vars(value).get(name) for name in unit.get("watched", ()) if name != "model_config"]
+            elif unit["kind"] == "function" and type(value) is FunctionType:  # such as the dict of `memo={}`
+                defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
+                found += [it for it in defaults if type(it) in (list, dict, set) and id(it) not in self.names]
             elif unit["kind"] == "import" or "service" in unit or entry in self.bundle.data or entry in self.settings:
                 found.append(value)
         return [value for value in found if not (callable(value) or issubclass(type(value), _WITHOUT_MEMBERS))]
@@ -133,6 +136,18 @@ class Program(Entries):
     def worker_objects(self) -> list[object]:
         """Returns the objects that may have the worker's settings in them."""
         return [*self._computed_objects, *self._live.contents()]
+
+    def names_of_globals(self) -> dict[int, str]:
+        """See `Table`."""
+        constants = {key: json.dumps(constant.names) for key, constant in self.constants.received.copy().items()}
+        return constants | {id(value): entry for entry, value in self._live.fixed_values().items()}
+
+    def global_named(self, name: str, copy: object) -> object | None:
+        """See `Table`."""
+        if not name.startswith("["):
+            return self._live.fixed_values().get(name)
+        constant = self.constants.resolve(copy, json.loads(name))
+        return constant if id(constant) in self.constants.received else None
 
     def own_name(self, value: object) -> str | None:
         """Returns the name of an entry of the version's table."""

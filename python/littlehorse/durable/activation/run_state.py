@@ -13,7 +13,7 @@ import threading
 import zlib
 from collections.abc import Sequence
 from types import CellType, FunctionType
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, StateChange
 from littlehorse.durable.activation.plan import VariablePlan
@@ -22,8 +22,9 @@ from littlehorse.durable.format.notes import Notes
 from littlehorse.durable.format.rows import Header, Settings
 from littlehorse.durable.machine.loop import Loop
 from littlehorse.durable.machine.scope import Fault, scope
-from littlehorse.durable.machine.tracking import reads
+from littlehorse.durable.machine.tracking import mark_changed, reads
 from littlehorse.durable.policies import renew_strategies
+from littlehorse.durable.state.aliases import RECORDS, Aliases, GlobalsByRow
 from littlehorse.durable.state.heaps import new_heap
 from littlehorse.durable.state.loading import DamagedRows, merge, reading_rows
 from littlehorse.durable.state.parts import Rows
@@ -40,6 +41,9 @@ STATE_BYTES_MAX = 64 << 20
 RESULT_BYTES_MAX = 24 << 20
 """Maximum size of the compressed rows, the variables and the steps of one activation. While the server stages them,
 each flush of its shard encodes them again."""
+
+RELOADED_ROWS_MAX = 1_000
+"""Number of rows up to which a run can be loaded for each activation. Beyond it, that would take quadratic time."""
 
 _PLAIN = b"j"
 _COMPRESSED = b"z"
@@ -76,6 +80,7 @@ class _DecodedChange(NamedTuple):
     rows: Rows
     size: int
     settings: Settings
+    globals: GlobalsByRow
 
 
 def _compressed(text: bytes) -> bytes:
@@ -100,7 +105,13 @@ def _decoded(change: StateChange) -> _DecodedChange:
             raise TypeError("its header is invalid")
         by_number = dict(zip(map(int, rows), rows.values(), strict=True))
         return _DecodedChange(
-            change.id, header["count"], header["notes"], by_number, len(text), header.get("settings", {})
+            change.id,
+            header["count"],
+            header["notes"],
+            by_number,
+            len(text),
+            header.get("settings", {}),
+            header.get("globals", {}),
         )
     except (zlib.error, ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise DamagedRows(f"a change cannot be read: {error}") from error
@@ -127,6 +138,10 @@ class RunState:
         self.chain_bytes = 0
         """Size of the changes since then."""
         self.must_write_whole = False
+        self.aliases: Aliases | None = None
+        """None as long as the run shares no object with its worker."""
+        self.may_differ_from_rows = False
+        """Whether it may share objects with its worker that loading would copy."""
         self._cells: dict[str, CellType] = {}
         self._step_of_cells: FunctionType | None = None
         self.shown_variables: tuple[tuple[VariablePlan, ...], tuple[CellType, ...]] | None = None
@@ -141,7 +156,12 @@ class RunState:
             program = program.with_settings(decoded[-1].settings)
         state = cls(program)
         with reading_rows():
-            state.loop = state.heap.load(merge([change.rows for change in decoded]))
+            rows = merge([change.rows for change in decoded])
+            if decoded[-1].globals or (RECORDS.by_state and any(change.id in RECORDS.by_state for change in decoded)):
+                state_ids = [change.id for change in decoded]
+                state.loop = cast(Loop, state._needed_aliases().load(rows, state_ids, decoded[-1].globals))
+            else:
+                state.loop = state.heap.load(rows)
             state._adopt(decoded[-1])
             renew_strategies(program.packages, state.heap.objects)
             if program.changing_records:
@@ -157,11 +177,14 @@ class RunState:
         scope.has_loaded = True
         for change in map(_decoded, changes):
             try:
-                if not self.heap.update(change.rows):
+                changes_aliases = self.aliases is not None and not change.rows.keys().isdisjoint(self.aliases.by_row)
+                if changes_aliases or not self.heap.update(change.rows):
                     return False
                 self._adopt(change)
                 if change.id == changes[-1].id:
                     renew_strategies(self.program.packages, self.heap.objects)
+                    if (self.aliases or change.globals) and not self._needed_aliases().catch_up(change.globals):
+                        return False
             except Exception as error:  # a row may have been garbage when the run was loaded; loading reports damage
                 _log.debug("A run is loaded again, because a change does not apply to it (%s)", type(error).__name__)
                 return False
@@ -169,6 +192,19 @@ class RunState:
         if changes and self.program.changing_records:
             self._add_new_fields()
         return True
+
+    def _needed_aliases(self) -> Aliases:
+        if self.aliases is None:
+            self.aliases = Aliases(self.program, self.heap)
+        return self.aliases
+
+    def find_aliases(self, worker_objects: Sequence[object], is_complete: bool) -> None:
+        """Records which objects of the worker have rows after a write. `is_complete` says that there are no others."""
+        constants = [constant.value for constant in list(self.program.constants.received.values())]
+        shared = [*worker_objects, *(value for value in constants if self.heap.parts_of(value) is not None)]
+        if shared or self.aliases is not None:
+            is_complete &= self._needed_aliases().update(shared)
+        self.may_differ_from_rows = not is_complete
 
     def _add_new_fields(self) -> None:
         """Gives records the defaults of the fields that an upgrade of their library has added (03/E-2221)."""
@@ -206,6 +242,9 @@ class RunState:
 
     def write(self) -> None:
         """Has the heap write the rows that the activation has changed."""
+        if self.aliases is not None:  # any code of the worker may have changed them
+            for value in self.aliases.by_row.values():
+                mark_changed(value)
         if self.id:
             self.heap.write_changes(reads())
         else:
@@ -217,11 +256,17 @@ class RunState:
         header = {"machine": self._version() if self.loop.unread else 1, "count": self.heap.count, "notes": self.notes}
         if self.program.settings:
             header |= {"machine": 3, "settings": self.program.settings}
+        aliases = self.aliases
+        if aliases is not None:
+            header["globals"] = aliases.globals_by_row()
         text = self.heap.encode(header)
         is_small = self.chain_bytes <= _CHAIN_BYTES_MIN and len(text) + self.whole_bytes <= STATE_BYTES_MAX
         if base and (self.must_write_whole or (not is_small and self._is_whole_due(len(text)))):
             base = b""
             self.heap.write_all(self.loop)
+            if aliases is not None:
+                aliases.renumber()
+                header["globals"] = aliases.globals_by_row()
             text = self.heap.encode(header | {"count": self.heap.count})
         if len(text) > STATE_BYTES_MAX:
             raise Fault(
@@ -235,6 +280,8 @@ class RunState:
             self.chain_bytes = 0
             self.must_write_whole = False
         self.id = _ids.random_bits(96).to_bytes(12)
+        if aliases is not None:
+            aliases.record(self.id, self.whole_bytes + self.chain_bytes)
         change = result.change
         change.id = self.id
         change.base = base

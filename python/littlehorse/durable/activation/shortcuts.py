@@ -359,6 +359,8 @@ class Shortcuts:
             value = values[name] if name in values else self._value(name)
             if value is _Inexact and name in self._facts["unbound"]:
                 value = None
+            if self._state.aliases is not None and self._state.aliases.are_in(value):  # a task may change them
+                raise _Inexact
             annotation = self._program.plan.annotations.get(name, Any)
             try:
                 written = self._written(stored, value)

@@ -12,6 +12,9 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.statements import affects_process
 from littlehorse.durable.state.instances import described
 from littlehorse.durable.state.placeholders import Absent
+from littlehorse.values.notes.stand_ins import advice_for
+
+_ADVICE = "take what you need from it before, use it in a task, or describe its class with register_type()"
 
 
 class _Holder(NamedTuple):
@@ -26,7 +29,7 @@ def require_storable(state: RunState) -> None:
     lost = state.heap.lost
     for value, holder in _readable(state):
         if id(value) in lost:
-            raise _fault(lost[id(value)], holder)
+            raise _fault(lost[id(value)], type(value), holder)
 
 
 def require_present(state: RunState) -> None:
@@ -74,14 +77,11 @@ def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[
     return parts + [(cells[name], _Holder(value, name) if is_shown else holder) for name in cells if name in live]
 
 
-def _fault(description: str, holder: _Holder) -> Fault:
+def _fault(description: str, cls: type, holder: _Holder) -> Fault:
     frame, name = holder
     is_temporary = name.startswith("_") and name.endswith("_")
     subject = f"The variable {name} holds" if name and not is_temporary else "This statement needs"
-    fault = Fault(
-        f"{subject} {description}, which a run cannot keep across an await: "
-        "take what you need from it before, use it in a task, or describe its class with register_type()"
-    )
+    fault = Fault(f"{subject} {description}, which a run cannot keep across an await: {advice_for(cls, _ADVICE)}")
     if frame is not None:
         fault.__traceback__ = scope.host.traceback(frame.step.__code__, frame.pc or 0, None)
     return fault

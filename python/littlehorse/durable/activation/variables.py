@@ -60,7 +60,7 @@ class Variables:
         self._withheld: set[str] | None = None
         self._debt = 0
         self._total_bytes = 0
-        self._worker_objects: WorkerObjects | None = None
+        self.worker_objects: WorkerObjects | None = None
 
     def read(self, variable: VariablePlan, written: ActivationVariable, cell: CellType | None) -> Any:
         """Returns what the server has written, as the type that the source shows, or else that of the present value."""
@@ -88,7 +88,7 @@ class Variables:
         state = self._state
         notes = state.notes
         if state.program.has_worker_objects or "taken" in notes:
-            self._worker_objects = WorkerObjects(state)
+            self.worker_objects = WorkerObjects(state)
         variables, cells = state.shown_variables or state.find_shown_variables()
         watched: tuple[CellType | None, ...] = cells
         if "withheld" in notes:
@@ -120,7 +120,7 @@ class Variables:
     def add_all(self, result: ActivationResult) -> None:
         """Adds all variables, because the server may show those of another state."""
         self._state.notes.pop("withheld", None)
-        self._worker_objects = WorkerObjects(self._state)
+        self.worker_objects = WorkerObjects(self._state)
         variables, cells = self._state.find_shown_variables()
         for variable, cell in zip(variables, cells, strict=True):
             self._state.heap.measure(cell, None)  # so that the heap knows the rows of its present data
@@ -129,7 +129,7 @@ class Variables:
 
     def without_settings(self, value: object) -> object:
         """Returns a value itself, unless people must not see the objects of the worker in it."""
-        return value if self._worker_objects is None else self._worker_objects.named_in(value)
+        return value if self.worker_objects is None else self.worker_objects.named_in(value)
 
     def _add_large(
         self, result: ActivationResult, variable: VariablePlan, cell: CellType, value: Any, is_last: bool
@@ -198,7 +198,7 @@ class Variables:
             shown = variable_form(cls)(value)
         if shown is None:
             shown = rendered(value).SerializeToString()
-        if self._worker_objects is not None:
+        if self.worker_objects is not None:
             is_public = variable.is_searchable or shown == self._received.get(variable.name)
             if not is_public and (named := self.without_settings(value)) is not value:
                 shown = rendered(named).SerializeToString()

@@ -59,6 +59,8 @@ class Header(TypedDict):
     count: int
     """The highest row number so far."""
     settings: NotRequired[Settings]
+    globals: NotRequired[dict[str, str]]
+    """The entries of the live globals that rows are copies of, by row number; for a constant, its names as JSON."""
     notes: Notes
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, StateChange
 from littlehorse.connection.client_settings import CODE_KEY
-from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.run_state import RELOADED_ROWS_MAX, RunState
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.transfer import read_changes
 from littlehorse.durable.serving.versions import Version
@@ -78,6 +78,8 @@ def keep(version: Version, state: RunState, run_id: str, result: ActivationResul
     """Signs the rows of a result that has a change, and keeps the state for the next activation."""
     if version.trust.keys:
         version.trust.sign_rows(version.program.bundle.code_digest, result.change)
+    if state.may_differ_from_rows and len(state.heap) <= RELOADED_ROWS_MAX:  # 03/E-5151
+        return
     # Shortcuts may end the run, of which no worker learns. Its memory is only worth it where runs do come back.
     may_end_unseen = result.allows_shortcuts and state.whole_bytes + state.chain_bytes <= _RELOADED_BYTES_MAX
     if not may_end_unseen or _node_of(state) in version.resumed_nodes:

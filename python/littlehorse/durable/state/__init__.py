@@ -6,6 +6,7 @@
 | `instances.py` | the stored form of exceptions and of instances of other classes |
 | `table.py` | the classes and functions that rows may name |
 | `parts.py` | decides whether an object is written in place, named, or given a row |
+| `aliases.py` | keeps the identity of the objects that a run shares with its worker's globals |
 | `placeholders.py` | what stands for an object that a run cannot have |
 | `_list_members.py` | tells apart the clients in a list of the worker |
 | `heaps.py` | the interface of a heap, and the choice between its two implementations |

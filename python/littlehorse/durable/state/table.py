@@ -36,6 +36,7 @@ from littlehorse.text.class_names import class_name
 from littlehorse.values.classes import has_declared_fields, origin_of
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.notes.classes import find_class
+from littlehorse.values.notes.lazy_imports import import_class
 from littlehorse.values.registry.contexts import name_of_variable, variable_named
 
 _DATA_MODULES = frozenset((
@@ -130,6 +131,14 @@ class Table:
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
         return None
 
+    def names_of_globals(self) -> dict[int, str]:
+        """Returns the names of the worker's globals and constants that no function replaces, by their ids."""
+        return {}
+
+    def global_named(self, name: str, copy: object) -> object | None:
+        """Returns the object that has such a name in this process. `copy` is what a run has stored of it."""
+        return None
+
     def mentions(self, name: str) -> bool:
         """Returns whether the code contains a name or a text."""
         return True
@@ -195,6 +204,8 @@ class Table:
         is_data = module in _DATA_MODULES or module.partition(".")[0] in self.packages
         if module in _DATA_MODULES or (module.partition(".")[0] in sys.stdlib_module_names and path.endswith("Error")):
             _import_library(module)
+        elif module not in sys.modules:
+            import_class(f"{module}.{path}")
         found = functools.reduce(
             lambda owner, part: getattr(owner, part, None), path.split("."), sys.modules.get(module)
         )
@@ -229,9 +240,9 @@ class Table:
         if INSTANCE.fill and is_empty and not (parts[1] and self.entry(parts[1]) is value):
             INSTANCE.fill(value, parts[1:])
 
-    def shape_with(self, tag: str) -> Shape:
-        """Returns the stored form with a tag. Raises LookupError."""
-        return self.shapes_by_tag[tag]
+    def shape_with(self, tag: str | Shape) -> Shape:
+        """Returns the stored form with a tag. `aliases.py` gives a row its form directly. Raises LookupError."""
+        return tag if isinstance(tag, Shape) else self.shapes_by_tag[tag]
 
     def _named_parts(self, shape: Shape, value: Any) -> list[Any]:
         self._require_mentioned(shape, value, parts := shape.parts(value))

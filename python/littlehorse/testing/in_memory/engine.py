@@ -166,12 +166,12 @@ class Engine:
                 run.on_left(run.open.pop(number))
         if any(call.kind == kinds.CHILD and call.is_stopping for call in run.open.values()):
             run.savepoint = None  # the cleanup of that child may still do anything (03/E-1821)
-        self._report_to_parent(run)
+        for call in run.parent_calls[:]:
+            self._report_to_parent(run, call)
 
-    def _report_to_parent(self, child: ServedRun) -> None:
+    def _report_to_parent(self, child: ServedRun, call: OpenCall) -> None:
         parent = child.parent
-        call = child.parent_call
-        if parent is None or call is None or parent.open.get(call.step.operation) is not call:
+        if parent is None or parent.open.get(call.step.operation) is not call:
             return
         if child.status == "COMPLETED" and child.last_step is not None:
             result = Node.FromString(child.last_step.arguments).exit.return_content
@@ -232,15 +232,17 @@ class Engine:
         number = call.step.operation
         key = call.node.run_child_wf.child_id.literal_value.str
         if number not in run.children:  # a rescue waits for the same child again
-            if f"{run.id}_{key}" in self.runs:
-                run.fail(call, Failure.of_server("CHILD_FAILURE", f"WfRun with id {key} already exists!", Exception))
+            first = self.runs.get(f"{run.id}_{key}")
+            if first is not None and first.version.workflow.name != call.target:
+                message = f"The key {key} belongs to a run of {first.version.workflow.name}, not of {call.target}."
+                run.fail(call, Failure.of_server("CHILD_FAILURE", message, Exception))
                 return
             if run.depth + 1 >= _DEPTH_MAX:
                 run.fail(call, Failure.of_server("INTERNAL_ERROR", f"Runs can be nested {_DEPTH_MAX} deep", None))
                 return
             run.children[number] = self.start(run.version.children[call.target], inputs_of(call.node), key, run)
-        run.children[number].parent_call = call
-        self._report_to_parent(run.children[number])
+        run.children[number].parent_calls.append(call)
+        self._report_to_parent(run.children[number], call)
 
     def _start_independent(self, run: ServedRun, call: OpenCall) -> None:
         key = call.node.run_child_wf.child_id.literal_value.str

@@ -13,6 +13,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     OperationOutcome,
     StateChange,
 )
+from littlehorse.durable.activation.run_state import RELOADED_ROWS_MAX
 from littlehorse.durable.format.nodes import CHILD, DEADLINE, TASK
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.durable.memory.run import MemoryRun
@@ -54,7 +55,8 @@ class ServedRun(MemoryRun):
         self.version = version
         self.validated = version.validated
         self.parent = parent
-        self.parent_call: OpenCall | None = None
+        self.parent_calls: list[OpenCall] = []
+        """The calls of its parent that have waited for it. With a key, several can wait at once (03/E-5100)."""
         self.status: Status = "RUNNING"
         self.ending: Failure | None = None
         """The failure with which it has ended."""
@@ -122,7 +124,8 @@ class ServedRun(MemoryRun):
     def caught_children(self) -> list[ServedRun]:
         """Returns the children with pending cleanup whose errors the workflow has got for good (03/E-4405)."""
         waiting = () if self.has_ended_for_good else {outcome.operation for outcome in (*self.inbox, *self.postponed)}
-        return [child for number, child in self.children.items() if child.has_pending_cleanup and number not in waiting]
+        awaited = {self.children.get(number) for number in waiting}
+        return [child for child in self.children.values() if child.has_pending_cleanup and child not in awaited]
 
     def repeat_failure(self) -> None:
         """Has the workflow fail again, after which its other branches clean up (03/E-2420)."""
@@ -150,7 +153,7 @@ class ServedRun(MemoryRun):
                 links = *call.step.linked_operations, *timer.step.linked_operations
                 if outcome.operation in links or call.step.operation in links:
                     return True
-        return bool(self.parent and self.parent_call and self.parent.is_past_deadline(self.parent_call))
+        return bool(self.parent and self.parent_calls and self.parent.is_past_deadline(self.parent_calls[-1]))
 
     def call_for(self, event: Event) -> OpenCall | None:
         """Returns the oldest open call that can take an event."""
@@ -214,7 +217,9 @@ class ServedRun(MemoryRun):
         return outcomes
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
-        """Takes the result from an earlier story, if that is possible."""
+        """Loads the run as a worker without a cache does, or takes the result from an earlier story."""
+        if self._state is not None and len(self._state.heap) <= RELOADED_ROWS_MAX:
+            self._state = None
         known = self.version.results
         if known is None:
             return super().execute(request)
@@ -227,6 +232,8 @@ class ServedRun(MemoryRun):
         if result is None:
             with watching_log() as log:
                 result = super().execute(request)
+            if self._state is not None and self._state.aliases is not None:  # they belong to this story
+                return result
             known.add(key, now_ms, result, has_logged=log.has_records)
             if self._state is not None:
                 self._state.id = result.change.id

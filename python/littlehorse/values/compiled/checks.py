@@ -23,6 +23,7 @@ from littlehorse.values.compiled.source import Source
 from littlehorse.values.compiled.unset_fields import items_note, record_note
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import container_of, field_annotations, unwrapped
+from littlehorse.values.notes.constants import may_have_constants
 from littlehorse.values.notes.messages import ComputedFields
 from littlehorse.values.notes.records import is_record_class
 from littlehorse.values.passing.unions import has_validators
@@ -135,6 +136,8 @@ def _is_plain_dataclass(cls: object) -> bool:
     if not (isinstance(cls, type) and dataclasses.is_dataclass(cls)) or is_lh_struct(cls):
         return False
     if "__init__" not in vars(cls) or has_validators(cls) or has_own_methods(cls):
+        return False
+    if may_have_constants(cls):
         return False
     fields = record_fields(cls).values()
     for base in cls.__mro__[:-1]:

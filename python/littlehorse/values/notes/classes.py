@@ -1,4 +1,4 @@
-"""Finds the class that a note names. Nothing is imported, so data can only choose among loaded records and enums."""
+"""Finds the class that a note names. Data can only choose among the records and enums that the program imports."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 from littlehorse.text.class_names import class_name, is_frozen, loaded_class
 from littlehorse.values.classes import origin_of
 from littlehorse.values.converter.reflection import is_named_tuple
+from littlehorse.values.notes.lazy_imports import import_class
 from littlehorse.values.notes.records import is_record_class
 from littlehorse.values.notes.stand_ins import can_rebuild
 from littlehorse.values.registry.forms import TypeForm, add_form
@@ -66,6 +67,7 @@ def find_class(name: str, annotated: Sequence[type]) -> type:
         namesakes = [cls for cls in _family(base) if cls.__name__ == last and class_name(cls) == name]
         if namesakes and found not in namesakes:
             found = namesakes[-1]
+    found = found or import_class(name)
     if found is None or not _may_be_named(found):
         raise LookupError(f"this program has no class {name[:200]} that can be passed: import its module")
     return found

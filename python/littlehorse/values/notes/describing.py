@@ -30,6 +30,7 @@ from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import records, stand_ins
 from littlehorse.values.notes.annotations import FormCodec, full_codec_for
 from littlehorse.values.notes.classes import name_of_class
+from littlehorse.values.notes.constants import names_of_constant
 from littlehorse.values.notes.exceptions import EXCEPTION_FORM
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, Kind, Note, compact
 from littlehorse.values.notes.messages import (
@@ -452,6 +453,9 @@ class Describer:
                 note["extra"] = {"names": extra}
         if self._rows is not None and is_row_class(cls):
             note["row"] = [self._rows.number(record)]
+        if part.data is not MISSING and (names := names_of_constant(record)):
+            self._depends(Kind.OPTIONAL)
+            note["constant"] = names
         note["attributes"] = self._attributes(records.other_attributes, record, arrived, Kind.OPTIONAL)
         note["private"] = self._attributes(records.private_attributes, record, arrived, Kind.REQUIRED)
         return _shortest(note)

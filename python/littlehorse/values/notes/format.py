@@ -8,6 +8,7 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `type` | a name in the registry, in `CONTAINERS` or in `SCALARS` |
 | `of`, `with`, `secret` | for a registered type: the note of its simpler value, and its embedded details |
 | `class` | the name of a record's class or of an enum, and `member` that of the member |
+| `constant` | the names of the variables that hold the record in its module (`constants.py`) |
 | `raw` | the record's fields are taken from the JSON, because its class cannot or must not read that |
 | `unset`, `extra` | the fields of a model that were not set, and its extra fields |
 | `own`, `attributes`, `private` | embedded values by name: fields that the JSON lacks, and what is no field |

@@ -30,6 +30,7 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import records, stand_ins
 from littlehorse.values.notes.classes import find_class, name_of_class
+from littlehorse.values.notes.constants import names_of_constant, resolve_constant
 from littlehorse.values.notes.derived import derived_form_named
 from littlehorse.values.notes.format import (
     AS_WRITTEN,
@@ -310,6 +311,8 @@ class _Restorer:
         is_raw = bool(note.get("raw")) and "class" in note and note["class"] == name_of_class(cls)
         is_read = origin_of(type(whole.current)) is origin_of(cls)
         record = records.blank_record(cls) if is_raw and not is_read else _as_read(whole)
+        if names_of_constant(record):  # an earlier line of the notes has chosen it, and no data may change it
+            return record
         read_fields = None if is_raw else records.fields_of(record)
         notes = dict(note.get("parts", {}))
         if "each" in note and type(part.data) is dict:  # it was sent as a dict
@@ -332,7 +335,7 @@ class _Restorer:
             records.require_valid(record, own.keys())
         if "row" in note and is_row_class(cls) and note.get("class", name_of_class(cls)) == name_of_class(cls):
             return self._shared_row(record, *note["row"])
-        return record
+        return resolve_constant(record, note["constant"]) if "constant" in note else record
 
     def _shared_row(self, row: object, number: int) -> object:
         """Returns the first row that has been read with a number."""

@@ -20,7 +20,7 @@ from types import NoneType
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
 from littlehorse.integrations import UNPASSED_MODELS_MODULE
-from littlehorse.text.class_names import cached_by_class, class_name
+from littlehorse.text.class_names import cached_by_class, class_name, loaded_class
 from littlehorse.values.classes import NEUTRAL_BASES, attributes_of, has_declared_fields, is_installed, is_named_tuple
 from littlehorse.values.errors import refuse_use
 from littlehorse.values.notes.credentials import is_public_url, suggests_secret
@@ -73,7 +73,8 @@ class StandIn:
         original = self._lh_original
         if _WITHHELD in original.refused:
             refuse_withheld(original.name)
-        refuse_use(f"A {original.name} cannot be passed with its class, so its copy cannot answer {use}: {_ADVICE}")
+        advice = advice_for(loaded_class(original.name) or object)
+        refuse_use(f"A {original.name} cannot be passed with its class, so its copy cannot answer {use}: {advice}")
 
     def __getattr__(self, name: str) -> object:
         is_unknown = {_OBJECT, _WITHHELD, "__getattr__"}.isdisjoint(self._lh_original.refused)
@@ -303,7 +304,7 @@ add_state_form(
 )
 
 
-def advice_for(cls: type) -> str:
-    """Says what to do about a class whose instances cannot be passed."""
+def advice_for(cls: type, default: str = _ADVICE) -> str:
+    """Says what to do about a class whose instances cannot be passed or stored."""
     is_model = any(base.__module__ == UNPASSED_MODELS_MODULE for base in cls.__mro__)
-    return "pass its id, and load it in the task" if is_model else _ADVICE
+    return "pass its id, and load it in the task" if is_model else default

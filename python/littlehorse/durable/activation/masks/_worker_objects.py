@@ -30,6 +30,9 @@ from littlehorse.values.notes.messages import passed_form
 _SEARCHED_MAX = 5_000
 """Number of the members of one global that an activation looks at, the outermost first. It takes about 2 ms."""
 
+_NEWEST_MAX = 1_000
+"""Number of the last members of a larger table that it looks at too."""
+
 _EXACT_MARKS_MAX = 64
 """Number of marks from which further ones cover all objects with the same keys, because each change stores them."""
 
@@ -92,8 +95,11 @@ def _members(value: object, limit: int | None = None) -> _Members:
     return list(itertools.islice(pairs, limit))
 
 
-def _add_objects(root: object, found: dict[int, object]) -> None:
-    """Adds an object and those inside it. Of a library's object only the data counts, since it leads anywhere."""
+def _add_objects(root: object, found: dict[int, object]) -> bool:
+    """Adds an object and those inside it. Returns False if there are too many.
+
+    Of a library's object only the data counts, since it leads anywhere.
+    """
     pending = [(root, False)]
     remaining = _SEARCHED_MAX
     for value, is_in_library in pending:
@@ -106,6 +112,21 @@ def _add_objects(root: object, found: dict[int, object]) -> None:
             remaining -= len(members)
             is_inside = is_in_library or kind is _Kind.FOREIGN
             pending += [(member, is_inside) for _, member in members if type(member) not in _SCALARS]
+            if not remaining:  # a run usually holds the entry that it has just added to a table
+                pending += [(member, is_inside) for member in _newest_members(value)]
+    return bool(remaining)
+
+
+def _newest_members(value: object) -> list[object]:
+    members: Iterable[object] = ()
+    if issubclass(type(value), dict):
+        members = reversed(dict.values(cast("dict[object, object]", value)))
+    elif type(value) is list or type(value) is deque:
+        members = reversed(value)
+    try:
+        return list(itertools.islice(members, _NEWEST_MAX))
+    except RuntimeError:  # another thread has just changed its size
+        return _newest_members(value)
 
 
 def _mark(value: object, members: _Members, is_exact: bool) -> int:
@@ -128,15 +149,19 @@ class WorkerObjects:
         self._state = state
         self._marks = {name: set(marks) for name, marks in state.notes.get("taken", {}).items()}
         self._objects: dict[int, object] = {}
+        self.is_complete = True
+        """Whether all members of the globals were searched."""
         for root in state.program.worker_objects():
-            _add_objects(root, self._objects)
+            self.is_complete &= _add_objects(root, self._objects)
+        self.with_rows = [value for value in self._objects.values() if state.heap.parts_of(value) is not None]
+        """The objects that have rows in the run's state."""
         for value in self._held():  # a helper may hold it now, and return it days later
             self._remember(value)
 
     def _held(self) -> list[object]:
         """Returns those of the objects that the run may store by value."""
         heap = self._state.heap
-        held = [value for value in self._objects.values() if heap.parts_of(value) is not None]
+        held = self.with_rows
         inline = [value for value in self._objects.values() if issubclass(type(value), _INLINE)]
         if not inline or len(heap) > _SCANNED_ROWS_MAX:
             return held + inline
