@@ -120,3 +120,26 @@ def test_what_a_run_cannot_keep_is_an_error(body: str, error: type[Exception], t
         with pytest.raises(error, match=text):
             run(body, tmp_path)
         assert sys.stdout is before
+
+
+PROTOCOL = """
+@typing.runtime_checkable
+class Refundable(typing.Protocol):
+    async def refund(self): ...
+class Cash:
+    async def pay(self): return await echo(1)
+class Card(Cash):
+    async def refund(self): await asyncio.open_connection(os.environ["KEY"])
+@workflow
+async def main() -> Any:
+    return [isinstance(way, Refundable) for way in (Cash(), Card()) if await way.pay()]
+"""
+
+
+@pytest.mark.parametrize("mode", [Mode.CACHED, Mode.RELOADED])
+def test_a_protocol_sees_the_methods_that_the_workflow_never_names(mode: Mode, tmp_path: Path) -> None:
+    write(PROTOCOL, tmp_path)
+    with imported(tmp_path) as flows:
+        assert simulate(flows.main, mode=mode) == asyncio.run(flows.main()) == [False, True]
+        forms = flows.main.compile().code.forms
+        assert {"refund" in str(form.bundle.code) for form in forms} == {True, False}, "open runs keep their code"

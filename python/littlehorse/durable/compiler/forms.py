@@ -28,10 +28,18 @@ _TODAY = FreezingChoices(
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
     """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
     with refusing_on_failure(location_of(definition)):
-        compiled = _deployed_form(definition)
+        return _with_earlier_forms(definition)
+
+
+def _with_earlier_forms(definition: AnyWorkflow) -> CompiledWorkflow:
+    compiled = _deployed_form(definition)
     assert compiled.code is not None
     # The context has the precision of decimals, which another thread would lack.
     earlier = EarlierForms(partial(contextvars.copy_context().run, released_code, definition))
+    if compiled.has_protocol_methods:
+        earlier = earlier.with_newest(compiled.code)
+        compiled = apply_passes(definition, replace(compiled.choices, keeps_protocol_methods=True))
+        assert compiled.code is not None
     settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
     return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_forms=earlier))
 

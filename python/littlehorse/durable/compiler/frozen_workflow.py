@@ -46,6 +46,8 @@ class FreezingChoices:
     may_stand_alone: bool = True
     masks_secret_answers: bool = False
     """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""
+    keeps_protocol_methods: bool = False
+    """Whether `isinstance` with a protocol sees the `async` methods that the code never names."""
 
 
 @dataclass(frozen=True)
@@ -83,6 +85,7 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
             choices=choices.live_choices,
             has_services=choices.has_services,
             follows_holders=choices.follows_holders,
+            keeps_protocol_methods=choices.keeps_protocol_methods,
             replaces_decorators=choices.replaces_decorators,
         )
         workflow = _freeze_project(definition, project, revisions)

@@ -141,6 +141,8 @@ class CompiledWorkflow:
     """As `Derivation.is_exact`."""
     asks_for_secrets: bool = False
     """Whether the form of one of its user tasks has a secret type."""
+    has_protocol_methods: bool = False
+    """Whether `keeps_protocol_methods` changes its code."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)
     """Those with which it was compiled."""
 
@@ -251,6 +253,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         warnings=_mask_warnings(workflow, analysis, graph, masks),
         has_exact_masks=analysis.derivation.is_exact,
         asks_for_secrets=any(map(asks_for_secret, graph.steps)),
+        has_protocol_methods=bool(freezer.protocol_methods),
         choices=choices,
     )
 

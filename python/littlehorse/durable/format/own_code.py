@@ -28,6 +28,14 @@ class EarlierForms:
                 self._forms = self._compile_all()
             return self._forms
 
+    def with_newest(self, code: OwnCode) -> EarlierForms:
+        """Returns the same forms, preceded by a newer one that is already compiled."""
+
+        def differs(form: OwnCode) -> bool:
+            return form.bundle.header != code.bundle.header
+
+        return EarlierForms(lambda: [code, *filter(differs, self._compile_all())])
+
 
 @dataclass(frozen=True)
 class OwnCode:

@@ -95,6 +95,8 @@ class Freezer(UnitTable):
         self._below_decorators = inspect.unwrap(function) if has_spelled_call else None
         self.packages: set[str] = set()
         """The installed ones that it uses."""
+        self.protocol_methods: set[str] = set()
+        """The `async` methods that the code never names, but that a runtime protocol requires."""
         self._namespace_numbers: dict[int, int] = {}
         self._postponed: list[Unit] = []
         self._depth = 0
@@ -108,7 +110,8 @@ class Freezer(UnitTable):
         while self._postponed or self.methods.freeze_named() or self._add_subclasses():
             if self._postponed:
                 self._rewrite(self._postponed.pop())
-        self.methods.finish()
+        self.protocol_methods = self.methods.required_by_protocols(unit.value for unit in self.units)
+        self.methods.finish(self.protocol_methods if self.revisions.keeps_protocol_methods else ())
         self.packages = review(self)
         if self.revisions.has_services:
             self.revisions.services.update(find_services(self))

@@ -11,8 +11,8 @@ does not show the class of an object, so any attribute or text with the name of 
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Iterable
+from typing import NamedTuple, cast
 
 ANY_METHOD = "*"
 """Stands for the name of a method that the code computes."""
@@ -49,10 +49,25 @@ class Methods:
             method.freeze()
         return bool(due)
 
-    def finish(self) -> None:
-        """Removes the other methods from their classes, and records the refusals that count."""
+    def required_by_protocols(self, values: Iterable[object]) -> set[str]:
+        """Returns the deferred methods for which `isinstance` looks, given the runtime protocols among some values."""
+        classes = [cast(type, value) for value in values if issubclass(type(value), type)]
+        protocols = [
+            cls for cls in classes if vars(cls).get("_is_protocol") and getattr(cls, "_is_runtime_protocol", 0)
+        ]
+        members = {name for protocol in protocols for base in protocol.__mro__ for name in vars(base)}
+        return members.intersection(method.tree.name for method in self.deferred)
+
+    def finish(self, kept_names: Collection[str]) -> None:
+        """Removes the other methods from their classes, and records the refusals that count.
+
+        A method with one of the `kept_names` leaves a placeholder, which no frozen code calls.
+        """
         for owner, tree, _ in self.deferred:
             remaining = [statement for statement in owner.body if statement is not tree]
+            if tree.name in kept_names:
+                placeholder = ast.parse(f"def {tree.name}(*_, **__): raise NotImplementedError").body[0]
+                remaining.append(ast.increment_lineno(placeholder, tree.lineno - 1))
             owner.body = remaining or [ast.copy_location(ast.Pass(), owner)]
         for name, refuse in self.refusals:
             if name in self.awaited:

@@ -43,6 +43,8 @@ class Revisions:
     """As in `FreezingChoices`."""
     follows_holders: bool = False
     """As in `FreezingChoices`."""
+    keeps_protocol_methods: bool = False
+    """As in `FreezingChoices`."""
     replaces_decorators: bool = True
     """As in `FreezingChoices`."""
 
