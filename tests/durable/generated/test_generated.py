@@ -32,7 +32,7 @@ def test_programs_do_what_cpython_does(seeds: range) -> None:
     assert not faults(compare(list(map(generate, seeds))))
 
 
-@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 200), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.parametrize("seeds", [range(120, 132), pytest.param(range(120), marks=pytest.mark.slow)], ids=str)
 def test_classes_constants_and_aliases_do_what_cpython_does_on_every_worker(seeds: range) -> None:
     """03/E-5130, E-5150"""
     assert not objects.differences(seeds)

@@ -13,6 +13,7 @@ from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.machine import clock, tracking
+from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.state import heap
 from littlehorse.durable.state.parts import describe_row, is_same
 from littlehorse.durable.state.shapes import NotStorable
@@ -106,6 +107,7 @@ def _as_member(part: object) -> object:
 
 
 def _require_stored(state: RunState) -> None:
+    scope.reset()  # it remembers where the previous check has found the worker's objects
     for value, old in _stored_objects(state):
         if isinstance(value, str):
             continue
@@ -113,6 +115,8 @@ def _require_stored(state: RunState) -> None:
             shape, new = describe_row(state.program, value)
         except NotStorable:  # its row says that it is lost
             continue
+        if shape.tag == "instance" and old[1:2] == [None]:  # a shared instance that has left the worker's globals
+            new.insert(1, None)
         if isinstance(value, set):  # its order depends on its history; the parts may include its owner
             is_stored = set(map(_as_member, new)) == set(map(_as_member, old))
         elif shape.tag == "iterator":  # an exhausted one has several forms

@@ -50,13 +50,10 @@ class _Index:
         self.by_id: dict[int, Constant] = {}
         self._by_name: dict[str, list[Constant]] = {}
         for name, value in named:
-            self.add(name, value)
-
-    def add(self, name: str, value: object) -> None:
-        constant = self.by_id.setdefault(id(value), Constant(value, []))
-        if name not in constant.names:
-            constant.names.append(name)
-            self._by_name.setdefault(name, []).append(constant)
+            constant = self.by_id.setdefault(id(value), Constant(value, []))
+            if name not in constant.names:
+                constant.names.append(name)
+                self._by_name.setdefault(name, []).append(constant)
 
     def find(self, copy: object, names: Sequence[str]) -> Constant | None:
         """Returns the only constant that has one of the names, and the fields of a copy."""
@@ -74,6 +71,8 @@ class VersionConstants:
     def __init__(self, namespaces: Sequence[Namespace]) -> None:
         self._namespaces = namespaces
         self._indexes: dict[type, _Index] = {}
+        self._counterparts: dict[int, Constant] = {}
+        """The instances of its own classes that stand for constants of the program, by the ids of those constants."""
         self.received: dict[int, Constant] = {}
         """The constants that its runs have got, by their ids."""
 
@@ -87,16 +86,13 @@ class VersionConstants:
     def resolve(self, copy: object, names: Sequence[str]) -> object:
         """Returns the constant for which a copy stands, or else the copy."""
         cls = type(copy)
-        index = self.index(cls)
-        constant = index.find(copy, names)
+        constant = self.index(cls).find(copy, names)
         if constant is None and (original := loaded_class(class_name(cls)) if is_frozen(cls) else cls):
             constant = _program_index(original).find(copy, names)
         if constant is None:
             return copy
         if type(constant.value) is not cls:  # the version has the class without this constant, so the copy becomes it
-            for name in constant.names:
-                index.add(name, copy)
-            constant = index.by_id[id(copy)]
+            constant = self._counterparts.setdefault(id(constant.value), Constant(copy, constant.names))
         self.received[id(constant.value)] = constant
         return constant.value
 
@@ -111,7 +107,7 @@ def names_of_constant(record: object) -> list[str]:
     if not may_have_constants(cls):
         return []
     version = _current_version()
-    constant = None if version is None else version.index(cls).by_id.get(id(record))
+    constant = None if version is None else version.received.get(id(record)) or version.index(cls).by_id.get(id(record))
     if constant is None and not is_frozen(cls):
         constant = _program_index(cls).by_id.get(id(record))
     return [] if constant is None else constant.names
