@@ -11,7 +11,7 @@ WhenFull = Literal["wait", "refuse", "replace"]
 
 _PAUSE_PREFIX = "paused:"
 """No limit of a user can have a colon in its name."""
-_RULES = ("by", "running", "starts", "period_ms", "when_full", "priority", "priority_by", "fair_by")
+_RULES = ("by", "running", "starts", "period_ms", "weight_by", "when_full", "priority", "priority_by", "fair_by")
 _UNITS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _STARTS = re.compile(r"(\d{1,9})/(\d{0,9})(ms|s|m|h|d)")
 
@@ -33,6 +33,11 @@ def starts_text(message: admin.Limit) -> str:
         return ""
     unit = next(unit for unit, ms in _UNITS.items() if message.period_ms % ms == 0)
     return f"{message.starts}/{message.period_ms // _UNITS[unit]}{unit}"
+
+
+def rate_text(message: admin.Limit) -> str:
+    """Returns the same for people, with what is counted, as in "9000 tokens/1m"."""
+    return starts_text(message).replace("/", f" {message.weight_by}/" if message.weight_by else "/")
 
 
 def has_numbers(message: admin.Limit) -> bool:

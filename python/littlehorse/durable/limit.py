@@ -41,6 +41,8 @@ class Limit:
         running: How many tasks, or runs of the workflow, may be active at a time across the cluster.
         starts: How many of them may start in any period, as in "10/1m": at most ten in any sixty seconds. The units are
             ms, s, m, h and d.
+        weight: Name of a numeric input of the task, such as its number of tokens. Each start then counts that much
+            towards `starts`, rounded up and at least 1. A task that exceeds the whole limit starts alone.
         when_full: What happens to a run that would exceed these numbers: it waits (its status is STARTING), it is
             refused (its caller gets an error), or it replaces the oldest one, which ends with the exception `replaced`.
             Tasks always wait.
@@ -60,6 +62,7 @@ class Limit:
     when_full: WhenFull = "wait"
     priority: int | str | None = None
     fair_by: str | None = None
+    weight: str | None = None
 
     def to_message(self) -> admin.Limit:
         """Returns the message that stores the limit. Raises ValueError for numbers that are out of range."""
@@ -69,6 +72,8 @@ class Limit:
             raise ValueError(f"when_full is {self.when_full!r}: it must be one of {', '.join(get_args(WhenFull))}")
         if isinstance(self.priority, float):
             raise ValueError(f"priority is {self.priority!r}: it must be a whole number, or the name of an input")
+        if not isinstance(self.weight, str | None):
+            raise ValueError(f"weight is {self.weight!r}: it must be the name of an input")
         tasks = [task_def_name(task) if callable(task) else task or "" for task in _as_list(self.task)]
         workflows = [flow if isinstance(flow, str) else getattr(flow, "name", "") for flow in _as_list(self.workflow)]
         message = admin.Limit(
@@ -79,6 +84,7 @@ class Limit:
             by=self.by or "",
             running=self.running,
             fair_by=self.fair_by or "",
+            weight_by=self.weight or "",
             when_full=self.when_full.upper(),
         )
         if self.starts is not None:
@@ -102,6 +108,7 @@ class Limit:
             when_full=when_full(message),
             priority=message.priority if message.HasField("priority") else message.priority_by or None,
             fair_by=message.fair_by or None,
+            weight=message.weight_by or None,
         )
 
 

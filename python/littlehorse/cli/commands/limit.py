@@ -22,7 +22,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitUseRequest,
     ListLimitUseResponse,
 )
-from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, starts_text, subjects_of, when_full
+from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, rate_text, subjects_of, when_full
 from littlehorse.durable.limit import Limit as LimitDefinition
 from littlehorse.runs.display.spelling import is_current
 from littlehorse.text.definition_names import definition_name
@@ -52,6 +52,11 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
         "--starts",
         metavar="N/PERIOD",
         help="how many tasks (or runs) may start in any such period, e.g. 10/1m: ten in a minute",
+    )
+    limit.add_argument(
+        "--weight",
+        metavar="INPUT",
+        help="numeric input that says how much a task counts towards --starts, such as its number of tokens",
     )
     limit.add_argument(
         "--when-full",
@@ -112,6 +117,7 @@ def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         by=arguments.by,
         running=arguments.running,
         starts=arguments.starts,
+        weight=arguments.weight,
         when_full=arguments.when_full,
         priority=priority,
         fair_by=arguments.fair_by,
@@ -178,7 +184,7 @@ def _table(limits: Iterable[Limit]) -> Table:
             ", ".join(f"{kind} {name}" for kind, name in subjects_of(limit)),
             limit.by,
             str(limit.running) if limit.HasField("running") else "",
-            starts_text(limit),
+            rate_text(limit),
             when_full(limit) if limit.workflow and has_numbers(limit) else "",
             str(limit.priority) if limit.HasField("priority") else limit.priority_by,
             limit.fair_by,

@@ -77,6 +77,8 @@ class Turn:
     starts: int
     before: int
     waits_for_period: bool = False
+    weight: str = ""
+    """The input whose values `starts` adds up, if the limit has weights."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -79,7 +79,9 @@ def turn_of(data: RunData, task_guid: str = "") -> Turn | None:
     if wait is None:
         return None
     use = wait.limit_use
-    return Turn(use.limit, use.by, use.value, use.running, use.starts, wait.before, wait.waits_for_period)
+    return Turn(
+        use.limit, use.by, use.value, use.running, use.starts, wait.before, wait.waits_for_period, wait.weight_by
+    )
 
 
 class StepDetails:

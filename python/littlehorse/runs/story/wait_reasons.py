@@ -205,7 +205,10 @@ def _misfit(task: Task) -> str:
 def _turn(turn: Turn, noun: str) -> str:
     """Returns what a task or run waits for, e.g. "3 tasks of customer 4711 run, 12 wait before it"."""
     count = turn.starts if turn.waits_for_period else turn.running
-    those = f"{count} {noun}{'' if count == 1 else 's'}" + (f" of {turn.by} {turn.value}" if turn.by else "")
+    those = f"{count} {noun}{'' if count == 1 else 's'}"
+    if turn.waits_for_period and turn.weight:
+        those = f"{noun}s with {count} {turn.weight}"
+    those += f" of {turn.by} {turn.value}" if turn.by else ""
     if turn.waits_for_period:
         state = f"started in the period of limit {turn.limit}"
     elif noun == "run":

@@ -55,6 +55,8 @@ STARTS_MAX = 100_000
 SUBJECTS_MAX = 1_000
 """Most tasks or workflows that share a limit. A count reads the indexes of all of them together."""
 PERIOD_MS_MAX = 366 * 24 * 3_600_000
+WEIGHTS_SINCE = 21
+"""The machine version from which starts have weights."""
 
 
 def put(services: Services, call: Call, request: Limit) -> Limit:
@@ -69,6 +71,8 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
         change = MetadataChange(limit)
         _expect_right(services, call, request, change)
         check_name(request.name, "limit")
+        if request.weight_by:
+            require_upgraded_members(services, WEIGHTS_SINCE, f"The limit {request.name} cannot have a weight")
         for single in _per_subject(services, request):
             _check(single, _subject(services, call, single))
         before = services.definitions.get(Kind.LIMIT, call.tenant, request.name)
@@ -267,9 +271,11 @@ def _subject(services: Services, call: Call, limit: Limit) -> dict[str, Variable
 
 def _check(limit: Limit, values: dict[str, VariableDef]) -> None:
     """Raises INVALID_ARGUMENT for unknown inputs or variables, and for a limit without effect."""
-    for name in filter(None, (limit.by, limit.priority_by, limit.fair_by)):
+    for name in filter(None, (limit.by, limit.priority_by, limit.fair_by, limit.weight_by)):
         _require_known(limit, name, values)
     _check_numbers(limit)
+    if limit.weight_by:
+        _check_weight(limit, values[limit.weight_by])
     if limit.priority_by and limit.HasField("priority"):
         raise invalid("The priority is either a number or the name of an input, not both.")
     if limit.priority_by and _type(values[limit.priority_by]) not in (INT, DOUBLE, BOOL):
@@ -291,7 +297,7 @@ def _check_numbers(limit: Limit) -> None:
         raise invalid("With running = 0, nothing could ever start. To hold a task back for a while, pause it.")
     if bool(limit.starts) != (limit.period_ms > 0) or limit.period_ms < 0:
         raise invalid("A number of starts and its period must be given together.")
-    if limit.starts > STARTS_MAX or limit.period_ms > PERIOD_MS_MAX:
+    if (limit.starts > STARTS_MAX and not limit.weight_by) or limit.period_ms > PERIOD_MS_MAX:
         raise invalid(f"A limit can have {STARTS_MAX} starts in a period of up to 366 days: choose a shorter period.")
     if limit.by and not has_numbers(limit):
         raise invalid(f"The limit would not use {limit.by}: say how many of each value may run or start.")
@@ -299,6 +305,16 @@ def _check_numbers(limit: Limit) -> None:
         raise invalid("Only runs of a workflow can be refused or replaced, if their number is limited. Tasks wait.")
     if limit.when_full == Limit.REPLACE and not limit.HasField("running"):
         raise invalid("A run can only replace another one if the limit says how many may run at a time.")
+
+
+def _check_weight(limit: Limit, weight: VariableDef) -> None:
+    """Raises INVALID_ARGUMENT unless an input can weigh the starts of a limit (04/E-5660)."""
+    if not (limit.task and limit.starts):
+        raise invalid("A weight counts towards the starts of a task: give a task, and starts such as 400000/1m.")
+    if _type(weight) not in (INT, DOUBLE):
+        raise invalid(f"{weight.name} cannot be a weight: it is not an INT or DOUBLE.")
+    if weight.type_def.masked or weight.masked_value:
+        raise invalid(f"{weight.name} cannot be a weight: it is masked, and the use of the limit would show it.")
 
 
 def _require_known(limit: Limit, name: str, values: Iterable[str]) -> None:

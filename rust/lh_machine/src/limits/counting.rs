@@ -91,7 +91,12 @@ fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, 
         let number = held.unwrap_or_else(|| {
             // No definition has granted it, so an attempt that returns to its queue requests another one.
             let number = permits::next_number(context);
-            state.permits.push(HeldPermit { pool: needed.pool.clone(), is_granted: true, number, limit_uid: 0 });
+            state.permits.push(HeldPermit {
+                pool: needed.pool.clone(),
+                is_granted: true,
+                number,
+                ..Default::default()
+            });
             number
         });
         (needed, number)
@@ -102,7 +107,14 @@ fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, 
         let has_start = others.iter().any(|held| held.pool.split('/').nth(1) == Some(&needed.limit.by));
         let starts_ms = if has_start || needed.limit.starts == 0 { Vec::new() } else { vec![started_ms] };
         let (pool, label, holder) = (needed.pool, needed.label, requester.holder(run, number));
-        messages.push(Message::CountPermit(CountPermit { pool, holder, label, since_ms: started_ms, starts_ms }));
+        messages.push(Message::CountPermit(CountPermit {
+            pool,
+            holder,
+            label,
+            since_ms: started_ms,
+            starts_ms,
+            weight: needed.weight,
+        }));
     }
     messages.extend(others.into_iter().map(|HeldPermit { pool, number, .. }| {
         let holder = requester.holder(run, number);

@@ -24,6 +24,9 @@ pub const GRANTS_MAX: usize = 256;
 /// One of so many grants goes to the holder that has waited longest, whatever its place: nothing waits forever.
 const GRANTS_PER_OLDEST: u64 = 9;
 
+/// Maximum number of starts that a pool with weights counts at a time, because each of them has a record.
+const WEIGHTED_STARTS_MAX: usize = 100_000;
+
 /// Value of `started_ms` of a holder that does not count as a start: the limit has none, or the period is over.
 const NOT_COUNTED: i64 = -1;
 
@@ -42,6 +45,12 @@ pub struct PermitPool {
     unstarted: usize,
     /// Starts whose period is not over: time and sequence.
     starts: BTreeSet<(i64, u64)>,
+    /// Sum of the weights of the holders that have not started.
+    unstarted_weight: usize,
+    /// Sum of the weights of `starts`.
+    started_weight: usize,
+    /// The holder that waits until its weight fits. Lighter ones would otherwise overtake it for ever.
+    next: Option<u64>,
     /// Permits of deleted runs that are returned at a fixed time, and sequence.
     held_until: BTreeSet<(i64, u64)>,
     /// Waiting runs that are refused unless they get a permit at once.
@@ -73,7 +82,7 @@ pub struct PoolDecisions {
 pub struct PoolUse {
     /// Holders that have a permit.
     pub running: usize,
-    /// Starts in the current period.
+    /// Starts in the current period, or the sum of their weights.
     pub starts: usize,
     /// Holders that wait.
     pub waiting: usize,
@@ -86,6 +95,10 @@ fn hash(holder: &PermitHolder) -> u128 {
 /// Returns whether the holder is a run, not an attempt.
 fn is_run(record: &PermitRecord) -> bool {
     record.holder.as_ref().is_some_and(|holder| holder.task_def_name.is_empty())
+}
+
+fn weight(record: &PermitRecord) -> usize {
+    record.weight.max(1) as usize
 }
 
 impl PermitPool {
@@ -122,7 +135,7 @@ impl PermitPool {
 
     /// Returns the numbers of holders and starts.
     pub fn numbers(&self) -> PoolUse {
-        PoolUse { running: self.running, starts: self.starts.len(), waiting: self.waiting.len() }
+        PoolUse { running: self.running, starts: self.started_weight, waiting: self.waiting.len() }
     }
 
     /// Returns the number of holders that wait before this one; `None` if it does not wait.
@@ -167,6 +180,7 @@ impl PermitPool {
         let (holder, label, may_be_refused) = (request.holder.clone(), request.label.clone(), request.may_be_refused);
         let mut record =
             PermitRecord { holder, order, label, may_be_refused, requested_ms: now_ms, ..Default::default() };
+        record.weight = request.weight;
         record.is_returned = is_run(&record) && request.is_returned;
         self.newest = Some(sequence).filter(|_| is_run(&record) && !request.is_returned);
         self.by_holder.insert(key, sequence);
@@ -177,7 +191,7 @@ impl PermitPool {
     /// Adds work that the pool has not granted, whatever its limit allows.
     pub fn add_counted(&mut self, message: &CountPermit, now_ms: i64, mut next_sequence: impl FnMut() -> u64) {
         // 0 means that it waits.
-        let granted = PermitRecord { granted_ms: now_ms.max(1), ..PermitRecord::default() };
+        let granted = PermitRecord { granted_ms: now_ms.max(1), weight: message.weight, ..PermitRecord::default() };
         if let Some(holder) = &message.holder {
             if self.by_holder.contains_key(&hash(holder)) {
                 return;
@@ -252,6 +266,12 @@ impl PermitPool {
                 return decisions;
             }
             let Some(next) = self.next_holder(seed, decisions.holders.len()) else { break };
+            if version.weighs_starts() && limit.is_some_and(|limit| self.is_too_heavy(next, limit)) {
+                if self.next.is_none() {
+                    self.change(next, |record| record.is_next = true);
+                }
+                break;
+            }
             self.change(next, |record| {
                 record.granted_ms = now_ms;
                 // An attempt starts with its claim, and a run once it has all permits.
@@ -290,6 +310,16 @@ impl PermitPool {
         decisions
     }
 
+    /// Returns whether a holder must wait because of its weight. If it exceeds the whole limit, it starts alone.
+    fn is_too_heavy(&self, sequence: u64, limit: &Limit) -> bool {
+        let used = self.unstarted_weight + self.started_weight;
+        if limit.weight_by.is_empty() || limit.starts == 0 || used == 0 {
+            return false;
+        }
+        let needed = self.records.get(sequence).as_ref().map_or(1, weight);
+        used + needed > limit.starts as usize || self.unstarted + self.starts.len() >= WEIGHTED_STARTS_MAX
+    }
+
     /// Selects up to `count_max` of the oldest holders to be replaced, so that the newest `running_max` remain.
     fn replace_oldest(&mut self, running_max: usize, count_max: usize) -> Vec<PermitHolder> {
         if self.replacing == 0 {
@@ -319,6 +349,9 @@ impl PermitPool {
 
     /// Returns the holder that gets the next permit.
     fn next_holder(&self, seed: u64, granted: usize) -> Option<u64> {
+        if self.next.is_some() {
+            return self.next;
+        }
         let takes_oldest = xxh3_64_with_seed(&granted.to_le_bytes(), seed).is_multiple_of(GRANTS_PER_OLDEST);
         if takes_oldest { self.waiting.first().copied() } else { self.work_order.sequences().next() }
     }
@@ -386,6 +419,7 @@ impl PermitPool {
             };
         }
         let change = |number: &mut usize| *number = if is_added { *number + 1 } else { *number - 1 };
+        let weigh = |sum: &mut usize| *sum = if is_added { *sum + weight(record) } else { *sum - weight(record) };
         let is_waiting = record.granted_ms == 0;
         if !(record.has_ended || record.is_replaced || record.is_returned && is_waiting) {
             let since_ms = if record.was_running { record.requested_ms } else { i64::MAX };
@@ -401,6 +435,9 @@ impl PermitPool {
             if record.may_be_refused {
                 set(&mut self.refusable, sequence, is_added);
             }
+            if record.is_next {
+                self.next = is_added.then_some(sequence);
+            }
             set(&mut self.waiting, sequence, is_added);
             match is_added {
                 true => self.work_order.insert(record.order.as_ref(), sequence),
@@ -410,11 +447,13 @@ impl PermitPool {
         }
         if record.started_ms > 0 {
             set(&mut self.starts, (record.started_ms, sequence), is_added);
+            weigh(&mut self.started_weight);
         }
         if !record.has_ended {
             change(&mut self.running);
             if record.started_ms == 0 {
                 change(&mut self.unstarted);
+                weigh(&mut self.unstarted_weight);
             }
             if record.held_until_ms != 0 {
                 set(&mut self.held_until, (record.held_until_ms, sequence), is_added);

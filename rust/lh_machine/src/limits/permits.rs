@@ -40,7 +40,8 @@ pub fn request_missing(
     let mut missing = None;
     for permit in needed {
         let held = unneeded.iter().position(|held| held.pool == permit.pool);
-        let is_outdated = |held: &HeldPermit| held.is_granted && held.limit_uid != permit.limit.uid;
+        let is_outdated =
+            |held: &HeldPermit| held.is_granted && (held.limit_uid != permit.limit.uid || held.weight != permit.weight);
         match held.filter(|at| !is_outdated(&unneeded[*at])) {
             Some(at) => usable.push(unneeded.remove(at)),
             None => {
@@ -58,7 +59,7 @@ pub fn request_missing(
         let may_be_refused = permit.limit.when_full() == WhenFull::Refuse
             && context.machine_version.refuses_unseen_runs_only()
             && run_start::may_be_refused(run, context.machine_version);
-        usable.push(HeldPermit { pool: pool.clone(), number, ..Default::default() });
+        usable.push(HeldPermit { pool: pool.clone(), number, weight: permit.weight, ..Default::default() });
         let holder = requester.holder(run, number);
         messages.push(Message::RequestPermit(RequestPermit {
             pool,
@@ -67,6 +68,7 @@ pub fn request_missing(
             is_returned,
             label,
             may_be_refused,
+            weight: permit.weight,
         }));
     }
     let has_all = usable.iter().all(|held| held.is_granted);

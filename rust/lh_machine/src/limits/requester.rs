@@ -31,6 +31,8 @@ pub struct NeededPermit<'a> {
     pub pool: String,
     /// The value as clients may see it, if the name has its digest.
     pub label: Option<String>,
+    /// How much the start counts; 0 = the limit has no weights.
+    pub weight: u32,
 }
 
 /// What needs permits.
@@ -150,7 +152,19 @@ impl<'a> Requester<'a> {
         } else {
             (limit_key::plain_name(value, is_masked == Some(true)), None)
         };
-        Some(NeededPermit { limit, pool: limit.pool(&name), label })
+        Some(NeededPermit { limit, pool: limit.pool(&name), label, weight: self.weight(run, limit, version) })
+    }
+
+    /// Returns how much its start counts: the value of the input, rounded up, and at least 1 (04/E-5660).
+    fn weight(self, run: &Run, limit: &Limit, version: MachineVersion) -> u32 {
+        if limit.weight_by.is_empty() || !version.weighs_starts() {
+            return 0;
+        }
+        match self.value(run, limit, &limit.weight_by).and_then(|(value, _)| value.value.as_ref()) {
+            Some(Value::Int(number)) => u32::try_from((*number).max(1)).unwrap_or(u32::MAX),
+            Some(Value::Double(number)) => (number.ceil() as u32).max(1),
+            _ => 1,
+        }
     }
 
     /// Returns the value that a limit refers to, and whether it is masked: that of a variable of the run, or, for the

@@ -82,11 +82,13 @@ fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> 
     let before = pool.as_ref().and_then(|pool| pool.waiting_before(request.holder.as_ref()?));
     let Some((pool, before)) = pool.zip(before) else { return Vec::new() };
     let limit = permit_pools::limit_of(state, tenant, &request.pool);
+    let weight_by = limit.as_ref().map(|limit| limit.weight_by.clone()).unwrap_or_default();
     let (running_max, is_counting) = limit.map(|limit| (limit.running, limit.is_counting)).unwrap_or_default();
     let numbers = pool.numbers();
     let response = admin::GetPermitWaitResponse {
         limit_use: Some(limit_use(&request.pool, numbers, pool.label(request.holder.as_ref()).as_deref())),
         before: before as i64,
+        weight_by,
         waits_for_period: !is_counting && running_max.is_none_or(|running_max| numbers.running < running_max as usize),
     };
     response.encode_to_vec()

@@ -21,6 +21,7 @@ mod signatures;
 mod timers;
 mod up_to_9;
 mod values;
+mod weights;
 
 use crate::Stamp;
 

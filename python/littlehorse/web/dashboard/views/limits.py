@@ -14,7 +14,7 @@ from littlehorse.connection.admin.admin_pb2 import (
     ListLimitUseResponse,
 )
 from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
-from littlehorse.definitions.limit_numbers import has_numbers, is_pause, starts_text
+from littlehorse.definitions.limit_numbers import has_numbers, is_pause, rate_text
 from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.server_client import ServerClient
 
@@ -91,7 +91,7 @@ def _limit(limit: Limit, use: LimitUse) -> dict[str, Any]:
         "workflow": limit.workflow and ", ".join([limit.workflow, *limit.shared_with]),
         "by": limit.by,
         "runningMax": limit.running if limit.HasField("running") else None,
-        "startsMax": starts_text(limit),
+        "startsMax": rate_text(limit),
         **_numbers(use),
     }
 
