@@ -99,8 +99,8 @@ async def test_progress_of_masked_tasks_is_masked(client: AsyncClient) -> None:
 
 
 @with_client
-async def test_a_late_follower_gets_the_latest_progress(client: AsyncClient) -> None:
-    """The server keeps 64 KiB. A value that is too large, or says nothing, fails the task with a clear error."""
+async def test_a_late_follower_gets_the_whole_text(client: AsyncClient) -> None:
+    """11/E-5650. A value that is too large, or says nothing, fails the task with a clear error."""
 
     async def babble(context: WorkerContext) -> None:
         for number in range(100):
@@ -112,9 +112,7 @@ async def test_a_late_follower_gets_the_latest_progress(client: AsyncClient) -> 
         await run.wait(timeout=30)
         late = [news async for news in run.follow()]
     numbers = [news.number for news in late if isinstance(news, Progress)]
-    assert numbers[-1] == 100
-    assert 50 < len(numbers) < 64
-    assert numbers == list(range(numbers[0], 101))
+    assert numbers == list(range(1, 101))
     assert isinstance(late[-1], StepChange)
     assert "progress takes up to 61,440" in late[-1].error
 
@@ -183,7 +181,7 @@ async def test_browsers_get_server_sent_events(client: AsyncClient) -> None:
     assert all("T" in data["time"] for kind, data in events if kind == "step")
     assert events[-1] == ("end", {"status": "COMPLETED"})
     ids = re.findall(r"id: (\w+)", browser.text)
-    assert [kind for kind, _ in await browser.get("a/b", ids[-2])] == ["step", "end"]
+    assert [kind for kind, _ in await browser.get("a/b", ids[-2])] == ["end"]
     assert (await browser.get("a/b", ids[-1]), browser.status) == ([], 204)
     assert (await browser.get("secret"), browser.status) == ([], 404)
     assert (await browser.get("unknown"), browser.status) == ([], 404)

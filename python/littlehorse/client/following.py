@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import itertools
+import struct
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, cast
 
+from google.protobuf.timestamp_pb2 import Timestamp
+
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
-from littlehorse.model import COMPLETED, ERROR, EXCEPTION, LHStatus, NodeRun, NodeRunId, WfRun
+from littlehorse.definitions.spec_extensions import RENEWING
+from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, NodeRunId, WfRun
 from littlehorse.runs.fallback.names import is_internal, node_title, visible_kind, without_edges
 
 if TYPE_CHECKING:
-    from littlehorse.connection.admin.admin_pb2 import TaskProgress
+    from littlehorse.connection.admin.admin_pb2 import RemovedStep, TaskProgress
 
 FOLLOW_SECONDS = 50.0
 """Time that a call waits for news: as long as servers permit, because a thousand followers renew their calls. The next
@@ -26,6 +30,13 @@ STEPS_SECONDS_MIN = 0.1
 
 FETCHED_STEPS_MAX = 20
 """Number of steps that are fetched one by one. If more are new, all steps of the run are listed."""
+
+OPEN_THREADS_MAX = 200
+"""Number of open threads in a position, which must fit into a header. The steps of later threads are yielded again."""
+
+LOG_POSITION_BYTES = 16
+SERVER_POSITION_BYTES = 24
+"""Sizes of the position in `FollowWfRunRequest`, without and with the number of the run's last change."""
 
 _CHANNELS = itertools.cycle(f"follow {number}" for number in range(8))
 
@@ -103,20 +114,66 @@ def progress_of(message: TaskProgress) -> Progress:
     )
 
 
+def has_run_changed(before: bytes, after: bytes) -> bool:
+    """Compares two positions of the server, apart from their places in the log of progress."""
+    return before[:8] != after[:8] or before[LOG_POSITION_BYTES:] != after[LOG_POSITION_BYTES:]
+
+
 def place_of(message: TaskProgress) -> Place:
     """Returns the step of a task: its guid begins with thread and position (04/TW-76)."""
     thread, position, *_ = message.task_run_id.task_guid.removeprefix("ut-").split("-")
     return int(thread), int(position)
 
 
-class StepTracker:
-    """Remembers the steps of a run that a follower has seen."""
+class SeenSteps:
+    """A summary of the steps that an earlier follower has yielded. It is short enough for a header (11/E-5651).
 
-    def __init__(self) -> None:
+    It lists the first open step of each open thread. All other threads below `thread_count` had completed.
+    """
+
+    HEAD = struct.Struct("<qqi")
+    """The generation, the time of the latest change, and the number of threads."""
+    THREAD = struct.Struct("<iib")
+    """The number of a thread, and the position and status of its first open step."""
+
+    def __init__(self, summary: bytes = b"") -> None:
+        size = len(summary) - self.HEAD.size
+        if size < 0 or size % self.THREAD.size:
+            summary = bytes(self.HEAD.size)
+        self.generation, self._latest_ms, self._thread_count = self.HEAD.unpack_from(summary)
+        self._open = {number: step for number, *step in self.THREAD.iter_unpack(summary[self.HEAD.size :])}
+
+    def has(self, node: NodeRun) -> bool:
+        """Returns whether the follower has seen a step with its present status."""
+        if node.id.thread_run_number >= self._thread_count or _time_of(node).ToMilliseconds() > self._latest_ms:
+            return False
+        if (first_open := self._open.get(node.id.thread_run_number)) is None:
+            return True
+        return bool(node.id.position < first_open[0] or [node.id.position, node.status] == first_open)
+
+
+class StepTracker:
+    """Remembers the steps of a run that a follower has seen.
+
+    Each `continue_as_new` begins a generation, whose steps are numbered from 0. The start of thread 0 identifies it.
+    """
+
+    def __init__(self, summary: bytes = b"") -> None:
+        self.summary = summary
+        """The input of `SeenSteps`."""
+        self._is_python = False
+        self._begin(SeenSteps(summary))
+
+    def _begin(self, seen: SeenSteps) -> None:
+        self._seen = seen
         self._statuses: dict[Place, int] = {}
         self._first_open: dict[int, int] = {}
-        self._is_new = True
-        self._is_python = False
+        self._thread_count = 0
+        self._latest_ms = 0
+
+    def _enter_generation(self, generation: int) -> None:
+        if generation != self._seen.generation:
+            self._begin(SeenSteps(SeenSteps.HEAD.pack(generation, 0, 0)))
 
     def knows(self, progress: Progress) -> bool:
         """Returns whether the follower has seen the step of a task."""
@@ -125,19 +182,45 @@ class StepTracker:
     def ids_to_fetch(self, run: WfRun) -> list[NodeRunId] | None:
         """Returns the steps that may have changed; None if all steps of the run must be listed."""
         threads = {thread.number: thread.current_node_position for thread in run.thread_runs}
-        has_archived = any(number not in threads for number in self._first_open)
+        started = range(self._thread_count, run.greatest_threadrun_number + 1)
+        has_archived = any(number not in threads for number in (*self._first_open, *started))
         places = [
             NodeRunId(wf_run_id=run.id, thread_run_number=number, position=position)
             for number, current in threads.items()
             for position in range(self._first_open.get(number, 0), current + 1)
         ]
-        if self._is_new or has_archived or len(places) > FETCHED_STEPS_MAX:
+        is_new = not self._thread_count or _generation_of(run) != self._seen.generation
+        if is_new or has_archived or len(places) > FETCHED_STEPS_MAX:
             return None
         return places
 
     def changes(self, nodes: Iterable[NodeRun], run: WfRun) -> list[StepChange]:
         """Returns the changes since the last call, in the order in which the steps started."""
-        self._is_new = False
+        self._enter_generation(_generation_of(run))
+        changes = self._changes(nodes)
+        self._first_open = {thread.number: self._first_open.get(thread.number, 0) for thread in run.thread_runs}
+        self._thread_count = run.greatest_threadrun_number + 1
+        self.summary = self._summarize(run)
+        return changes
+
+    def last_changes(self, steps: Sequence[RemovedStep]) -> list[StepChange]:
+        """Does the same for the steps of a generation that has ended. Its open steps have ended with it."""
+        self._enter_generation(steps[0].generation_start.ToMilliseconds())
+        for step in steps:
+            if step.node_run.status not in _FINAL:
+                step.node_run.status = COMPLETED if RENEWING in step.node_run.node_name else HALTED
+        return self._changes(step.node_run for step in steps)
+
+    def _summarize(self, run: WfRun) -> bytes:
+        numbers = sorted(
+            {*(each.number for each in run.thread_runs if each.status != COMPLETED), *run.thread_run_queue}
+        )
+        count = min(numbers[OPEN_THREADS_MAX:], default=self._thread_count)
+        places = [(number, self._first_open.get(number, 0)) for number in numbers[:OPEN_THREADS_MAX]]
+        threads = (SeenSteps.THREAD.pack(*place, self._statuses.get(place, -1)) for place in places)
+        return SeenSteps.HEAD.pack(self._seen.generation, self._latest_ms, count) + b"".join(threads)
+
+    def _changes(self, nodes: Iterable[NodeRun]) -> list[StepChange]:
         changes = []
         ordered = sorted(nodes, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position))
         self._is_python |= any(is_internal(node.node_name) for node in ordered)
@@ -145,14 +228,22 @@ class StepTracker:
             place = node.id.thread_run_number, node.id.position
             if self._statuses.get(place) == node.status:
                 continue
+            is_repeated = place not in self._statuses and self._seen.has(node)
             self._statuses[place] = node.status
-            if (kind := visible_kind(node)) not in _SILENT_KINDS:
+            self._latest_ms = max(self._latest_ms, _time_of(node).ToMilliseconds())
+            if (kind := visible_kind(node)) not in _SILENT_KINDS and not is_repeated:
                 changes.append(_change(node, kind, self._is_python))
             if node.status in _FINAL:
                 self._first_open[place[0]] = max(self._first_open.get(place[0], 0), place[1] + 1)
-        active = {thread.number for thread in run.thread_runs}
-        self._first_open = {number: at for number, at in self._first_open.items() if number in active}
         return changes
+
+
+def _generation_of(run: WfRun) -> int:
+    return next((thread.start_time.ToMilliseconds() for thread in run.thread_runs if thread.number == 0), 0)
+
+
+def _time_of(node: NodeRun) -> Timestamp:
+    return node.end_time if node.HasField("end_time") else node.arrival_time
 
 
 def _change(node: NodeRun, kind: str, is_python: bool) -> StepChange:
@@ -165,7 +256,7 @@ def _change(node: NodeRun, kind: str, is_python: bool) -> StepChange:
         error=without_edges(error) if is_python else error,
         thread=node.id.thread_run_number,
         position=node.id.position,
-        time=moment(node.end_time if node.HasField("end_time") else node.arrival_time),
+        time=moment(_time_of(node)),
     )
 
 
@@ -175,7 +266,7 @@ def in_order(changes: Iterable[StepChange], progress: Iterable[Progress]) -> Ite
     for each in progress:
         of_step[each.thread, each.position].append(each)
     changes = list(changes)
-    for place in of_step.keys() - {(change.thread, change.position) for change in changes}:
+    for place in sorted(of_step.keys() - {(change.thread, change.position) for change in changes}):
         yield from of_step[place]
     for change in changes:
         reports = of_step[change.thread, change.position]

@@ -151,7 +151,7 @@ PROGRESS_FLUSH_SECONDS: float = 1
 """How long the report of a task waits until its progress is sent."""
 
 PROGRESS_MESSAGE_MAX_BYTES: int = 60 * 1024
-"""Maximum size of a reported value. Servers keep 64 KiB of progress for each run."""
+"""Maximum size of a reported value. Servers accept messages of 64 KiB."""
 
 PROGRESS_QUEUE_MAX_BYTES: int = 1024 * 1024
 """Maximum size of the progress that waits to be sent. The oldest messages are dropped beyond it."""

@@ -3,7 +3,7 @@
 //! Writes to the store are not effects: they are collected in the state and taken by
 //! [`crate::State::take_flush_set`] (decision 002).
 
-use crate::{Rejection, internal, pb, trace::Span};
+use crate::{Rejection, admin::RemovedStep, internal, pb, trace::Span};
 
 /// Effects of one command. The leader executes them in field order after the commit. Followers and
 /// a replay of the log execute none.
@@ -26,6 +26,8 @@ pub struct Effects {
     pub stopped_runs: Vec<Vec<u8>>,
     /// Keys of runs that the command has ended or deleted, or changed after their end, for the calls that wait for them.
     pub ended_runs: Vec<Vec<u8>>,
+    /// Steps of runs that continue as new, by the key of the run, for their followers.
+    pub removed_steps: Vec<(Vec<u8>, Vec<RemovedStep>)>,
     /// Runs that the command has ended, for the server's metrics.
     pub run_ends: Vec<RunEnd>,
     /// Running attempts of the command's tenant whose heartbeats the leader must count, unless it does already.

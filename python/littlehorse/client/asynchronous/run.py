@@ -383,8 +383,8 @@ class AsyncRun(Generic[R]):
                 if isinstance(news, Progress) and news.value is not None:
                     print(news.value, end="")
 
-        Begins with the steps so far and the latest progress, of which the server keeps 64 KiB. It continues after a
-        restart of the server. Progress is lost if it is not read in time, but steps never are.
+        Begins with the steps, the text and the latest other progress so far, and goes on after `continue_as_new`. It
+        also survives a restart of the server, which loses unread progress and unread steps of earlier histories.
         """
         async for batch in self.follower().batches():
             for news in batch:

@@ -8,22 +8,27 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Iterator
+from itertools import groupby
+from operator import attrgetter
 
 from littlehorse.client.connection import CALL_SECONDS, Connection
 from littlehorse.client.errors import ignoring_status
 from littlehorse.client.following import (
     FOLLOW_SECONDS,
+    LOG_POSITION_BYTES,
+    SERVER_POSITION_BYTES,
     STEPS_SECONDS_MIN,
     Progress,
     StepChange,
     StepTracker,
+    has_run_changed,
     in_order,
     next_channel,
     progress_of,
 )
 from littlehorse.client.waiting import ENDS, POLL_SECONDS_MAX, Wait
 from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest
-from littlehorse.connection.reads import UNIMPLEMENTED
+from littlehorse.connection.reads import NOT_FOUND, UNIMPLEMENTED
 from littlehorse.model import ListNodeRunsRequest, NodeRun, WfRun, WfRunId
 
 
@@ -34,10 +39,13 @@ class RunFollower:
         self._connection = connection
         self._wf_run_id = wf_run_id
         self._channel = next_channel()
-        self._steps = StepTracker()
         self.position = position
-        """Identifies the progress up to the last batch. Another follower can continue from there."""
+        """Identifies the steps and progress up to the last batch. Another follower can continue from there."""
+        self._server_position = position[:SERVER_POSITION_BYTES].ljust(SERVER_POSITION_BYTES, b"\0")
+        self._steps = StepTracker(position[SERVER_POSITION_BYTES:])
+        self._news: list[StepChange | Progress] = []
         self._progress: list[Progress] = []
+        self._has_lost_steps = False
         self._has_changed = True
         self._fetched = -math.inf
         self._is_supported = True
@@ -53,17 +61,30 @@ class RunFollower:
     def _next(self) -> list[StepChange | Progress]:
         """Waits for news and returns them; an empty list after a while without any."""
         self._wait(FOLLOW_SECONDS if not self._has_changed else self._seconds_until_fetch())
-        changes: list[StepChange] = []
-        is_step_missing = any(not self._steps.knows(each) for each in self._progress)
+        changes: list[StepChange] | None = []
+        is_step_missing = any(self._has_lost_steps or not self._steps.knows(each) for each in self._progress)
         if self._has_changed and (is_step_missing or self._seconds_until_fetch() == 0):
-            run: WfRun = self._connection.call(self._connection.rpcs.GetWfRun, self._wf_run_id)
-            nodes = self._fetch_steps(run)
-            self._has_changed, self._fetched = False, time.monotonic()
-            self._wait(0)  # a step that has ended since the last call may have reported more progress
-            self._is_over = run.status in ENDS
-            changes = self._steps.changes(nodes, run)
-        progress, self._progress = self._progress, []
-        return list(in_order(changes, progress))
+            changes = self._fetch_changes()
+        if changes is None and self._progress:  # the start of its step must come first
+            return []
+        news = [*self._news, *in_order(changes or [], self._progress)]
+        self._news, self._progress = [], []
+        self.position = self._server_position + self._steps.summary
+        return news
+
+    def _fetch_changes(self) -> list[StepChange] | None:
+        """Returns the changed steps; None if the run has continued as new meanwhile, so that they may be mixed up."""
+        run: WfRun = self._connection.call(self._connection.rpcs.GetWfRun, self._wf_run_id)
+        nodes = self._fetch_steps(run)
+        self._has_lost_steps = False
+        before = self._server_position
+        self._wait(0)  # a step that has ended since the last call may have reported more progress
+        self._fetched = time.monotonic()
+        if self._has_lost_steps:
+            return None
+        self._has_changed = has_run_changed(before, self._server_position)
+        self._is_over = run.status in ENDS
+        return self._steps.changes(nodes, run)
 
     def _seconds_until_fetch(self) -> float:
         return max(self._fetched + STEPS_SECONDS_MIN - time.monotonic(), 0)
@@ -75,22 +96,37 @@ class RunFollower:
                 self._connection.sleep(min(seconds, POLL_SECONDS_MAX))
                 self._has_changed = True
             return
-        request = FollowWfRunRequest(
-            wf_run_id=self._wf_run_id, position=self.position, wait_ms=math.ceil(seconds * 1000)
-        )
         with ignoring_status(UNIMPLEMENTED):
-            news = self._connection.call_admin("FollowWfRun", request, seconds + CALL_SECONDS, self._channel)
-            self.position = news.position
-            self._has_changed = self._has_changed or news.has_changed
-            self._progress += map(progress_of, news.progress)
+            has_more = self._read_page(seconds)
+            while has_more:
+                has_more = self._read_page(0)
             return
         self._is_supported = False  # an older release: steps are polled, and there is no progress
+
+    def _read_page(self, seconds: float) -> bool:
+        """Reads progress and removed steps. Returns whether the server has more."""
+        # With no time to wait, the server could give up before it has asked the shard.
+        position = self._server_position if seconds else self._server_position[:LOG_POSITION_BYTES]
+        seconds = seconds or CALL_SECONDS
+        request = FollowWfRunRequest(wf_run_id=self._wf_run_id, position=position, wait_ms=math.ceil(seconds * 1000))
+        page = self._connection.call_admin("FollowWfRun", request, seconds + CALL_SECONDS, self._channel)
+        before, self._server_position = self._server_position, page.position.ljust(SERVER_POSITION_BYTES, b"\0")
+        self._has_changed |= has_run_changed(before, self._server_position)
+        start = 0
+        for (end, _), steps in groupby(page.removed_steps, attrgetter("progress_before", "generation_start")):
+            self._progress += map(progress_of, page.progress[start:end])
+            self._news += in_order(self._steps.last_changes(list(steps)), self._progress)
+            self._progress, start = [], end
+            self._has_changed = self._has_lost_steps = True
+        self._progress += map(progress_of, page.progress[start:])
+        return bool(page.has_more)
 
     def _fetch_steps(self, run: WfRun) -> list[NodeRun]:
         """Returns the steps that may have changed."""
         rpcs = self._connection.rpcs
         ids = self._steps.ids_to_fetch(run)
         if ids is not None:
-            return [self._connection.call(rpcs.GetNodeRun, id) for id in ids]
+            with ignoring_status(NOT_FOUND):  # the run is continuing as new
+                return [self._connection.call(rpcs.GetNodeRun, id) for id in ids]
         request = ListNodeRunsRequest(wf_run_id=self._wf_run_id)
         return list(self._connection.results(rpcs.ListNodeRuns, request))

@@ -6,7 +6,9 @@ use std::{
     time::Duration,
 };
 
-use lh_machine::{OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, internal::RunWatch, trace::Span};
+use lh_machine::{
+    OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, admin::RemovedStep, internal::RunWatch, trace::Span,
+};
 
 use crate::{
     effects::{
@@ -164,5 +166,9 @@ impl EffectExecutor for EffectServices {
 
     fn on_runs_changed(&self, changes: Vec<RunChange>) {
         self.run_watches.on_runs_changed(changes);
+    }
+
+    fn on_steps_removed(&self, run_key: &[u8], steps: &[RemovedStep]) {
+        self.run_watches.on_steps_removed(run_key, steps);
     }
 }

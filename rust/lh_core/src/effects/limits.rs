@@ -32,8 +32,14 @@ pub const REMOTE_BACKLOG_TTL: Duration = Duration::from_secs(3);
 /// How long a new poll waits for a local task before another server gets it: about one batch of a busy shard.
 pub const KEPT_POLL_TIME: Duration = Duration::from_millis(5);
 
-/// Progress of a run that is kept for late followers, in bytes.
-pub const RUN_PROGRESS_BYTES: usize = 64 * 1024;
+/// Progress of a run that is kept for its followers, in bytes. Half of it holds an answer of 128,000 tokens.
+pub const RUN_PROGRESS_BYTES: usize = 16 * 1024 * 1024;
+
+/// Progress other than text that a new follower gets, in bytes.
+pub const RECENT_PROGRESS_BYTES: usize = 64 * 1024;
+
+/// Size from which a response to a follower takes no more progress, in bytes: half of what gRPC clients accept.
+pub const PROGRESS_PAGE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Progress of all runs, in bytes: a thousand tasks with much text.
 pub const ALL_PROGRESS_BYTES: usize = 64 * 1024 * 1024;

@@ -9,6 +9,7 @@ pub mod event_waits;
 mod leadership_epochs;
 mod limits;
 pub mod outbox;
+mod progress_log;
 pub mod run_watches;
 pub mod shard_registry;
 pub mod timers;

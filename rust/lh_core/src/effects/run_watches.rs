@@ -2,22 +2,23 @@
 //! leads the shard of a run has both; nothing of it is stored.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::HashMap,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use lh_machine::{
-    admin::{FollowWfRunResponse, TaskProgress},
+    admin::{FollowWfRunResponse, RemovedStep, TaskProgress},
     internal::{RunWatch, run_watch::Kind},
     key,
 };
 use prost::Message;
 
 use crate::{
-    effects::limits,
+    effects::{limits, progress_log::ProgressLog},
     ports::{Clock, RunChange, RunChangeKind, ShardError, WatchReply, WatchedCommands},
 };
 
@@ -47,7 +48,7 @@ struct WatchState {
 struct Position {
     /// Identifies the entry of the run: another server, or this one after a while, has another entry.
     instance: u64,
-    /// Sequence of the last progress message.
+    /// Place in the log of the run.
     sequence: u64,
     /// Number of changes of the run.
     changes: u64,
@@ -57,11 +58,7 @@ struct WatchedRun {
     shard: u32,
     /// Position of a follower that knows everything.
     end: Position,
-    /// The latest progress: sequence, size and message.
-    progress: VecDeque<(u64, usize, TaskProgress)>,
-    progress_bytes: usize,
-    /// Number of the last message by task guid and attempt. Workers repeat messages whose delivery is uncertain.
-    last_numbers: HashMap<(String, i32), i64>,
+    log: ProgressLog,
     reported_ns: u64,
     /// Time of the last call of a follower; `None` = changes are not counted.
     followed_ns: Option<u64>,
@@ -89,9 +86,7 @@ impl WatchedRun {
         Self {
             shard,
             end: Position { instance, ..Position::default() },
-            progress: VecDeque::new(),
-            progress_bytes: 0,
-            last_numbers: HashMap::new(),
+            log: ProgressLog::default(),
             reported_ns: 0,
             followed_ns: None,
             followers: Vec::new(),
@@ -100,35 +95,22 @@ impl WatchedRun {
         }
     }
 
-    /// Adds a message unless it is a repetition. Drops the oldest ones beyond the limit.
-    fn push(&mut self, message: TaskProgress) {
-        let guid = message.task_run_id.as_ref().map(|id| id.task_guid.clone()).unwrap_or_default();
-        let last_number = self.last_numbers.entry((guid, message.attempt_number)).or_default();
-        if message.number <= *last_number {
-            return;
-        }
-        *last_number = message.number;
-        let bytes = message.encoded_len();
-        self.end.sequence += 1;
-        self.progress.push_back((self.end.sequence, bytes, message));
-        self.progress_bytes += bytes;
-        while self.progress_bytes > limits::RUN_PROGRESS_BYTES
-            && let Some((_, dropped, _)) = self.progress.pop_front()
-        {
-            self.progress_bytes -= dropped;
-        }
-    }
-
     /// Returns the serialized news since a position.
     fn news(&self, after: Position) -> Vec<u8> {
-        let known = if after.instance == self.end.instance { after.sequence } else { 0 };
-        let from = self.progress.partition_point(|(sequence, ..)| *sequence <= known);
-        let response = FollowWfRunResponse {
-            position: self.end.to_bytes(),
-            progress: self.progress.range(from..).map(|(.., message)| message.clone()).collect(),
-            has_changed: (after.instance, after.changes) != (self.end.instance, self.end.changes),
+        let known = match after.instance {
+            0 => self.log.start_of_new_follower(),
+            instance if instance == self.end.instance => after.sequence,
+            _ => 0,
         };
-        response.encode_to_vec()
+        let (mut page, sequence) = self.log.page(known);
+        let rest = FollowWfRunResponse {
+            position: Position { sequence, ..self.end }.to_bytes(),
+            has_changed: (after.instance, after.changes) != (self.end.instance, self.end.changes),
+            has_more: sequence < self.end.sequence,
+            ..FollowWfRunResponse::default()
+        };
+        page.extend(rest.encode_to_vec());
+        page
     }
 
     /// Replies to all followers. Most of them are at the same position.
@@ -175,21 +157,13 @@ impl RunWatches {
         let run_key = key::run(&request.tenant, &request.wf_run_id.unwrap_or_default());
         let mut state = self.lock();
         self.clean_up(&mut state, now_ns);
-        let run = state.run(shard, run_key);
+        let run = state.run(shard, run_key.clone());
         match request.kind {
             Some(Kind::Progress(batch)) => {
-                let before = run.progress_bytes;
-                // A message that this release cannot decode has no receiver here either.
-                batch
-                    .messages
-                    .iter()
-                    .filter_map(|bytes| TaskProgress::decode(&**bytes).ok())
-                    .for_each(|it| run.push(it));
                 run.reported_ns = now_ns;
-                run.notify_followers();
-                let after = run.progress_bytes;
-                state.progress_bytes = (state.progress_bytes + after).saturating_sub(before);
-                state.drop_oldest_progress();
+                // A message that this release cannot decode has no receiver here either.
+                let messages = batch.messages.iter().filter_map(|bytes| TaskProgress::decode(&**bytes).ok());
+                state.append(&run_key, now_ns, |log| messages.for_each(|message| log.push_progress(message)));
                 let _ = reply.send(Ok(Vec::new()));
             }
             Some(Kind::Follow(position)) => {
@@ -249,6 +223,19 @@ impl RunWatches {
         self.clean_up(&mut state, self.clock.monotonic_ns());
     }
 
+    /// Keeps the steps of a run that continues as new, if it has followers or progress.
+    pub fn on_steps_removed(&self, run_key: &[u8], steps: &[RemovedStep]) {
+        let now_ns = self.clock.monotonic_ns();
+        let mut state = self.lock();
+        let Some(run) = state.runs.get_mut(run_key) else { return };
+        if run.followed_ns.is_some() {
+            run.reported_ns = now_ns;
+        } else if run.log.bytes() == 0 {
+            return;
+        }
+        state.append(run_key, now_ns, |log| steps.iter().for_each(|step| log.push_step(step)));
+    }
+
     /// Returns all waiting calls of a shard, because another server leads it.
     pub fn on_leadership_lost(&self, shard: u32) {
         let mut state = self.lock();
@@ -265,21 +252,20 @@ impl RunWatches {
             return;
         }
         state.cleaned_ns = now_ns;
-        let is_recent =
-            |at_ns: u64, limit: std::time::Duration| u128::from(now_ns - at_ns.min(now_ns)) < limit.as_nanos();
+        let is_recent = |at_ns: u64, limit: Duration| u128::from(now_ns - at_ns.min(now_ns)) < limit.as_nanos();
         state.runs.retain(|_, run| {
             run.followers.retain(|(_, reply)| !reply.is_closed());
             run.stop_waits.retain(|reply| !reply.is_closed());
             run.end_waits.retain(|reply| !reply.is_closed());
             run.followed_ns.take_if(|at_ns| run.followers.is_empty() && !is_recent(*at_ns, limits::FOLLOWER_TTL));
-            let has_progress = !run.progress.is_empty() && is_recent(run.reported_ns, limits::PROGRESS_TTL);
+            let has_progress = run.log.bytes() > 0 && is_recent(run.reported_ns, limits::PROGRESS_TTL);
             run.followed_ns.is_some() || !run.stop_waits.is_empty() || !run.end_waits.is_empty() || has_progress
         });
         self.count(state);
     }
 
     fn count(&self, state: &mut WatchState) {
-        state.progress_bytes = state.runs.values().map(|run| run.progress_bytes).sum();
+        state.progress_bytes = state.runs.values().map(|run| run.log.bytes()).sum();
         self.followed_runs.store(state.runs.values().filter(|run| run.followed_ns.is_some()).count(), Relaxed);
         self.stop_waits.store(state.runs.values().map(|run| run.stop_waits.len()).sum(), Relaxed);
         self.end_waits.store(state.runs.values().map(|run| run.end_waits.len()).sum(), Relaxed);
@@ -287,14 +273,29 @@ impl RunWatches {
 }
 
 impl WatchState {
-    /// Drops the progress that has not grown for the longest time, until the rest fits.
-    fn drop_oldest_progress(&mut self) {
+    /// Adds entries to the log of a run, if the run is watched, and sends them to its followers.
+    fn append(&mut self, run_key: &[u8], now_ns: u64, add: impl FnOnce(&mut ProgressLog)) {
+        let Some(run) = self.runs.get_mut(run_key) else { return };
+        let before = run.log.bytes();
+        add(&mut run.log);
+        run.end.sequence = run.log.end();
+        run.notify_followers();
+        self.progress_bytes = (self.progress_bytes + run.log.bytes()).saturating_sub(before);
+        self.limit_progress(now_ns);
+    }
+
+    /// Shortens large and idle logs until all logs fit, so that neither kind displaces an answer that is being written.
+    fn limit_progress(&mut self, now_ns: u64) {
+        let cost = |run: &WatchedRun| {
+            let idle = Duration::from_nanos(now_ns.saturating_sub(run.reported_ns));
+            run.log.bytes() as u64 * (1 + idle.min(limits::PROGRESS_TTL).as_secs())
+        };
         while self.progress_bytes > limits::ALL_PROGRESS_BYTES {
-            let with_progress = self.runs.values_mut().filter(|run| run.progress_bytes > 0);
-            let Some(oldest) = with_progress.min_by_key(|run| run.reported_ns) else { return };
-            self.progress_bytes -= oldest.progress_bytes.min(self.progress_bytes);
-            oldest.progress.clear();
-            oldest.progress_bytes = 0;
+            let with_progress = self.runs.values_mut().filter(|run| run.log.bytes() > 0);
+            let Some(run) = with_progress.max_by_key(|run| cost(run)) else { return };
+            let before = run.log.bytes();
+            run.log.drop_older_half();
+            self.progress_bytes = self.progress_bytes.saturating_sub(before - run.log.bytes());
         }
     }
 }

@@ -188,7 +188,7 @@ pub const MAX_WATCH_TIME: Duration = Duration::from_secs(50);
 /// How long progress waits for a shard without a leader before its worker repeats it.
 pub const PROGRESS_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Maximum size of a progress message: a server keeps as much of a run.
+/// Maximum size of a progress message: a new follower gets as much recent progress.
 pub const MAX_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// Attempts whose TaskDef is cached because they report progress, of some 300 bytes each.

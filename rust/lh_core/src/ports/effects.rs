@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use lh_machine::{OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, internal::RunWatch, pb, trace::Span};
+use lh_machine::{
+    OutboxMessage, TaskDispatch, ThrownEvent, TimerUpdate, admin::RemovedStep, internal::RunWatch, pb, trace::Span,
+};
 use tokio::sync::oneshot;
 
 use super::{MetaSnapshot, RunChange, ShardError, ShardMessage, WatchReply, WatchedCommands};
@@ -45,6 +47,8 @@ pub trait EffectExecutor: Send + Sync {
     }
     /// Notifies the callers that watch these runs. Only the leader calls it.
     fn on_runs_changed(&self, _changes: Vec<RunChange>) {}
+    /// Keeps the steps of a run that continues as new for its followers. Only the leader calls it.
+    fn on_steps_removed(&self, _run_key: &[u8], _steps: &[RemovedStep]) {}
 }
 
 /// Activity of the effects. A caller that moves the clock waits until they are idle.

@@ -233,6 +233,9 @@ impl Leader {
             if watched != WatchedCommands::None {
                 changed_runs.extend(changes(std::mem::take(&mut effects.ended_runs), RunChangeKind::End));
             }
+            for (run_key, steps) in &effects.removed_steps {
+                core.parts.effector.on_steps_removed(run_key, steps);
+            }
             if !effects.run_ends.is_empty() {
                 core.parts.metrics.ended_runs.add(std::mem::take(&mut effects.run_ends));
             }

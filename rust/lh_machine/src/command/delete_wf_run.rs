@@ -10,6 +10,7 @@ use crate::{
     missing_records::ancestor_records,
     mutants::{self, Mutant},
     pb::{self, LhStatus},
+    read,
     run::{
         NodeRunRef, Run, TaskRunRef,
         activation::renewal,
@@ -116,24 +117,7 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     crate::run::activation::held_tasks::release_descendants(&mut run, &mut state.context(stamp, effects));
     let id = run.id();
     let node_refs: Vec<NodeRunRef> = positions(&run, from).take(DELETES_MAX).collect();
-    for node_ref in &node_refs {
-        if node_ref.thread == WORKFLOW_EVENTS {
-            delete_workflow_event(state, &mut run, node_ref.position);
-            continue;
-        }
-        if let Some(record) = run.nodes.remove(node_ref) {
-            delete_tasks(state, stamp, &run, *record, effects);
-            // Its index entries are among those of the run.
-            continue;
-        }
-        let key = key::node(&run.tenant, &id, *node_ref);
-        let Some(record) = state.take_spilled(&key) else { continue };
-        for (entry, _) in index::of_node(&run, &record) {
-            state.pending_writes.insert(entry, None);
-        }
-        delete_tasks(state, stamp, &run, record, effects);
-        state.pending_writes.insert(key, None);
-    }
+    delete_records(state, stamp, &mut run, &node_refs, effects);
     if let Some(last) = node_refs.last().filter(|_| node_refs.len() == DELETES_MAX) {
         let next = NodeRunRef { position: last.position + 1, ..*last };
         schedule_next_part(&mut run, next, stamp.now_ms);
@@ -176,6 +160,38 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     } else {
         state.mark_deleted(&run.key, related_runs::by_id(left));
         key_runs::on_deleted(state, &run);
+    }
+}
+
+/// Deletes the NodeRuns and WorkflowEvents at these positions. If the run continues as new, its followers get the steps.
+fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[NodeRunRef], effects: &mut Effects) {
+    let id = run.id();
+    let mut steps = Vec::new();
+    for node_ref in node_refs {
+        if node_ref.thread == WORKFLOW_EVENTS {
+            delete_workflow_event(state, run, node_ref.position);
+            continue;
+        }
+        let record = match run.nodes.remove(node_ref) {
+            // Its index entries are among those of the run.
+            Some(record) => *record,
+            None => {
+                let key = key::node(&run.tenant, &id, *node_ref);
+                let Some(record) = state.take_spilled(&key) else { continue };
+                for (entry, _) in index::of_node(run, &record) {
+                    state.pending_writes.insert(entry, None);
+                }
+                state.pending_writes.insert(key, None);
+                record
+            }
+        };
+        if run.history.renewal.is_some() {
+            steps.extend(read::removed_step(run, &record));
+        }
+        delete_tasks(state, stamp, run, record, effects);
+    }
+    if !steps.is_empty() {
+        effects.removed_steps.push((run.key.clone(), steps));
     }
 }
 

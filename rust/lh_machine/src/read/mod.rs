@@ -9,6 +9,7 @@ mod moment;
 mod node_run;
 pub mod permits;
 mod recorded_steps;
+mod removed_step;
 mod rescue_plan;
 pub(crate) mod response_size;
 pub mod row;
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 
 pub(crate) use get::public_variable;
 use prost::Message;
+pub(crate) use removed_step::removed_step;
 pub(crate) use view::{mask_error, public_wf_run};
 
 use crate::{Rejection, State, admin, internal, key, pb, run::timestamp, state::worker_groups::WORKER_EXPIRES_MS};

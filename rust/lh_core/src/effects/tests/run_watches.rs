@@ -88,14 +88,15 @@ fn followers_get_news_once() {
     assert!(news(&mut waiting).1);
 }
 
-/// A late follower gets the latest progress up to the limit.
+/// A late follower gets text in pages. Beyond the limit, the older half is dropped (11/E-5650).
 #[test]
 fn progress_is_limited() {
     let watches = RunWatches::new(Arc::new(ManualClock::default()));
-    report(&watches, 1..=100, 1024);
-    let (numbers, ..) = news(&mut request(&watches, Kind::Follow(Vec::new())));
-    assert_eq!(numbers.last(), Some(&100));
-    assert!((50..64).contains(&numbers.len()), "{numbers:?}");
+    report(&watches, 1..=256, limits::RUN_PROGRESS_BYTES / 256);
+    let (first_page, _, position) = news(&mut request(&watches, Kind::Follow(Vec::new())));
+    assert_eq!(first_page, Vec::from_iter(130..162));
+    let (second_page, ..) = news(&mut request(&watches, Kind::Follow(position)));
+    assert_eq!(second_page, Vec::from_iter(162..194));
 }
 
 /// Only commands that can stop a task end the wait for a stop.
