@@ -40,7 +40,7 @@ PORTABLE = MATURIN_PEP517_ARGS="--profile wheel --compatibility pypi $$MATURIN_P
 QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/compiler tests/durable/language \
 	tests/sdk/values tests/sdk/workflow tests/shard tests/story tests/wire/calls tests/wire/runs
 # The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
-DURABLE_TESTS := tests/durable tests/examples tests/extensions tests/pydantic_ai tests/released tests/source tests/teams
+DURABLE_TESTS := tests/agents tests/durable tests/examples tests/extensions tests/pydantic_ai tests/released tests/source tests/teams
 SDK_TESTS := tests/applications tests/client tests/sdk tests/testing
 CLI_TESTS := tests/cli tests/docs tests/mcp_server tests/story
 WEB_TESTS := tests/dashboard tests/http_api tests/web

@@ -26,7 +26,7 @@ for module in pkgutil.walk_packages(littlehorse.__path__, "littlehorse.", onerro
         print(module.name)
 """
 # Modules that need the server, an extra or pytest.
-WITH_EXTRAS = r"mcp_server\..*|pydantic_ai.*|django.*|outbox\.sqlalchemy"
+WITH_EXTRAS = r"mcp_server\..*|agents.*|openai_agents.*|langgraph.*|pydantic_ai.*|django.*|outbox\.sqlalchemy"
 # Modules that are loaded only after the program has imported their library.
 OF_LIBRARIES = r"integrations\..*|durable\.library\.decorators\.(pydantic|tenacity)"
 OPTIONAL = rf"littlehorse\.(server|worker\.session\.extension_pipe|{WITH_EXTRAS}|{OF_LIBRARIES}|testing\.plugin)"

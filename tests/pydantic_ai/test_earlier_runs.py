@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import ParseDict
 
+from littlehorse.agents.agent_workflow import approval_form
 from littlehorse.client import AsyncClient
 from littlehorse.config import LHConfig
 from littlehorse.model import PutTaskDefRequest, PutWfSpecRequest
 from littlehorse.pydantic_ai import DurableAgent
-from littlehorse.pydantic_ai.agent_workflow import approval_form
 from littlehorse.worker import Workers
 from tests.pydantic_ai.earlier_agent import RECORDING, create_agent
 from tests.pydantic_ai.features import World

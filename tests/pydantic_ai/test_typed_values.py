@@ -27,11 +27,11 @@ from pydantic_ai import (
 from pydantic_ai.models.function import AgentInfo, FunctionModel
 from pydantic_ai.models.test import TestModel
 
+from littlehorse.agents.dependencies import Dependencies, InvalidDeps
+from littlehorse.agents.recorded_values import decode, encode_state
 from littlehorse.client import AsyncClient
 from littlehorse.durable import deploy, workflow
 from littlehorse.pydantic_ai import DurableAgent
-from littlehorse.pydantic_ai.dependencies import Dependencies, InvalidDeps
-from littlehorse.pydantic_ai.recorded_values import decode, encode_state
 from littlehorse.worker import Workers
 from tests.pydantic_ai.features import Feature, World, calls
 from tests.pydantic_ai.test_durable_agent import in_event_loop

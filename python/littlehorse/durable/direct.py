@@ -75,11 +75,16 @@ def with_direct_context(call: partial[Any], signature: inspect.Signature, task: 
     name = next((p.name for p in signature.parameters.values() if p.annotation is WorkerContext), None)
     if name is None or name in call.keywords or _is_given_by_position(name, call, signature):
         return call
+    return partial(call, **{name: direct_context(task)})
+
+
+def direct_context(task: str) -> WorkerContext:
+    """Returns the context for a direct call of a task."""
     id = TaskRunId(wf_run_id=WfRunId(id="direct"), task_guid=uuid.uuid4().hex)
     scheduled = ScheduledTask(task_run_id=id, task_def_id=TaskDefId(name=task))
     scheduled.created_at.GetCurrentTime()
     resources = mailbox.resources if (mailbox := current_mailbox.get()) else None
-    return partial(call, **{name: _DirectContext(scheduled, cast(Any, None), resources=resources)})
+    return _DirectContext(scheduled, cast(Any, None), resources=resources)
 
 
 @contextlib.contextmanager
@@ -155,6 +160,10 @@ class RunIdentity:
     def parent_id(self) -> str | None:
         """The id of the run whose child it is, if any."""
         return self.id.rpartition("_")[0] or None
+
+
+class NoSender(RuntimeError):
+    """Code outside a run waits for an event or a form."""
 
 
 class Continued(SystemExit):

@@ -20,6 +20,7 @@ from littlehorse.durable.direct import (
     POLL_SECONDS,
     DirectAnswer,
     Mailbox,
+    NoSender,
     RunIdentity,
     current_call,
     current_mailbox,
@@ -42,7 +43,7 @@ class UserTaskCancelled(Exception):
 def _mailbox(what: str) -> Mailbox:
     mailbox = current_mailbox.get()
     if mailbox is None:
-        raise RuntimeError(f"Nothing can send {what} to this call: deploy the workflow, or run it in a DirectRun")
+        raise NoSender(f"Nothing can send {what} to this call: deploy the workflow, or run it in a DirectRun")
     return mailbox
 
 

@@ -1,18 +1,15 @@
 """Durable agents: runs an agent of Pydantic AI as a workflow. See docs/agents.md.
 
-One task runs the loop of Pydantic AI and records each step in a checkpoint. After a crash, an approval or the delay of
-a retry, the loop runs again from its beginning, and recorded steps return their results without being executed.
+This adapter uses the workflow, tasks and journal of `littlehorse.agents`. It numbers its steps by turns, as the records
+of open runs do.
 
 | Module | Job |
 |---|---|
-| `durable_agent`, `agent_workflow` | the public class, and its workflow |
-| `agent_tasks`, `failures` | the task functions, and what follows an exception of the loop |
-| `durability` | connects the model, tools, outputs and approvals of Pydantic AI to steps |
-| `steps`, `journal` | execute or replay a step; store its record |
+| `durable_agent`, `agent_function` | the public class, and its inputs and output |
+| `agent_tasks`, `steps`, `failures` | a pass through the loop, its turns, and what follows an exception |
+| `durability`, `recorded_calls`, `approvals` | connect the model, tools, outputs and approvals to steps |
 | `recorded_requests` | keeps past requests as the model has read them |
-| `recorded_values`, `run_changes` | convert results and exceptions, and what a tool changes in its run, to JSON |
-| `step_context`, `dependencies` | the WorkerContext of a tool; the input `deps` |
-| `in_memory` | the same workflow for a test world |
+| `run_changes`, `compaction_requests` | convert what a tool changes in its run to JSON |
 
 Only programs with durable agents import this package, since it needs the extra `pydantic-ai`.
 """
@@ -24,9 +21,9 @@ if find_spec("pydantic_ai") is None:
         "littlehorse.pydantic_ai needs the package pydantic-ai-slim: pip install pydantic-ai-slim", name="pydantic_ai"
     )
 
-from littlehorse.pydantic_ai.agent_workflow import StepOptions
+from littlehorse.agents.agent_workflow import StepOptions
+from littlehorse.agents.in_memory import ToolApproval
+from littlehorse.agents.step_context import worker_context
 from littlehorse.pydantic_ai.durable_agent import DurableAgent
-from littlehorse.pydantic_ai.in_memory import ToolApproval
-from littlehorse.pydantic_ai.step_context import worker_context
 
 __all__ = ["DurableAgent", "StepOptions", "ToolApproval", "worker_context"]

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine
 from copy import deepcopy
 from typing import Any, Literal, get_origin, get_type_hints
 
-from pydantic import PydanticUserError, TypeAdapter
 from pydantic_ai import DeferredToolRequests, NativeOutput, PromptedOutput, TextOutput, ToolOutput
 from pydantic_ai.conversation import ConversationTypeAdapter
-from pydantic_core import to_jsonable_python
 
-from littlehorse.model import VariableType
+from littlehorse.agents.definition import describe_function
 from littlehorse.pydantic_ai.agent_tasks import AgentSettings
 
 
@@ -21,11 +19,10 @@ def agent_function(settings: AgentSettings) -> Callable[..., Coroutine[Any, Any,
     dependencies = settings.dependencies
 
     async def run_agent(prompt: str, deps: Any = None, conversation: Any = None) -> Any:
-        is_object = dependencies.variable_type == VariableType.JSON_OBJ
         if dependencies.are_own and type(deps) is dependencies.annotation:
             own = deepcopy(deps)  # its JSON would lack secrets
         else:
-            own = dependencies.create({} if deps is None and is_object else to_jsonable_python(deps))
+            own = dependencies.create(dependencies.to_input(deps))
         result = await settings.agent.run(
             prompt,
             deps=own,
@@ -34,40 +31,8 @@ def agent_function(settings: AgentSettings) -> Callable[..., Coroutine[Any, Any,
         )
         return result.output
 
-    run_agent.__annotations__ = {
-        "prompt": str,
-        "deps": dependencies.annotation | None,
-        "conversation": dict[str, Any] | None,
-        "return": _output_annotation(settings.agent.output_type),
-    }
-    run_agent.__name__ = run_agent.__qualname__ = settings.name.replace("-", "_")
+    describe_function(run_agent, settings, _output_annotation(settings.agent.output_type))
     return run_agent
-
-
-def refuse_excluded_fields(settings: AgentSettings) -> None:
-    """Raises ValueError if the dependencies or the output have a field that would not reach or leave the run."""
-    output = _output_annotation(settings.agent.output_type)
-    for name, annotation in (("deps_type", settings.dependencies.annotation), ("output_type", output)):
-        try:
-            schema = TypeAdapter(annotation).core_schema
-        except PydanticUserError:  # the compiler reports types that have no JSON form
-            continue
-        if field := next(_excluded_fields(schema), None):
-            raise ValueError(
-                f"The {name} of the agent {settings.name} has the field {field} with exclude=True, which is lost "
-                "between a workflow and the agent. Remove the option, or the field"
-            )
-
-
-def _excluded_fields(schema: Any, key: str = "") -> Iterator[str]:
-    if isinstance(schema, dict):
-        if schema.get("serialization_exclude") is True:
-            yield schema.get("name", key)
-        for name, part in schema.items():
-            yield from _excluded_fields(part, name)
-    elif isinstance(schema, (list, tuple)):
-        for part in schema:
-            yield from _excluded_fields(part)
 
 
 def _output_annotation(output: Any) -> Any:

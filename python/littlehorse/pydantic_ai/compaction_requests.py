@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
-from littlehorse.pydantic_ai.journal import Record
+from littlehorse.agents.journal import Record
 
 
 def pending_compaction(ctx: Any) -> Any:

@@ -35,19 +35,21 @@ from pydantic_ai.durable_exec import (
 from pydantic_ai.models import Model, ModelRequestContext
 from pydantic_ai.output import OutputContext
 
-from littlehorse.pydantic_ai.agent_workflow import AgentOptions
+from littlehorse.agents.agent_workflow import AgentOptions
+from littlehorse.agents.approvals import InvalidAnswer, refusal_text
+from littlehorse.agents.recorded_values import decode
+from littlehorse.agents.steps import Suspended
 from littlehorse.pydantic_ai.approvals import Decisions, approval_request
 from littlehorse.pydantic_ai.recorded_calls import RecordedModel, RecordedToolset, encode_result
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
-from littlehorse.pydantic_ai.recorded_values import decode
 from littlehorse.pydantic_ai.run_changes import RunChanges
-from littlehorse.pydantic_ai.steps import Steps, Suspended
+from littlehorse.pydantic_ai.steps import TurnSteps
 
 
 class Operations(JournalCallableOperationBackend[None]):
     """Makes steps of the durable operations of capabilities, and of the calls of a workspace."""
 
-    def __init__(self, name: str, steps: Steps, options: AgentOptions) -> None:
+    def __init__(self, name: str, steps: TurnSteps, options: AgentOptions) -> None:
         config = RoleBasedOperationConfig[None](model=None, event=None, capability=None, tool=None)
         super().__init__(agent_name=name, config=config)
         self._prefix = f"{name}__"
@@ -86,7 +88,7 @@ class Durability(BaseDurabilityCapability[Any]):
     def __init__(
         self,
         name: str,
-        steps: Steps,
+        steps: TurnSteps,
         options: AgentOptions,
         decisions: Decisions,
         changes: RunChanges,
@@ -165,9 +167,12 @@ class Durability(BaseDurabilityCapability[Any]):
         """Returns the decisions of approvers, or suspends the loop until there are all."""
         results, missing = DeferredToolResults(), []
         for call in requests.approvals:
-            decision = self._decisions.on(self._steps.turn, call)
+            try:
+                decision, remark = self._decisions.on(self._steps.turn, call), ""
+            except InvalidAnswer as problem:
+                decision, remark = None, refusal_text(problem)
             if decision is None and not self._steps.is_past:
-                missing.append(approval_request(self._steps.turn, call))
+                missing.append(approval_request(self._steps.turn, call, remark))
             results.approvals[call.tool_call_id] = ToolDenied() if decision is None else decision
             if call.tool_call_id in requests.metadata:
                 results.metadata[call.tool_call_id] = requests.metadata[call.tool_call_id]

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, cast
 
 from pydantic_ai import (
+    ApprovalRequired,
     ModelMessage,
     ModelResponse,
     ModelSettings,
@@ -32,13 +33,14 @@ from pydantic_ai.models import (
 from pydantic_ai.models.wrapper import WrapperModel
 from pydantic_core import PydanticSerializationError, SchemaValidator, core_schema
 
-from littlehorse.pydantic_ai.agent_workflow import AgentOptions, StepOptions
+from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
+from littlehorse.agents.recorded_values import decode, encode
+from littlehorse.agents.step_context import StepContext, current_context
+from littlehorse.agents.steps import Step, deadline_of, time_limit
 from littlehorse.pydantic_ai.approvals import Decisions
 from littlehorse.pydantic_ai.recorded_requests import RecordedRequests
-from littlehorse.pydantic_ai.recorded_values import decode, encode
 from littlehorse.pydantic_ai.run_changes import RunChanges
-from littlehorse.pydantic_ai.step_context import StepContext, current_context
-from littlehorse.pydantic_ai.steps import Step, Steps, deadline_of, time_limit
+from littlehorse.pydantic_ai.steps import TurnSteps
 
 Result = TypeVar("Result")
 
@@ -87,7 +89,7 @@ class LimitedStream:
 class RecordedModel(WrapperModel):
     """A model that is asked only for responses that are not recorded."""
 
-    def __init__(self, wrapped: Model, steps: Steps, requests: RecordedRequests, options: StepOptions) -> None:
+    def __init__(self, wrapped: Model, steps: TurnSteps, requests: RecordedRequests, options: StepOptions) -> None:
         super().__init__(wrapped)
         self._steps = steps
         self._requests = requests
@@ -179,7 +181,7 @@ class RecordedModel(WrapperModel):
 class RecordedToolset(WrapperToolset[Any]):
     """All tools of an agent. They are called only for results that are not recorded."""
 
-    steps: Steps
+    steps: TurnSteps
     options: AgentOptions
     decisions: Decisions
     changes: RunChanges
@@ -211,6 +213,8 @@ class RecordedToolset(WrapperToolset[Any]):
         decision = self.decisions.of(self.steps.turn, ctx.tool_call_id)
         if isinstance(decision, ToolDenied) or self.steps.is_past or tool.toolset is self:
             raise ToolFailed(decision.message if isinstance(decision, ToolDenied) else "The tool was not called.")
+        if not ctx.tool_call_approved and self.decisions.has_edit(self.steps.turn, ctx.tool_call_id):
+            raise ApprovalRequired  # the decision has the arguments, even if a release has dropped the approval
         async with self.steps.execute(step) as record:
             record["tool"] = name
             token = current_context.set(context := StepContext(self.steps, step))

@@ -11,7 +11,7 @@ from pydantic import TypeAdapter
 from pydantic_ai import ModelRequest
 from pydantic_ai.durable_exec import JSON_CODEC
 
-from littlehorse.pydantic_ai.steps import Steps
+from littlehorse.pydantic_ai.steps import TurnSteps
 
 _REQUEST = TypeAdapter(ModelRequest)
 _NOTICE = "tool-availability-delta"
@@ -21,7 +21,7 @@ _NOTICE = "tool-availability-delta"
 class RecordedRequests:
     """Records the request of each turn, or replaces its parts with the recorded ones."""
 
-    def __init__(self, steps: Steps) -> None:
+    def __init__(self, steps: TurnSteps) -> None:
         self._steps = steps
         self._request = ModelRequest(parts=[])
         self._first_parts: list[Any] = []

@@ -6,26 +6,19 @@ and change `ctx.deps` and `ctx.metadata`.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from copy import copy
 from dataclasses import replace
 from typing import Any, NoReturn
 
-from pydantic import BaseModel
 from pydantic_ai import RunContext, RunUsage, UserError
 from pydantic_ai.run import PendingMessage, PendingMessageQueue  # type: ignore[attr-defined]
-from pydantic_core import PydanticSerializationError
 
+from littlehorse.agents.journal import Record
+from littlehorse.agents.recorded_values import decode, encode
+from littlehorse.agents.state_changes import StateChanges
 from littlehorse.pydantic_ai.compaction_requests import encode_compaction, pending_compaction, restore_compaction
-from littlehorse.pydantic_ai.journal import Record
-from littlehorse.pydantic_ai.recorded_values import attributes_of, decode, encode, encode_state
-
-_UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
-
-_OTHER_KEYS = "\0"
-"""Name for the items of a dict whose keys are not text."""
 
 
 class QueueRecorder(PendingMessageQueue):
@@ -87,9 +80,7 @@ class RunChanges:
 
     def __init__(self, owns_deps: bool) -> None:
         self._names = ("deps", "metadata") if owns_deps else ("metadata",)
-        # Parallel calls are replayed in the order of their starts, so the latest version of each field must win.
-        self._version = 0
-        self._versions: dict[tuple[str, str], int] = {}
+        self._state = StateChanges()
 
     @contextmanager
     def recording(self, ctx: RunContext[Any], record: Record) -> Iterator[RunContext[Any]]:
@@ -112,22 +103,16 @@ class RunChanges:
     def observing(self, ctx: RunContext[Any], record: Record) -> Iterator[None]:
         """Adds to `record` what a block changes in a context."""
         usage, compaction = copy(ctx.usage), pending_compaction(ctx)
-        before = {name: _snapshot(getattr(ctx, name)) for name in self._names}
         try:
-            yield
+            with self._state.observing(vars(ctx), record, self._names):
+                yield
         finally:
             if ctx.usage != usage:
                 record["usage"] = encode(ctx.usage - usage)
             if ctx._cancellation is not None and ctx._cancellation.cancel_requested:
                 record["cancels"] = True
             if (pending := pending_compaction(ctx)) is not None and pending is not compaction:
-                self._version += 1
-                record["compaction"] = {"version": self._version, **encode_compaction(ctx)}
-            for name, old in before.items():
-                if (new := _snapshot(getattr(ctx, name))) != old:
-                    self._version += 1
-                    changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
-                    record[name] = {"version": self._version, "set": changed, "deleted": list(old.keys() - new.keys())}
+                record["compaction"] = {"version": self._state.next_version(), **encode_compaction(ctx)}
 
     def repeat(self, ctx: RunContext[Any], record: Record) -> None:
         """Applies the recorded changes of a tool."""
@@ -136,76 +121,8 @@ class RunChanges:
             ctx.usage.incr(usage)
         for method, arguments in record.get("queue", ()):
             getattr(ctx.pending_messages, method)(*decode(arguments))
-        for name in self._names:
-            if name in record:
-                self._restore(name, getattr(ctx, name), record[name])
-        if "compaction" in record and self._advance("compaction", "", record["compaction"]["version"]):
+        self._state.restore({name: getattr(ctx, name) for name in self._names}, record)
+        if "compaction" in record and self._state.advance("compaction", "", record["compaction"]["version"]):
             restore_compaction(ctx, record["compaction"])
         if "cancels" in record:
             ctx.cancel()
-
-    def _advance(self, name: str, key: str, version: int) -> bool:
-        """Notes that a field has this version. Returns false if it already has a later one."""
-        self._version = max(self._version, version)
-        self._versions[name, key] = max(self._versions.get((name, key), 0), version)
-        return self._versions[name, key] == version
-
-    def _restore(self, name: str, target: Any, change: Record) -> None:
-        for key in [*change["set"], *change["deleted"]]:
-            if not self._advance(name, key, change["version"]):
-                continue
-            if key in change["set"]:
-                _assign(target, key, decode(change["set"][key]))
-            else:
-                _holder(target, key).pop(key, None)
-
-
-def _fields(target: Any) -> dict[str, Any]:
-    """Returns the parts of a value that can change. A list or a set is a single part."""
-    if isinstance(target, (list, set)):
-        return {"": target}
-    if isinstance(target, dict):
-        others = {key: value for key, value in target.items() if not isinstance(key, str)}
-        return {key: value for key, value in target.items() if isinstance(key, str)} | {_OTHER_KEYS: others}
-    return attributes_of(target)
-
-
-def _snapshot(target: Any) -> dict[str, Any]:
-    snapshot = {}
-    for key, value in _fields(target).items():
-        if isinstance(value, Iterator):
-            continue
-        try:
-            snapshot[key] = encode_state(value)
-        except _UNRECORDABLE:  # the JSON form of an object may omit the attribute that has none
-            with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
-                snapshot[key] = encode(value)
-    return snapshot
-
-
-def _holder(target: Any, key: str) -> dict[Any, Any]:
-    """Returns the dict in which a value keeps one of its parts."""
-    if isinstance(target, BaseModel) and key not in type(target).model_fields:
-        other = target.__pydantic_private__ if key in target.__private_attributes__ else target.__pydantic_extra__
-        if other is not None:
-            return other
-    return target if isinstance(target, dict) else vars(target)
-
-
-def _assign(target: Any, key: str, value: Any) -> None:
-    if isinstance(value, defaultdict) and isinstance(old := _fields(target).get(key), defaultdict):
-        value.default_factory = value.default_factory or old.default_factory  # a function is not recorded
-    if isinstance(target, list):
-        target[:] = value
-    elif isinstance(target, set):
-        target.clear()
-        target.update(value)
-    elif key == _OTHER_KEYS:
-        for other in _fields(target)[key]:
-            del target[other]
-        for other, item in value.items():
-            target[other] = item
-    elif isinstance(target, (dict, BaseModel)):
-        _holder(target, key)[key] = value
-    else:
-        object.__setattr__(target, key, value)  # a frozen dataclass can have a list that grows

@@ -1,77 +1,31 @@
-"""Executes the steps of one pass through the loop of an agent, or returns their recorded outcomes."""
+"""Numbers the steps of Pydantic AI by their turns, and tells the library which of them are replayed."""
 
 from __future__ import annotations
 
-import asyncio
-import traceback
 from collections import Counter
 from collections.abc import AsyncIterator, Coroutine
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
-from typing import Any, NoReturn, TypeVar
+from contextlib import asynccontextmanager
+from typing import Any
 
 from pydantic_ai import ApprovalRequired, CallDeferred, ModelRetry, ToolFailed
 from pydantic_ai.durable_exec import durable_unit_scope, record_durable_unit, replay_scope
 
-from littlehorse.pydantic_ai.agent_workflow import StepOptions
-from littlehorse.pydantic_ai.journal import ConversationTooLarge, Entry, Journal, Record
-from littlehorse.pydantic_ai.recorded_values import decode, encode
+from littlehorse.agents.agent_workflow import StepOptions
+from littlehorse.agents.journal import Journal, Record
+from littlehorse.agents.steps import Result, Step, Steps
 from littlehorse.worker import WorkerContext
-from littlehorse.worker.attempt import Cancellation
-
-Result = TypeVar("Result")
-
-DEFERRALS = (ApprovalRequired, CallDeferred)
-ANSWERS = (ModelRetry, ToolFailed, *DEFERRALS)
-"""Exceptions with which a tool answers."""
 
 
-@dataclass(frozen=True)
-class Step:
-    """A request to the model, a tool call, or another operation whose outcome is recorded."""
-
-    key: str
-    """The same in each pass through the loop."""
-
-    title: str
-    options: StepOptions
-    is_tool: bool = False
-
-
-@dataclass(frozen=True)
-class StepError:
-    """An exception that a step has raised, and the asyncio task that has received it."""
-
-    step: Step
-    error: BaseException
-    receiver: asyncio.Task[Any] | None
-
-
-class Suspended(Exception):
-    """The loop must wait: for these approvals, or without any for another worker."""
-
-    def __init__(self, approvals: list[dict[str, Any]]) -> None:
-        self.approvals = approvals
-
-
-class JournalUnavailable(Exception):
-    """A checkpoint was not stored, so the server must repeat the task."""
-
-
-class Steps:
+class TurnSteps(Steps):
     """The steps of one pass through the loop. A turn is a request to the model with the tool calls of its response."""
 
+    deferrals = (ApprovalRequired, CallDeferred)
+    answers = (ModelRetry, ToolFailed, *deferrals)
+
     def __init__(self, journal: Journal, context: WorkerContext) -> None:
-        self.journal = journal
-        self.context = context
+        super().__init__(journal, context)
         self.turn = 0
-        self.errors: list[StepError] = []
         self._occurrences = Counter[str]()
-        self._running: set[asyncio.Future[None]] = set()
-        self._writes: set[asyncio.Task[None]] = set()
-        self._loop: asyncio.Task[Any] | None = None
-        self._interruption: BaseException | None = None
-        self._has_executed = False
         self.is_streaming = False
         """Whether the latest response of the model is a new one, as opposed to a recorded one."""
 
@@ -87,165 +41,22 @@ class Steps:
         return Step(f"{key}/{self._occurrences[key]}", title, options, is_tool)
 
     async def run_loop(self, loop: Coroutine[Any, Any, Result]) -> Result:
-        """Runs the loop of the agent. Raises its exception, or that of `interrupt`."""
+        """See `Steps`."""
         with replay_scope():
-            self._loop = task = asyncio.create_task(loop)
-        try:
-            await asyncio.wait([task])
-        except asyncio.CancelledError as cancellation:
-            self._interruption = cancellation
-            task.cancel()
-            await asyncio.wait([task])
-        if self._writes:
-            await asyncio.wait(self._writes)
-        if self._interruption is None and task.cancelled():
-            raise RuntimeError("A tool or a hook of the agent has raised CancelledError")
-        if self._interruption is None:
-            return task.result()
-        if not task.cancelled():
-            task.exception()  # whatever a hook has made of the cancellation
-        raise self._interruption
-
-    async def interrupt(self, reason: BaseException) -> NoReturn:
-        """Ends the loop by a cancellation, because hooks of the agent would handle an exception."""
-        self._cancel_loop(reason)
-        raise asyncio.CancelledError
-
-    async def finish_despite_interruption(self, call: Coroutine[Any, Any, Result]) -> Result:
-        """Awaits a function in a thread. It cannot be stopped, so without a record of its result it runs twice."""
-        task = asyncio.create_task(call)
-        try:
-            return await asyncio.shield(task)
-        except asyncio.CancelledError:
-            if self._interruption is None:  # the agent itself has cancelled the call
-                task.cancel()
-                raise
-        while not task.done():
-            with suppress(asyncio.CancelledError):  # the step raises it again once it is recorded
-                await asyncio.wait([task])
-        return task.result()
+            return await super().run_loop(loop)
 
     async def replay(self, step: Step) -> Any:
-        """Returns the recorded result of a step, or raises its recorded exception."""
-        record = self.journal.records[step.key]
+        """See `Steps`."""
         record_durable_unit(executed=False)
-        if "result" in record:
-            return record["result"]
-        try:
-            if "error" in record:
-                raise decode(record["error"])
-            if "partial" in record:
-                raise ConnectionAbortedError(f"The response to the {step.title} was not read to its end")
-            # A hook or a deadline of the agent has cancelled this step, and does so again.
-            async with time_limit(step, deadline_of(step)):
-                await asyncio.Event().wait()
-        except BaseException as error:
-            await self._on_error(step, error)
-            raise
+        return await super().replay(step)
 
     @asynccontextmanager
     async def execute(self, step: Step) -> AsyncIterator[Record]:
-        """Records the outcome of a block, which puts its `result` into the yielded record. Limits its time."""
-        async with self.recording(step) as record, time_limit(step, deadline_of(step)):
+        """See `Steps`."""
+        async with super().execute(step) as record:
             with durable_unit_scope():
                 yield record
 
-    @asynccontextmanager
-    async def recording(self, step: Step) -> AsyncIterator[Record]:
-        """Like `execute` without the limit, for a block that may end in another asyncio task than it has begun."""
-        await self._before_step()
-        record: Record = {}
-        finished = asyncio.get_running_loop().create_future()
-        self._running.add(finished)
-        try:
-            try:
-                if step.is_tool:
-                    await self.write("", {"begin": step.key, "attempt": self.journal.failed_attempts[step.key]})
-                yield record
-            except BaseException as error:
-                await self._record_error(step, record, error)
-                raise
-            else:
-                await self._record(step, record, step.title)
-            finally:
-                self._has_executed = True
-                self._running.remove(finished)
-                finished.set_result(None)
-        except BaseException as error:
-            await self._on_error(step, error)
-            raise
-
-    async def write(self, log: str, *entries: Entry) -> None:
-        """Stores entries, even if the caller is cancelled meanwhile. An error ends the loop."""
-        write = asyncio.create_task(self._write(log, entries))
-        self._writes.add(write)
-        write.add_done_callback(self._writes.discard)
-        await asyncio.shield(write)
-        if self._interruption is not None:
-            raise asyncio.CancelledError
-
-    async def _write(self, log: str, entries: tuple[Entry, ...]) -> None:
-        try:
-            await self.journal.write(log, *entries)
-        except Exception as error:  # `run_loop` raises it
-            self._cancel_loop(error if isinstance(error, ConversationTooLarge) else _unavailable(error))
-
-    def _cancel_loop(self, reason: BaseException) -> None:
-        if self._interruption is None and self._loop is not None:
-            self._interruption = reason
-            self._loop.cancel()
-
-    async def _before_step(self) -> None:
-        """Ends the loop between two steps if the worker stops, so that it need not interrupt one."""
-        if self._interruption is not None:
-            raise asyncio.CancelledError
-        if self.context._attempt.is_draining and self._has_executed and not self._running:
-            await self.interrupt(Suspended([]))
-
     async def _record(self, step: Step, record: Record, log: str) -> None:
         record_durable_unit(executed=True)
-        lines = record.pop("log", "")
-        await self.write(f"{log}\n{lines}".strip(), {"end": step.key, "record": record})
-
-    async def _record_error(self, step: Step, record: Record, error: BaseException) -> None:
-        record.pop("result", None)
-        if isinstance(error, Exception):
-            summary = traceback.format_exception_only(error)[0].partition("\n")[0]
-            details = "" if isinstance(error, ANSWERS) else "".join(traceback.format_exception(error))
-            await self._record(step, record | {"error": encode(error)}, f"{step.title} raised {summary}\n{details}")
-        elif self._interruption is None:
-            await self._record(step, record, f"{step.title} was cancelled")
-        elif step.is_tool and self.context._attempt.cancellation in (Cancellation.STOPPED, Cancellation.SHUTDOWN):
-            # Like a task that is handed back, the call uses up no retry (04/TW-55a).
-            attempt = self.journal.failed_attempts[step.key]
-            await self.write(f"{step.title} was interrupted", {"forget": step.key, "attempt": attempt})
-
-    async def _on_error(self, step: Step, error: BaseException) -> None:
-        """Waits for the other steps. Pydantic AI would cancel them, and a retry would then repeat their effects."""
-        if not isinstance(error, DEFERRALS):
-            self.errors.append(StepError(step, error, asyncio.current_task()))
-        while isinstance(error, Exception) and not isinstance(error, DEFERRALS) and self._running:
-            await asyncio.wait(self._running)
-
-
-def deadline_of(step: Step) -> float:
-    """Returns the time of the event loop at which a step that begins now must have ended."""
-    return asyncio.get_running_loop().time() + step.options.timeout_seconds
-
-
-@asynccontextmanager
-async def time_limit(step: Step, deadline: float) -> AsyncIterator[None]:
-    """Cancels a block at the deadline, and raises a TimeoutError that names the step."""
-    try:
-        async with asyncio.timeout_at(deadline) as limit:
-            yield
-    except TimeoutError as error:
-        if limit.expired():
-            raise TimeoutError(f"{step.title} took more than {step.options.timeout_seconds} seconds") from error
-        raise
-
-
-def _unavailable(cause: Exception) -> JournalUnavailable:
-    error = JournalUnavailable(f"A step was not recorded: {cause}")
-    error.__cause__ = cause
-    return error
+        await super()._record(step, record, log)

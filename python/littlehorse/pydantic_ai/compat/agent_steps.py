@@ -18,6 +18,7 @@ from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.conversation import ConversationTypeAdapter
 from pydantic_core import to_jsonable_python
 
+from littlehorse.agents.step_context import current_context
 from littlehorse.pydantic_ai.agent_tasks import AgentSettings
 from littlehorse.pydantic_ai.compat.step_hooks import ModelStepHooks, ToolStepHooks
 from littlehorse.pydantic_ai.compat.tool_results import (
@@ -30,7 +31,6 @@ from littlehorse.pydantic_ai.compat.tool_results import (
     tool_calls,
 )
 from littlehorse.pydantic_ai.durability import Streaming
-from littlehorse.pydantic_ai.step_context import current_context
 from littlehorse.worker import WorkerContext
 
 _NOT_IN_NAMES = re.compile("[^A-Za-z0-9]+")

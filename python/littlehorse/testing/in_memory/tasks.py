@@ -132,7 +132,7 @@ class DirectCalls:
 
 
 def _refusal(caller: str, task: AnyTask) -> TaskNotAllowed:
-    if task.__module__.startswith("littlehorse.pydantic_ai"):
+    if task.__module__.startswith("littlehorse.agents"):
         return TaskNotAllowed("An agent calls its real model and tools: give it to world.allow(), or use mock.patch")
     name = task.__name__
     advice = f"write world.replace({name}, ...) or use mock.patch"

@@ -26,7 +26,7 @@ Namespace = Mapping[str, object]
 Path = tuple[str, ...]
 
 LIBRARY = "littlehorse.durable.library."
-_AGENT_WORKFLOW = "littlehorse.pydantic_ai.in_memory"
+_AGENT_WORKFLOW = "littlehorse.agents.in_memory"
 
 
 class Module:

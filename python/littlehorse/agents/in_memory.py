@@ -1,16 +1,13 @@
 """Has the loop of `agent_workflow.py` as a Python workflow, which a test world can execute (09/E-2915)."""
 
 import asyncio
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from typing import Any
 
-from pydantic_core import to_jsonable_python
-
+from littlehorse.agents.agent_tasks import AgentTasks, LoopSettings
+from littlehorse.agents.agent_workflow import CRASH_RETRIES
 from littlehorse.durable import CONTEXT, ask, task, workflow
 from littlehorse.durable.definitions import AnyWorkflow
-from littlehorse.model import VariableType
-from littlehorse.pydantic_ai.agent_tasks import AgentSettings, AgentTasks
-from littlehorse.pydantic_ai.agent_workflow import CRASH_RETRIES
 from littlehorse.worker import WorkerContext
 from littlehorse.worker.calling.processes import RemoteTraceback
 
@@ -21,19 +18,25 @@ class ToolApproval:
 
     approved: bool
     reason: str = ""
+    arguments: str = ""
+    """A JSON object with the arguments that the approver changes."""
 
 
-def python_workflow(settings: AgentSettings, approvers: str) -> AnyWorkflow:
+@dataclass
+class Answer:
+    """The answer to an interrupt of LangGraph in a test: `world.answer(Answer("true"))`."""
+
+    answer: str
+
+
+def python_workflow(settings: LoopSettings, tasks: AgentTasks, approvers: str) -> AnyWorkflow:
     """Returns a workflow with the inputs, the approvals and the output of an agent."""
-    tasks = AgentTasks(replace(settings, streams=False))
 
     @task(name=f"{settings.name}-pass", retries=CRASH_RETRIES, timeout=settings.options.model.timeout_seconds)
     async def continue_agent(
         prompt: str, deps: Any, history: Any, earlier: list[Any], decisions: list[Any], context: WorkerContext = CONTEXT
     ) -> Any:
-        if deps is None and settings.dependencies.variable_type == VariableType.JSON_OBJ:
-            deps = {}
-        wrapped_deps = {"value": to_jsonable_python(deps)}
+        wrapped_deps = {"value": settings.dependencies.to_input(deps)}
         return await tasks.run_agent(prompt, wrapped_deps, history or {}, earlier, decisions, context)
 
     @task(name=f"{settings.name}-failed-pass", retries=0)
@@ -49,7 +52,11 @@ def python_workflow(settings: AgentSettings, approvers: str) -> AnyWorkflow:
         decisions: list[dict[str, Any]] = []
 
         async def review(call: dict[str, Any]) -> None:
-            answer = await ask(ToolApproval, group=approvers)
+            answer: ToolApproval | Answer
+            if "tool" in call:
+                answer = await ask(ToolApproval, group=approvers)
+            else:
+                answer = await ask(Answer, group=approvers)
             decisions.append(call | {"decision": asdict(answer)})
 
         while not state["is_done"]:

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypedDict
 
+from littlehorse.agents.approvals import Review
 from littlehorse.model import ExponentialBackoffRetryPolicy, PutUserTaskDefRequest, UserTaskField, VariableType
-from littlehorse.workflow import WorkflowThread
+from littlehorse.workflow import WfRunVariable, WorkflowThread
 
 CRASH_RETRIES = 30
 """Retries of the agent's task. It fails only if its worker or its server does; steps have their own retries."""
@@ -34,6 +35,13 @@ class StepOptions:
     """Delay between two attempts."""
 
 
+MODEL_OPTIONS = StepOptions(retries=5)
+"""Default for requests to the model, which are safe to repeat."""
+
+TOOL_OPTIONS = StepOptions()
+"""Default for tools. They are not retried, since a repetition may be harmful, like that of a payment."""
+
+
 @dataclass(frozen=True)
 class AgentOptions:
     """The options of requests to the model, of tool calls, and of single tools by name."""
@@ -55,7 +63,7 @@ class LoopState(TypedDict):
 
     is_done: bool
     output: Any
-    approvals: list[dict[str, Any]]
+    approvals: list[Review]
     delay_seconds: int
     failure: dict[str, str]
 
@@ -65,8 +73,20 @@ def approval_form(name: str) -> PutUserTaskDefRequest:
     fields = [
         UserTaskField(name="approved", type=VariableType.BOOL, display_name="May the agent do this?", required=True),
         UserTaskField(name="reason", type=VariableType.STR, display_name="Why not?", required=False),
+        UserTaskField(
+            name="arguments",
+            type=VariableType.STR,
+            display_name="Changed arguments",
+            description='A JSON object with the arguments that you want to change, such as {"amount": 5}.',
+        ),
     ]
     return PutUserTaskDefRequest(name=f"{name}-approval", fields=fields)
+
+
+def question_form(name: str) -> PutUserTaskDefRequest:
+    """Returns the definition of the form for other questions of an agent."""
+    answer = UserTaskField(name="answer", type=VariableType.STR, display_name="Your answer", required=True)
+    return PutUserTaskDefRequest(name=f"{name}-question", fields=[answer])
 
 
 @dataclass(frozen=True)
@@ -77,6 +97,7 @@ class AgentWorkflow:
     approvers: str
     options: AgentOptions
     deps_type: VariableType
+    asks_questions: bool = False
 
     def __call__(self, thread: WorkflowThread) -> None:
         """Repeats the task of the agent until it has an output."""
@@ -94,9 +115,8 @@ class AgentWorkflow:
 
         def review(child: WorkflowThread) -> None:
             call = child.declare_json_obj("INPUT")
-            task = child.assign_user_task(f"{self.name}-approval", user_group=self.approvers)
-            call.with_json_path("$.decision").assign(task.with_notes(call["text"]))
-            decisions.assign(decisions.add(call))
+            self._review(child, call)
+            decisions.assign(decisions.add(call.remove_key("text")))
 
         def wait_for_approvals(body: WorkflowThread) -> None:
             body.wait_for_threads(body.spawn_thread_for_each(state["approvals"], review, "review"))
@@ -123,3 +143,22 @@ class AgentWorkflow:
         history.assign(conversation)
         thread.do_while(state["is_done"] == False, continue_loop)  # noqa: E712  # the server compares
         thread.complete(state["output"])
+
+    def _review(self, thread: WorkflowThread, call: WfRunVariable) -> None:
+        """Adds the answers of a person to a `Review`."""
+
+        def ask(form: str, body: WorkflowThread) -> None:
+            task = body.assign_user_task(f"{self.name}-{form}", user_group=self.approvers)
+            call.with_json_path("$.decision").assign(task.with_notes(call["text"]))
+
+        def mark_as_edited(_: WorkflowThread) -> None:
+            # A worker of 0.3.0 would ignore the edit. Without `turn`, it fails and leaves the task to a newer worker.
+            call.with_json_path("$.edited_turn").assign(call["turn"])
+            call.assign(call.remove_key("turn"))
+
+        if self.asks_questions:
+            choice = thread.do_if(call.does_contain("tool"), lambda body: ask("approval", body))
+            choice.do_else(lambda body: ask("question", body))
+        else:
+            ask("approval", thread)
+        thread.do_if(call["decision"].does_contain("arguments"), mark_as_edited)

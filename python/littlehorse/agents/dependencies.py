@@ -10,9 +10,10 @@ from types import NoneType
 from typing import Any
 
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
+from pydantic_core import to_jsonable_python
 
+from littlehorse.agents.recorded_values import SECRETS, attributes_of
 from littlehorse.model import VariableType
-from littlehorse.pydantic_ai.recorded_values import SECRETS, attributes_of
 
 _VARIABLE_TYPES = {
     "string": VariableType.STR,
@@ -53,6 +54,10 @@ class Dependencies:
         self.variable_type = _variable_type(adapter)
         if deps_type not in (object, Any):
             self.annotation = list[Any] if self.variable_type == VariableType.JSON_ARR else deps_type
+
+    def to_input(self, deps: object) -> object:
+        """Returns the argument of a call as a run would get it."""
+        return {} if deps is None and self.variable_type == VariableType.JSON_OBJ else to_jsonable_python(deps)
 
     def create(self, value: Any) -> Any:
         """Returns the dependencies of a run. Raises InvalidDeps."""

@@ -85,6 +85,8 @@ class Journal:
         self.records: dict[str, Record] = {}
         self.begun: set[str] = set()
         """Tools without an outcome."""
+        self.called: set[str] = set()
+        """Tools that may have had their effects, whatever has become of them."""
         self.failed_attempts = Counter[str]()
         self.failure: dict[str, str] = {}
         self.size = 0
@@ -174,6 +176,7 @@ class Journal:
         match entry:
             case {"begin": key, "attempt": attempt}:
                 self.begun.add(key)
+                self.called.add(key)
                 self.failed_attempts[key] = attempt
             case {"end": key, "record": record}:
                 self.begun.discard(key)
@@ -186,6 +189,15 @@ class Journal:
                 self.failure = failure
             case _:
                 raise ValueError(f"A checkpoint has an unknown entry with {list(entry)}: the worker is too old")
+
+
+class UnstoredJournal(Journal):
+    """The journal of an agent that runs without a server."""
+
+    async def write(self, log: str, *entries: Entry) -> None:
+        """Keeps entries in memory."""
+        for entry in entries:
+            self._apply(entry)
 
 
 async def replaced_tasks(context: WorkerContext, first_position: int) -> list[TaskCheckpoints]:

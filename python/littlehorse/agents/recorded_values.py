@@ -17,10 +17,12 @@ from functools import lru_cache
 from typing import Any
 
 from pydantic import BaseModel, PydanticUserError, Secret, SecretBytes, SecretStr, TypeAdapter, ValidationError
-from pydantic_ai import ToolReturn
 from pydantic_core import PydanticCustomError, PydanticSerializationError, to_json, to_jsonable_python
 
 _COLLECTIONS: dict[str, Any] = {"tuple": tuple, "set": set, "frozenset": frozenset}
+
+_TOOL_RETURN = "pydantic_ai.messages:ToolReturn"
+"""A class whose fields can have any type, so that its JSON form would not restore them."""
 
 SECRETS = (SecretStr, SecretBytes, Secret)
 """The types that Pydantic writes as asterisks."""
@@ -51,6 +53,18 @@ def encode_state(value: Any) -> Any:
     return _encode(value, encode_state)
 
 
+def encode_exactly(value: Any) -> Any:
+    """Like `encode_state`, but raises ValueError if a replay would get another value."""
+    encoded = encode_state(value)
+    restored = decode(encoded)
+    if restored != value and repr(restored) != repr(value):  # NaN differs from itself
+        raise ValueError(
+            f"a replay could not restore this {type(value).__name__}. Use JSON data, or dataclasses and Pydantic "
+            "models that are defined at the top level of a module"
+        )
+    return encoded
+
+
 def attributes_of(value: Any) -> dict[str, Any]:
     """Returns the attributes of an object, including the slots of a dataclass and the private ones of a model."""
     found = dict(getattr(value, "__dict__", {}))
@@ -73,7 +87,7 @@ def _encode(value: Any, encode: Callable[[Any], Any]) -> Any:
         return {kind.__name__: [encode(item) for item in value]}
     if kind is bytes:
         return {"bytes": value.hex()}
-    if isinstance(value, ToolReturn):
+    if isinstance(value, _class_named(_TOOL_RETURN) or ()):
         return {"tool_return": {field.name: encode(getattr(value, field.name)) for field in fields(value)}}
     if isinstance(value, BaseException):
         return {"exception": _encode_exception(value)}
@@ -93,7 +107,7 @@ def decode(encoded: Any) -> Any:
         case "bytes":
             return bytes.fromhex(content)
         case "tool_return":
-            return ToolReturn(**{name: decode(item) for name, item in content.items()})
+            return (_class_named(_TOOL_RETURN) or dict)(**{name: decode(item) for name, item in content.items()})
         case "exception":
             return _decode_exception(content)
         case "object":

@@ -8,13 +8,16 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+from littlehorse.agents.steps import Step, Steps
 from littlehorse.model import VariableValue
-from littlehorse.pydantic_ai.steps import Step, Steps
 from littlehorse.text.keys import Key
 from littlehorse.worker import CheckpointContext, WorkerContext
 from littlehorse.worker.calling.checkpoint_values import restore, return_annotation, stored_form
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
+
+context_of_node: ContextVar[Callable[[], WorkerContext]] = ContextVar("context_of_node")
+"""Finds the context of a graph's node, which is not a step."""
 
 
 def worker_context() -> WorkerContext:
@@ -22,7 +25,7 @@ def worker_context() -> WorkerContext:
 
     Its `unique_idempotency_key` is the same for all attempts of a tool call, and `stream` shows progress.
     """
-    return current_context.get()
+    return current_context.get(None) or context_of_node.get()()
 
 
 class StepContext(WorkerContext):
@@ -33,6 +36,7 @@ class StepContext(WorkerContext):
         super().__init__(task._scheduled_task, task._client, task._attempt, task.resources)
         self._steps = steps
         self._step = step
+        self._identity = step.identity or step.key
 
     @property
     def attempt_number(self) -> int:
@@ -43,12 +47,12 @@ class StepContext(WorkerContext):
     def idempotency_key(self) -> str:
         """Identical for all attempts of this tool call, also after a rescue."""
         run_id = self._steps.journal.records["run"]["id"]
-        return hashlib.sha256(f"{run_id}/{self._step.key}".encode(errors="replace")).hexdigest()[:20]
+        return hashlib.sha256(f"{run_id}/{self._identity}".encode(errors="replace")).hexdigest()[:20]
 
     async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         """Returns the result of `callable`, which is executed at most once over all attempts of this tool call."""
         self._checkpoints += key is None
-        key = f"{self._step.key}/checkpoint/{self._checkpoints if key is None else f'={key}'}"
+        key = f"{self._identity}/checkpoint/{self._checkpoints if key is None else f'={key}'}"
         if (record := self._steps.journal.records.get(key)) is not None:
             value = VariableValue.FromString(bytes.fromhex(record["value"]))
             return restore(record.get("kind", {}), value, return_annotation(callable))

@@ -1,0 +1,205 @@
+"""Executes the tasks of a durable agent: a pass through its loop, and the report of a failure."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import uuid
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from pydantic_core import to_jsonable_python
+
+from littlehorse.agents.agent_workflow import AgentOptions, LoopState
+from littlehorse.agents.approvals import Review
+from littlehorse.agents.dependencies import Dependencies
+from littlehorse.agents.failures import after_crash, failure_of
+from littlehorse.agents.journal import ConversationTooLarge, Journal, StepsMissing, replaced_tasks
+from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
+from littlehorse.exceptions import LHTaskException
+from littlehorse.utils import sendable
+from littlehorse.worker import WorkerContext
+from littlehorse.worker.calling.masked_texts import MaskedTexts
+from littlehorse.worker.calling.processes import RemoteTraceback
+from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES
+
+_INTEGERS = range(-(2**63), 2**63)
+"""The integers that variables can have."""
+
+_STATE_BYTES_MAX = 128 * 1024
+"""Space in the result of a task for everything but the conversation and the output."""
+
+
+StoredConversation = dict[str, Any]
+"""The variable `conversation`: the list `messages` in the JSON of the library, and whatever else the library keeps."""
+
+_CONTENT_FIELDS = frozenset(("content", "args", "arguments", "instructions", "output", "text", "artifact"))
+
+
+@dataclass(frozen=True)
+class LoopSettings:
+    """What the agents of all libraries have."""
+
+    name: str
+    options: AgentOptions
+    dependencies: Dependencies
+
+
+class AgentTasks:
+    """The task functions of an agent."""
+
+    def __init__(
+        self,
+        settings: LoopSettings,
+        create_pass: Callable[[Journal, WorkerContext, list[Review], StoredConversation], LoopPass],
+    ) -> None:
+        self._settings = settings
+        self._create_pass = create_pass
+
+    async def run_agent(
+        self,
+        prompt: str,
+        deps: dict[str, Any],
+        history: dict[str, Any],
+        earlier_tasks: list[Any],
+        decisions: list[Any],
+        context: WorkerContext,
+    ) -> dict[str, Any]:
+        """Runs the agent until it ends, fails or must wait. Returns the conversation, and a LoopState as `state`."""
+        journal = Journal(context)
+        try:
+            await journal.load(earlier_tasks)
+        except StepsMissing as error:
+            return {
+                "conversation": _without_masked(history, context),
+                "state": _state(earlier_tasks, failure=failure_of(error)),
+            }
+        await after_crash(journal, self._settings.options)
+        loop = self._create_pass(journal, context, decisions, history)
+        outcome = {} if journal.failure else await loop.run(prompt, deps.get("value"))
+        conversation = _without_masked(loop.conversation(), context)
+        return {"conversation": conversation, "state": _state(journal.tasks, failure=journal.failure, **outcome)}
+
+    async def report_failure(self, failure: dict[str, Any], context: WorkerContext) -> None:
+        """Fails like the exception of `failure_of`, but succeeds after a rescue, so that the loop continues.
+
+        The task of the loop cannot fail in its place, because the server retries it, as after a crash.
+        """
+        if not await replaced_tasks(context, context.node_run_id.position - 1):
+            await context.execute_and_checkpoint(lambda _: "[]")  # no entries; the task after a rescue finds it
+            raise RuntimeError from RemoteTraceback(failure["traceback"], bytes.fromhex(failure["details"]))
+
+
+class LoopPass(ABC):
+    """One pass through the loop of an agent. `history` is the conversation that the run continues, or empty."""
+
+    def __init__(self, steps: Steps, history: StoredConversation) -> None:
+        self._steps = steps
+        self._history = history
+        self._history_size = _size(history)
+
+    async def run(self, prompt: str, deps: Any) -> dict[str, Any]:
+        """Returns the fields of the LoopState that say how the workflow continues."""
+        try:
+            return await self._outcome(prompt, deps)
+        except (JournalUnavailable, LHTaskException):
+            raise
+        except Exception as error:  # any code of the agent may raise anything
+            seconds, milliseconds = divmod(await self._after_error(error), 1000)
+            await asyncio.sleep(milliseconds / 1000)  # the server sleeps for whole seconds only
+            return {"delay_seconds": seconds}
+
+    def conversation(self) -> dict[str, Any]:
+        """Returns the messages and the usage so far as JSON; the history if they are too large for the server."""
+        stored = self._stored()
+        return stored if self._fits(_size(stored)) else self._history
+
+    async def run_loop(self, prompt: str, deps: Any) -> object:
+        """Returns the output of the agent. Raises Suspended, or the exception of the loop."""
+        if "run" not in self._steps.journal.records:
+            self._steps.journal.note("run", {"id": str(uuid.uuid4())})
+        return await self._steps.run_loop(self._run_agent(prompt, deps))
+
+    @abstractmethod
+    async def _run_agent(self, prompt: str, deps: Any) -> object:
+        """Runs the loop of the library, and returns its output."""
+
+    @abstractmethod
+    async def _after_error(self, error: Exception) -> int:
+        """Forgets the failed steps. Returns the delay before the retry in milliseconds, or records the failure."""
+
+    @abstractmethod
+    def _current_conversation(self) -> StoredConversation:
+        """Returns the messages so far."""
+
+    async def _outcome(self, prompt: str, deps: Any) -> dict[str, object]:
+        outcome: dict[str, object]
+        try:
+            outcome = {"is_done": True, "output": self._output(await self.run_loop(prompt, deps))}
+        except Suspended as suspension:
+            outcome = {"approvals": suspension.approvals}
+        self._check_size(_size(outcome))
+        return outcome
+
+    def _output(self, output: Any) -> Any:
+        """Returns the output as JSON. A workflow that awaits it reads fields by their names, not by their aliases."""
+        is_child = self._steps.context.wf_run_id.HasField("parent_wf_run_id")
+        return _storable(to_jsonable_python(output, bytes_mode="base64", by_alias=not is_child, round_trip=is_child))
+
+    def _stored(self) -> StoredConversation:
+        stored: StoredConversation = _storable(self._current_conversation())
+        return stored
+
+    def _check_size(self, output_size: int) -> None:
+        if not self._fits(size := _size(self._stored()) + output_size):
+            raise ConversationTooLarge("with the history and the output, it", self._history_size + size)
+
+    def _fits(self, size: int) -> bool:
+        """The server stores the inputs of a task together with its result."""
+        return self._history_size + size <= STORED_VALUE_MAX_BYTES - _STATE_BYTES_MAX
+
+
+def _without_masked(conversation: dict[str, Any], context: WorkerContext) -> dict[str, Any]:
+    """Removes the masked inputs from the messages of a conversation, which every reader of the run sees."""
+    masked = MaskedTexts(context._scheduled_task.variables)
+    if masked.texts == []:
+        return conversation
+    return {key: _mask_contents(part, masked) if key == "messages" else part for key, part in conversation.items()}
+
+
+def _mask_contents(part: object, masked: MaskedTexts) -> object:
+    """Leaves roles, ids and times as they are, so that the library can still read the messages."""
+    if isinstance(part, list):
+        return [masked.mask(item) if isinstance(item, str) else _mask_contents(item, masked) for item in part]
+    if isinstance(part, dict):
+        return {
+            key: masked.mask_data(item) if key in _CONTENT_FIELDS else _mask_contents(item, masked)
+            for key, item in part.items()
+        }
+    return part
+
+
+def _state(tasks: list[Any], **fields: Any) -> dict[str, Any]:
+    waiting = LoopState(tasks=tasks, is_done=False, output=None, approvals=[], delay_seconds=0, failure={})
+    return {**waiting, **fields}
+
+
+def _size(value: Any) -> int:
+    return len(json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode())
+
+
+def _storable(value: Any) -> Any:
+    """Replaces the numbers that variables cannot have by their texts."""
+    if isinstance(value, dict):
+        return {key: _storable(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_storable(item) for item in value]
+    if isinstance(value, str):
+        return sendable(value)
+    is_unusual = (isinstance(value, int) and value not in _INTEGERS) or (
+        isinstance(value, float) and not math.isfinite(value)
+    )
+    return str(value) if is_unusual else value

@@ -1,0 +1,84 @@
+"""Decides what follows an exception that the agent has not handled: which steps are repeated, and when."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Iterator, Mapping
+
+import littlehorse.worker.settings as settings
+from littlehorse.agents.agent_workflow import AgentOptions, StepOptions
+from littlehorse.agents.dependencies import InvalidDeps
+from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal
+from littlehorse.utils import sendable
+from littlehorse.worker.calling.exception_details import describe
+from littlehorse.worker.reports import truncate_text
+
+
+class Diverged(Exception):
+    """A replay has left the recorded path, so a new step could repeat an effect."""
+
+    def __init__(self, difference: str) -> None:
+        super().__init__(
+            f"The agent has taken another path than before: {difference}. Restore the earlier code and rescue the "
+            "run. Read times, random values and changing data only inside tools"
+        )
+
+
+class Unsupported(ValueError):
+    """An agent uses a feature that cannot be made durable."""
+
+
+NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, Diverged, Unsupported)
+
+
+async def after_crash(journal: Journal, options: AgentOptions) -> None:
+    """Counts a failed attempt for each tool that was called, but has no outcome. The run fails if it has no retry."""
+    if tools := {key: key.split("/")[2] for key in sorted(journal.begun)}:
+        error = TimeoutError(
+            f"The worker has stopped responding during a call of {', '.join(sorted(set(tools.values())))}, which may "
+            "have had its effect"
+        )
+        await repeat(journal, {key: options.of_tool(name) for key, name in tools.items()}, [], error, is_final=False)
+
+
+def failure_of(error: BaseException) -> dict[str, str]:
+    """Returns the traceback of an exception, and the details by which a workflow can catch it."""
+    text = truncate_text(sendable("".join(traceback.format_exception(error))), settings.ERROR_MAX_BYTES)
+    return {"traceback": text, "details": describe(error).hex()}
+
+
+async def repeat(
+    journal: Journal, failed: Mapping[str, StepOptions], others: list[str], error: Exception, *, is_final: bool
+) -> int:
+    """Forgets steps, and counts an attempt of the failed ones. Returns the delay in ms, or records the failure."""
+    attempts = {key: journal.failed_attempts[key] for key in others}
+    attempts |= {key: journal.failed_attempts[key] + 1 for key in failed}
+    entries: list[Entry] = [{"forget": key, "attempt": attempt} for key, attempt in attempts.items()]
+    journal.discard_notes()  # they may be what is too large, and the next pass makes them again
+    summary = traceback.format_exception_only(error)[0].partition("\n")[0]
+    if is_final or any(attempts[key] > options.retries for key, options in failed.items()):
+        await journal.write(f"failure: {summary}", *entries, {"failure": failure_of(error)})
+        return 0
+    await journal.write(f"retry after {summary}", *entries)
+    return max(_delay_ms(options, attempts[key]) for key, options in failed.items())
+
+
+def _delay_ms(options: StepOptions, failed_attempts: int) -> int:
+    """Returns the delay that the server would give a task (04/TW-56b)."""
+    policy = options.exponential_backoff
+    delay = float(policy.base_interval_ms)
+    for _ in range(failed_attempts - 1):
+        delay *= policy.multiplier
+    return int(min(delay, policy.max_delay_ms))
+
+
+def causes_of(error: BaseException | None) -> Iterator[BaseException]:
+    """Yields an exception, those that led to it, and the members of groups."""
+    pending, seen = [error], set()
+    while pending:
+        each = pending.pop()
+        if each is not None and id(each) not in seen:
+            seen.add(id(each))
+            yield each
+            pending += [each.__cause__, each.__context__]
+            pending += each.exceptions if isinstance(each, BaseExceptionGroup) else ()

@@ -1,0 +1,118 @@
+"""Records what a step changes in objects of its run, such as the dependencies, and repeats that in a replay."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from pydantic import BaseModel
+from pydantic_core import PydanticSerializationError
+
+from littlehorse.agents.journal import Record
+from littlehorse.agents.recorded_values import attributes_of, decode, encode, encode_state
+
+_UNRECORDABLE = (PydanticSerializationError, ValueError, RecursionError)
+
+_OTHER_KEYS = "\0"
+"""Name for the items of a dict whose keys are not text."""
+
+
+class StateChanges:
+    """The changes of all steps in one pass through the loop."""
+
+    def __init__(self) -> None:
+        # Parallel calls are replayed in the order of their starts, so the latest version of each field must win.
+        self._version = 0
+        self._versions: dict[tuple[str, str], int] = {}
+
+    def next_version(self) -> int:
+        """Returns the version of a new change."""
+        self._version += 1
+        return self._version
+
+    @contextmanager
+    def observing(self, targets: Mapping[str, object], record: Record, names: Iterable[str] = ()) -> Iterator[None]:
+        """Adds to `record` what a block changes in the targets with these names; by default in all."""
+        before = {name: _snapshot(targets[name]) for name in names or targets}
+        try:
+            yield
+        finally:
+            for name, old in before.items():
+                if (new := _snapshot(targets[name])) != old:
+                    changed = {key: value for key, value in new.items() if key not in old or old[key] != value}
+                    deleted = list(old.keys() - new.keys())
+                    record[name] = {"version": self.next_version(), "set": changed, "deleted": deleted}
+
+    def restore(self, targets: Mapping[str, object], record: Record) -> None:
+        """Applies the recorded changes of a step."""
+        for name, target in targets.items():
+            if name in record:
+                self._restore(name, target, record[name])
+
+    def advance(self, name: str, key: str, version: int) -> bool:
+        """Notes that a field has this version. Returns false if it already has a later one."""
+        self._version = max(self._version, version)
+        self._versions[name, key] = max(self._versions.get((name, key), 0), version)
+        return self._versions[name, key] == version
+
+    def _restore(self, name: str, target: Any, change: Record) -> None:
+        for key in [*change["set"], *change["deleted"]]:
+            if not self.advance(name, key, change["version"]):
+                continue
+            if key in change["set"]:
+                _assign(target, key, decode(change["set"][key]))
+            else:
+                _holder(target, key).pop(key, None)
+
+
+def _fields(target: Any) -> dict[str, Any]:
+    """Returns the parts of a value that can change. A list or a set is a single part."""
+    if isinstance(target, (list, set)):
+        return {"": target}
+    if isinstance(target, dict):
+        others = {key: value for key, value in target.items() if not isinstance(key, str)}
+        return {key: value for key, value in target.items() if isinstance(key, str)} | {_OTHER_KEYS: others}
+    return attributes_of(target)
+
+
+def _snapshot(target: Any) -> dict[str, Any]:
+    snapshot = {}
+    for key, value in _fields(target).items():
+        if isinstance(value, Iterator):
+            continue
+        try:
+            snapshot[key] = encode_state(value)
+        except _UNRECORDABLE:  # the JSON form of an object may omit the attribute that has none
+            with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
+                snapshot[key] = encode(value)
+    return snapshot
+
+
+def _holder(target: Any, key: str) -> dict[Any, Any]:
+    """Returns the dict in which a value keeps one of its parts."""
+    if isinstance(target, BaseModel) and key not in type(target).model_fields:
+        other = target.__pydantic_private__ if key in target.__private_attributes__ else target.__pydantic_extra__
+        if other is not None:
+            return other
+    return target if isinstance(target, dict) else vars(target)
+
+
+def _assign(target: Any, key: str, value: Any) -> None:
+    if isinstance(value, defaultdict) and isinstance(old := _fields(target).get(key), defaultdict):
+        value.default_factory = value.default_factory or old.default_factory  # a function is not recorded
+    if isinstance(target, list):
+        target[:] = value
+    elif isinstance(target, set):
+        target.clear()
+        target.update(value)
+    elif key == _OTHER_KEYS:
+        for other in _fields(target)[key]:
+            del target[other]
+        for other, item in value.items():
+            target[other] = item
+    elif isinstance(target, (dict, BaseModel)):
+        _holder(target, key)[key] = value
+    else:
+        object.__setattr__(target, key, value)  # a frozen dataclass can have a list that grows

@@ -1,0 +1,128 @@
+"""Ends a pass through a loop that cannot continue: it waits for people, has left its recorded path, or hangs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+
+from littlehorse.agents.approvals import Review
+from littlehorse.agents.failures import Diverged
+from littlehorse.agents.steps import Steps, Suspended
+
+REPLAY_SECONDS = 10.0
+"""How long a new step waits for a parallel branch to reach its next recorded step. A replay takes milliseconds."""
+
+GATHER_SECONDS = 0.02
+"""How long a form waits for those of parallel branches. A later form opens once these have been answered."""
+
+
+class Supervisor:
+    """Knows what the branches of a loop are doing.
+
+    Parameters: `recorded` has the keys of the steps that a replay must reach. Each key begins with its scope.
+    """
+
+    def __init__(self, steps: Steps, recorded: Iterable[str], idle_seconds: float) -> None:
+        self._steps = steps
+        self._idle_seconds = idle_seconds
+        self._unvisited = defaultdict[str, set[str]](set)
+        for key in recorded:
+            self._unvisited[_scope_of(key)].add(key)
+        self._replayed = defaultdict[str, asyncio.Event](asyncio.Event)
+        self._running: set[asyncio.Task[object]] = set()
+        self._blocked: dict[asyncio.Task[object], str] = {}
+        self._reviews: dict[asyncio.Task[object], Review] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+
+    def visit(self, key: str) -> None:
+        """Notes that the loop has reached a recorded step."""
+        scope = _scope_of(key)
+        self._unvisited[scope].discard(key)
+        if not self._unvisited[scope]:
+            self._replayed[scope].set()
+
+    async def admit(self, key: str) -> None:
+        """Holds a new step back until the loop has reached all recorded steps of its scope (11/E-5602)."""
+        scope = _scope_of(key)
+        if key in self._unvisited[scope] or not self._unvisited[scope]:
+            self.visit(key)
+            return
+        with self._branch() as task:
+            self._blocked[task] = key
+            self.restart_timer()
+            await self._replayed[scope].wait()
+
+    def require_visited(self, scope: str) -> None:
+        """Raises Diverged if a loop has ended without one of its recorded tool calls or answers."""
+        if skipped := [key for key in self._unvisited[scope] if key.split("/")[1] != "model"]:
+            raise Diverged(f"it has ended without {_describe(min(skipped))}")
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Keeps the pass alive during a step."""
+        with self._branch() as task:
+            self._running.add(task)
+            self.restart_timer()
+            yield
+
+    async def wait_for_person(self, review: Review) -> None:
+        """Blocks until the pass is cancelled. A library would hand an exception to its model."""
+        with self._branch() as task:
+            self._reviews[task] = review
+            self.restart_timer()
+            await asyncio.Event().wait()
+
+    async def close(self) -> None:
+        """Ends the branches that have outlived the loop, such as background tasks of a library."""
+        self._is_closed = True
+        self.restart_timer()
+        for task in (*self._running, *self._blocked, *self._reviews):
+            if not task.cancelling():
+                task.cancel()
+        if self._running:
+            await asyncio.wait(self._running)
+
+    def restart_timer(self) -> None:
+        """Schedules the end of the pass, for the case that nothing else happens."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._running or self._is_closed:
+            return
+        seconds = REPLAY_SECONDS if self._blocked else GATHER_SECONDS if self._reviews else self._idle_seconds
+        self._timer = asyncio.get_running_loop().call_later(min(seconds, self._idle_seconds), self._end_pass)
+
+    def _end_pass(self) -> None:
+        reason: Exception = TimeoutError(f"The agent has spent more than {self._idle_seconds} seconds between steps")
+        for key in self._blocked.values():
+            if unvisited := self._unvisited[_scope_of(key)]:
+                reason = Diverged(f"{_describe(key)} is new, and it has not repeated {_describe(min(unvisited))}")
+        if self._reviews and not self._blocked:
+            reason = Suspended(list(self._reviews.values()))
+        self._steps.cancel_loop(reason)
+
+    @contextmanager
+    def _branch(self) -> Iterator[asyncio.Task[object]]:
+        task = asyncio.current_task()
+        if task is None or self._is_closed:
+            raise asyncio.CancelledError
+        try:
+            yield task
+        finally:
+            self._running.discard(task)
+            self._blocked.pop(task, None)
+            self._reviews.pop(task, None)
+            self.restart_timer()
+
+
+def _scope_of(key: str) -> str:
+    return key.partition("/")[0]
+
+
+def _describe(key: str) -> str:
+    _, kind, name, *_ = key.split("/")
+    return {"model": "a model request", "tool": f"a call of {name}", "approval": f"the approval of {name}"}.get(
+        kind, "a question"
+    )

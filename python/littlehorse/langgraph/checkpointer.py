@@ -1,0 +1,107 @@
+"""Stores the checkpoints of LangGraph in the journal, so that a graph resumes after its last finished nodes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any
+from uuid import uuid4
+
+from langchain_core.runnables import RunnableConfig
+from langgraph.checkpoint.base import WRITES_IDX_MAP, BaseCheckpointSaver, ChannelVersions, Checkpoint, CheckpointTuple
+from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
+
+from littlehorse.agents.journal import Record
+from littlehorse.langgraph.recorded_calls import GraphLoop
+
+_PREFIX = "graph/"
+
+
+class JournalCheckpointer(BaseCheckpointSaver[int]):
+    """The checkpoints of one run. Each subgraph has a namespace."""
+
+    def __init__(self, loop: GraphLoop) -> None:
+        super().__init__()
+        self._loop = loop
+        self._checkpoints = defaultdict[str, dict[str, Record]](dict)
+        self._writes = defaultdict[str, dict[tuple[str, int], tuple[str, object]]](dict)
+        self._interrupts: dict[str, set[str]] = {}
+        self.used_answers: set[str] = set()
+        """Interrupts after which their node has reached another. LangGraph would give that one the same answer."""
+        for key, record in loop._steps.journal.records.items():
+            if key.startswith(_PREFIX):
+                self._index(record)
+
+    def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
+        """Returns a checkpoint with the writes that have followed it; by default the latest."""
+        known = self._checkpoints[config["configurable"].get("checkpoint_ns", "")]
+        id = config["configurable"].get("checkpoint_id") or next(reversed(known), "")
+        if (record := known.get(id)) is None:
+            return None
+        checkpoint, metadata = self._loop.values.decode(record["checkpoint"], self.serde)
+        writes = [
+            (task, channel, self._loop.values.decode(value, self.serde))
+            for (task, _), (channel, value) in self._writes[id].items()
+        ]
+        parent = _config_of(config, record["parent"]) if record["parent"] else None
+        return CheckpointTuple(_config_of(config, id), checkpoint, metadata, parent, writes)
+
+    async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
+        """See `get_tuple`."""
+        return self.get_tuple(config)
+
+    async def aput(
+        self, config: RunnableConfig, checkpoint: Checkpoint, metadata: object, new_versions: ChannelVersions
+    ) -> RunnableConfig:
+        """Stores the state between two rounds of nodes."""
+        record = {
+            "namespace": config["configurable"].get("checkpoint_ns", ""),
+            "id": checkpoint["id"],
+            "parent": config["configurable"].get("checkpoint_id"),
+            "checkpoint": self._loop.values.encode([checkpoint, metadata], self.serde),
+        }
+        await self._loop.in_own_event_loop(self._store(record))
+        return _config_of(config, checkpoint["id"])
+
+    async def aput_writes(
+        self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
+    ) -> None:
+        """Stores the outcome of a node. A failed node keeps its interrupt, and gets the answer again."""
+        has_failed = any(channel == ERROR for channel, _ in writes)
+        kept = [(channel, value) for channel, value in writes if not (has_failed and channel == RESUME)]
+        record = {
+            "id": config["configurable"]["checkpoint_id"],
+            "task": task_id,
+            "writes": [[channel, self._loop.values.encode(value, self.serde)] for channel, value in kept],
+            "interrupts": [each.id for channel, value in kept if channel == INTERRUPT for each in value],
+        }
+        await self._loop.in_own_event_loop(self._store(record))
+
+    def put(self, *arguments: Any, **options: Any) -> RunnableConfig:
+        """See `aput`."""
+        return self._loop.from_thread(self.aput(*arguments, **options))
+
+    def put_writes(self, *arguments: Any, **options: Any) -> None:
+        """See `aput_writes`."""
+        self._loop.from_thread(self.aput_writes(*arguments, **options))
+
+    async def _store(self, record: Record) -> None:
+        with self._loop._supervisor.running():
+            await self._loop._steps.write("", {"end": f"{_PREFIX}{uuid4().hex}", "record": record})
+        self._index(record)
+
+    def _index(self, record: Record) -> None:
+        if "checkpoint" in record:
+            self._checkpoints[record["namespace"]][record["id"]] = record
+            return
+        for number, (channel, value) in enumerate(record["writes"]):
+            self._writes[record["id"]][record["task"], WRITES_IDX_MAP.get(channel, number)] = channel, value
+        if waiting := set(record["interrupts"]):
+            self.used_answers |= self._interrupts.get(record["task"], set())
+            self.used_answers -= waiting
+            self._interrupts[record["task"]] = waiting
+
+
+def _config_of(config: RunnableConfig, checkpoint_id: str) -> RunnableConfig:
+    location = {key: config["configurable"].get(key, "") for key in ("thread_id", "checkpoint_ns")}
+    return {"configurable": {**location, "checkpoint_id": checkpoint_id}}

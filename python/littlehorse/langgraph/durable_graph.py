@@ -1,0 +1,123 @@
+"""Runs a graph until it ends, with the journal as its checkpointer (11/E-5612)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Unpack
+
+from langchain_core.messages import AIMessageChunk, BaseMessage
+from langchain_core.runnables import RunnableConfig
+from langgraph.checkpoint.serde.types import ERROR, INTERRUPT
+from langgraph.errors import is_invalid_resume
+from langgraph.pregel import Pregel
+from langgraph.types import Command
+
+from littlehorse.agents.durable_loop import DurableLoop, LoopOptions
+from littlehorse.agents.failures import Diverged, Unsupported
+from littlehorse.agents.step_context import context_of_node
+from littlehorse.langgraph.checkpointer import JournalCheckpointer
+from littlehorse.langgraph.interrupts import answer
+from littlehorse.langgraph.recorded_calls import GraphLoop, current_loop, wrap_langchain
+
+Graph = Pregel[Any, Any, Any, Any]
+
+
+class DurableGraph(DurableLoop):
+    """Runs a compiled graph as a workflow, which replaces the graph's own checkpointer.
+
+    Finished nodes, model requests and tool calls are recorded, and each `interrupt` waits for a user task. The
+    dependencies of the run are the `context` of the graph. Raises ValueError for unsupported features.
+
+    Args:
+        graph: The graph, such as a result of `create_agent`. Its name is the default name of the workflow.
+        input: Builds the input of the graph from the prompt and the dependencies. The result of the run is then the
+            whole output of the graph. By default, the prompt is appended to `messages`, and the result is the
+            structured response or the text of the last message.
+        streams: Whether followers of a run see the model's text as it arrives.
+        options: The options of `littlehorse.agents.DurableLoop`.
+    """
+
+    _loop_type = GraphLoop
+    _asks_questions = True
+
+    def __init__(
+        self,
+        graph: Graph,
+        *,
+        input: Callable[[str, Any], object] | None = None,
+        streams: bool = True,
+        **options: Unpack[LoopOptions],
+    ) -> None:
+        if not isinstance(graph, Pregel):
+            raise TypeError(f"DurableGraph takes the result of compile(), not a {type(graph).__name__}")
+        for each in (graph, *(subgraph for _, subgraph in graph.get_subgraphs(recurse=True))):
+            if getattr(each, "interrupt_before_nodes", ()) or getattr(each, "interrupt_after_nodes", ()):
+                raise Unsupported("A durable graph cannot have interrupt_before or interrupt_after: call interrupt()")
+        if input is None and "messages" not in graph.channels:
+            raise ValueError("The state of the graph has no `messages`: build its input with DurableGraph(input=...)")
+        if options.setdefault("name", graph.name or "") == "LangGraph":
+            raise ValueError("The graph has no name: give it one, as in DurableGraph(graph, name='support')")
+        self._graph = graph
+        self._input = input
+        self._modes: Any = ["values", "messages"] if streams else ["values"]
+        wrap_langchain()
+        super().__init__(self._run_graph, **options)
+
+    async def _run_graph(self, loop: GraphLoop, prompt: str) -> Any:
+        current_loop.set(loop)
+        context_of_node.set(loop.node_context)
+        checkpointer = JournalCheckpointer(loop)
+        graph = self._graph.copy({"checkpointer": checkpointer})
+        config: RunnableConfig = {"configurable": {"thread_id": loop._steps.journal.records["run"]["id"]}}
+        messages = [*loop.messages, {"role": "user", "content": prompt}]
+        start = self._input(prompt, loop.deps) if self._input else {"messages": messages}
+        has_run, output, problem = False, None, ""
+        while True:
+            loop._rewind()
+            if (saved := checkpointer.get_tuple(config)) is not None:
+                state = await graph.aget_state(config)
+                _keep_messages(loop, state.values)
+                if not state.tasks and any(each[1] in (INTERRUPT, ERROR) for each in saved.pending_writes or ()):
+                    raise Diverged("the graph no longer has the node at which the run has stopped")
+                if not state.tasks and has_run:
+                    output = state.values if output is None else output
+                    return output if self._input else _final_answer(output)
+                waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
+                if has_run and not waiting:
+                    raise Unsupported("The graph has stopped at a breakpoint: call interrupt() instead")
+                answers = await asyncio.gather(*(answer(loop, each, problem) for each in waiting))
+                resume = {each.id: value for each, value in zip(waiting, answers, strict=True)}
+                start = Command(resume=resume) if resume else None
+            has_run = True
+            try:
+                output = await self._continue(loop, graph, start, config)
+            except ValueError as error:
+                if not is_invalid_resume(error):
+                    raise
+                problem = str(error)
+
+    async def _continue(self, loop: GraphLoop, graph: Graph, start: object, config: RunnableConfig) -> object:
+        """Returns the output at the end of the graph, or at its next interrupts."""
+        output = None
+        context = loop.deps if loop.deps != {} else None
+        events: Any = graph.astream(
+            start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"
+        )
+        async for namespace, mode, content in events:
+            if mode == "messages" and isinstance(content[0], AIMessageChunk):
+                loop.stream(str(content[0].text))
+            elif mode == "values" and not namespace:
+                output = content
+                _keep_messages(loop, output)
+        return output
+
+
+def _keep_messages(loop: GraphLoop, state: object) -> None:
+    if isinstance(state, dict) and isinstance(state.get("messages"), list):
+        loop.messages = state["messages"]
+
+
+def _final_answer(state: Any) -> object:
+    last = state["messages"][-1]
+    return state.get("structured_response", str(last.text) if isinstance(last, BaseMessage) else last)

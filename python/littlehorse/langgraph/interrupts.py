@@ -1,0 +1,64 @@
+"""Turns the interrupts of a graph into forms, and their answers into the values with which it resumes (11/E-5613)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from typing import NotRequired, TypedDict
+
+from langgraph.types import Interrupt
+from pydantic_core import to_json
+
+from littlehorse.agents.approvals import Decision, InvalidAnswer
+from littlehorse.langgraph.recorded_calls import GraphLoop, current_interrupt
+
+_DEFAULT_DESCRIPTION = "Tool execution requires approval"
+"""The beginning of a description that only repeats the call."""
+
+
+class Action(TypedDict):
+    """A tool call in an interrupt of `HumanInTheLoopMiddleware`."""
+
+    name: str
+    args: dict[str, object]
+    description: NotRequired[str]
+
+
+async def answer(loop: GraphLoop, interrupt: Interrupt, problem: str) -> object:
+    """Returns the value for an interrupt. If the graph has had a `problem` with that value, asks again."""
+    current_interrupt.set(interrupt.id)
+    value = interrupt.value
+    match value:
+        case {"action_requests": actions, "review_configs": configs}:
+            reviews = [
+                _review(loop, action, str(number), configs[number]["allowed_decisions"], problem)
+                for number, action in enumerate(actions)
+            ]
+            return {"decisions": await asyncio.gather(*reviews)}
+        case {"type": "tool_approval", "name": _, "args": _}:  # its schema checks the kind of the decision
+            return await _review(loop, interrupt.value, "", ("approve", "edit", "reject"), problem)
+
+    def accept(given: object) -> object:
+        if problem:
+            raise InvalidAnswer(problem)
+        return given
+
+    question = value if isinstance(value, str) else to_json(value, indent=2, fallback=repr).decode()
+    schema = interrupt.response_schema if isinstance(interrupt.response_schema, dict) else {}
+    return await loop._ask(question, schema, interrupt.id, accept)
+
+
+async def _review(loop: GraphLoop, action: Action, id: str, allowed: Collection[str], problem: str) -> object:
+    def convert(decision: Decision) -> object:
+        refusal = "respond" if "respond" in allowed and "reject" not in allowed else "reject"
+        kind = "edit" if decision.is_edited else "approve" if decision.approved else refusal
+        if problem or kind not in allowed:
+            raise InvalidAnswer(problem or f"this tool allows only these decisions: {', '.join(allowed)}")
+        loop.decided_calls.append((action["name"], action["args"], kind == "approve"))
+        if kind == "edit":
+            return {"type": kind, "edited_action": {"name": action["name"], "args": decision.arguments}}
+        return {"type": kind} if decision.approved else {"type": kind, "message": decision.reason}
+
+    description = action.get("description", "")
+    remark = "" if description.startswith(_DEFAULT_DESCRIPTION) else description
+    return await loop._approve(action["name"], action["args"], id, remark, convert)

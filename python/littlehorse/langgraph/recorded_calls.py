@@ -1,0 +1,142 @@
+"""Makes steps of the model requests and tool calls within the nodes of a graph.
+
+A compiled graph does not show which models and tools its nodes use. Four public methods of LangChain are therefore
+wrapped for the whole process. Outside a durable graph, they only call the original methods.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from functools import cache, partial, wraps
+from typing import Any
+
+from langchain_core.language_models import BaseChatModel
+from langchain_core.messages import BaseMessage
+from langchain_core.outputs import ChatGeneration, LLMResult
+from langchain_core.runnables.config import var_child_runnable_config
+from langchain_core.tools import BaseTool
+from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
+from langgraph.errors import GraphBubbleUp, is_invalid_resume
+
+from littlehorse.agents.failures import Diverged, Unsupported
+from littlehorse.agents.loop import Loop, Result, digest_of
+from littlehorse.agents.step_context import StepContext
+from littlehorse.agents.steps import Step
+from littlehorse.langgraph.stored_values import StoredValues
+
+current_loop: ContextVar[GraphLoop | None] = ContextVar("graph_loop", default=None)
+current_interrupt = ContextVar("interrupt", default="")
+
+_SERDE = JsonPlusSerializer()
+
+
+class GraphLoop(Loop):
+    """A loop in which each execution of a node is a scope, since only unfinished nodes run again."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._steps.is_restart = lambda error: isinstance(error, GraphBubbleUp) or is_invalid_resume(error)
+        self._owns_deps = False  # LangGraph does not store changes of its context either
+        self._event_loop = asyncio.get_running_loop()
+        self._thread = threading.current_thread()
+        self._node_contexts: dict[str, StepContext] = {}
+        self.values = StoredValues(self._steps.journal)
+        self.decided_calls: list[tuple[str, object, bool]] = []
+        """The calls of the latest response that an approver has seen, and whether each was approved as it was."""
+
+    def node_context(self) -> StepContext:
+        """Returns the context of the running node, whose idempotency key is the same in all attempts."""
+        step = Step(self._scope(), "node", self._options.tool)
+        return self._node_contexts.setdefault(step.key, StepContext(self._steps, step))
+
+    def from_thread(self, call: Coroutine[Any, Any, Result]) -> Result:
+        """Waits for a step in the thread of a node without `async`."""
+        if threading.current_thread() is self._thread:
+            call.close()
+            error = Unsupported("An async node of a durable graph must use `await ...ainvoke()` instead of `invoke()`")
+            self._steps.cancel_loop(error)
+            raise error
+        return asyncio.run_coroutine_threadsafe(call, self._event_loop).result()
+
+    async def in_own_event_loop(self, call: Coroutine[Any, Any, Result]) -> Result:
+        """Awaits a step, also for a node that has used `asyncio.run`."""
+        if threading.current_thread() is self._thread:
+            return await call
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, self._event_loop))
+
+    def _scope(self) -> str:
+        config = var_child_runnable_config.get() or {}
+        # Interrupts are answered outside the nodes. A resumed graph skips past ones, so each has a scope of its own.
+        return digest_of(config.get("metadata", {}).get("langgraph_checkpoint_ns") or current_interrupt.get())
+
+    def _encode(self, result: object) -> object:
+        if isinstance(result, LLMResult):
+            choices = [[dict(each) for each in row] for row in result.generations]
+            return {"response": self.values.encode([choices, result.llm_output], _SERDE)}
+        return self.values.encode(result, _SERDE)
+
+    def _decode(self, recorded: object) -> object:
+        if not isinstance(recorded, dict):
+            return self.values.decode(recorded, _SERDE)
+        choices, output = self.values.decode(recorded["response"], _SERDE)
+        return LLMResult(generations=[[ChatGeneration(**each) for each in row] for row in choices], llm_output=output)
+
+
+@cache
+def wrap_langchain() -> None:
+    """Wraps the methods through which all requests and tool calls go, once."""
+    _wrap(BaseChatModel, "generate", _request)
+    _wrap(BaseTool, "run", _tool_call)
+
+
+def _wrap(kind: type, name: str, step: Callable[..., Coroutine[Any, Any, object]]) -> None:
+    plain, asynchronous = getattr(kind, name), getattr(kind, f"a{name}")
+
+    @wraps(plain)
+    def call(*arguments: object, **options: object) -> object:
+        if (loop := current_loop.get()) is None:
+            return plain(*arguments, **options)
+        return loop.from_thread(step(loop, partial(plain, *arguments, **options), *arguments, **options))
+
+    @wraps(asynchronous)
+    async def call_async(*arguments: object, **options: object) -> object:
+        if (loop := current_loop.get()) is None:
+            return await asynchronous(*arguments, **options)
+        original = partial(asynchronous, *arguments, **options)
+        return await loop.in_own_event_loop(step(loop, original, *arguments, **options))
+
+    setattr(kind, name, call)
+    setattr(kind, f"a{name}", call_async)
+
+
+async def _request(
+    loop: GraphLoop,
+    send: partial[object],
+    model: object,
+    /,
+    messages: list[list[BaseMessage]],
+    *_: object,
+    **__: object,
+) -> object:
+    if not loop._is_in_step:
+        loop.decided_calls.clear()
+    # Parallel requests of a node often differ only in their instructions, their model or their schema.
+    variant = [getattr(model, "model_name", None) or getattr(model, "model", None), send.keywords.get("tool_choice")]
+    variant.append(getattr(send.keywords.get("response_format"), "__name__", None))
+    texts = [[each.type, each.content] for row in messages for each in row]
+    return await loop.model([[each for each in variant if isinstance(each, str | dict)], texts], send)
+
+
+async def _tool_call(
+    loop: GraphLoop, call: partial[object], tool: BaseTool, /, tool_input: object, *_: object, **options: object
+) -> object:
+    arguments = {"input": tool_input}
+    if isinstance(tool_input, dict):  # LangGraph injects further arguments, such as the state
+        arguments = {name: tool_input[name] for name in tool.args if name in tool_input}
+    # A release may have dropped the approval while it was open.
+    if {is_approved for *decided, is_approved in loop.decided_calls if decided == [tool.name, arguments]} == {False}:
+        await loop._steps.interrupt(Diverged(f"it calls {tool.name} with arguments that an approver has not accepted"))
+    return await loop.tool(tool.name, arguments, call, str(options.get("tool_call_id") or ""))

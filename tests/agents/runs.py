@@ -1,0 +1,109 @@
+"""Runs durable agents on a server, answers their forms, and cuts their workers off at checkpoints."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from contextlib import asynccontextmanager
+from functools import wraps
+from types import SimpleNamespace
+from typing import Any
+
+from littlehorse.agents import StepOptions
+from littlehorse.agents.definition import AgentDefinition
+from littlehorse.client import AsyncClient, AsyncRun, AsyncUserTask
+from littlehorse.model import ExponentialBackoffRetryPolicy
+from littlehorse.testing import async_until
+from littlehorse.worker import Workers
+from tests.agents.libraries import PROMPT
+
+AT_ONCE = ExponentialBackoffRetryPolicy(base_interval_ms=1, multiplier=1.0, max_delay_ms=1)
+PATIENT = StepOptions(retries=5, exponential_backoff=AT_ONCE)
+
+
+def in_event_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Makes a test of a coroutine function."""
+
+    @wraps(test)
+    def run(**fixtures: object) -> None:
+        asyncio.run(test(**fixtures))
+
+    return run
+
+
+class Crashes:
+    """Cuts each attempt off from the server after one checkpoint, apart from those that announce a tool call.
+
+    With `loses_results`, the first result of each tool call does not arrive, as after a kill during the tool.
+    """
+
+    def __init__(self, loses_results: bool = False) -> None:
+        self.count = 0
+        self._loses_results = loses_results
+        self._lost: set[str] = set()
+
+    def attach(self, context: Any) -> None:
+        """Replaces the client of an attempt."""
+        client, running, is_cut = context._client, set[str](), False
+
+        async def put(request: Any, **options: object) -> object:
+            nonlocal is_cut
+            entries = json.loads(request.value.str)
+            ended = running & {entry.get("end") for entry in entries}
+            if not is_cut and self._loses_results and ended - self._lost:
+                self._lost |= ended
+                is_cut = True
+            if not is_cut:
+                response = await client.PutCheckpoint(request, **options)
+                running.update(entry["begin"] for entry in entries if "begin" in entry)
+                running.difference_update(ended, (entry.get("forget") for entry in entries))
+                if running or "forget" in entries[-1]:
+                    return response
+                self.count += 1
+                is_cut = True
+            raise ConnectionAbortedError("the process has ended")
+
+        context._client = SimpleNamespace(PutCheckpoint=put, GetCheckpoint=client.GetCheckpoint)
+
+
+@asynccontextmanager
+async def started(
+    create: Callable[[], AgentDefinition], crashes: Crashes | None = None, **inputs: object
+) -> AsyncIterator[AsyncRun]:
+    """Starts a run. Each attempt of its task has a new agent, like a new process."""
+    first = create()
+    name = f"{first.name}-agent"
+
+    @wraps(first.tasks[name])
+    async def attempt(*arguments: Any) -> object:
+        if crashes is not None:
+            crashes.attach(arguments[-1])
+        return await create().tasks[name](*arguments)
+
+    await asyncio.to_thread(first.register)
+    async with Workers({**first.tasks, name: attempt}), AsyncClient() as client:
+        yield await client.start(first.name, inputs={"prompt": PROMPT, **inputs})
+
+
+async def open_form(run: AsyncRun) -> AsyncUserTask:
+    """Waits for a user task of a run."""
+
+    async def find() -> list[AsyncUserTask]:
+        assert await run.status() == "RUNNING", await run.explain()
+        return [task async for task in run.user_tasks() if task.is_open]
+
+    return (await async_until(find, "a form", 90))[0]
+
+
+async def answer(run: AsyncRun, answers: Mapping[str, object]) -> str:
+    """Completes the next user task, and returns its notes."""
+    task = await open_form(run)
+    await task.complete("ada", dict(answers))
+    return task.notes
+
+
+async def failure(run: AsyncRun) -> str:
+    """Returns why a run has failed."""
+    assert await run.wait(timeout=90) == "ERROR"
+    return await run.explain()

@@ -1,0 +1,126 @@
+"""The same scenes for every library, with its real package and a local provider. The library alone is the oracle."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+
+import pytest
+
+from littlehorse.client import Progress
+from tests.agents.libraries import LIBRARIES, PROMPT, Library, Shop, Verdict
+from tests.agents.provider import LETTER, Provider, Request
+from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
+
+pytestmark = [
+    pytest.mark.usefixtures("lh_server"),
+    pytest.mark.parametrize("library", LIBRARIES.values(), ids=list(LIBRARIES)),
+]
+EDIT = Verdict(changes={"to": "ada@example.com"})
+REFUSAL = Verdict(approved=False)
+
+
+async def alone(library: Library, provider: Provider, verdict: Verdict) -> tuple[object, list[str], list[Request]]:
+    """Returns the result, effects and requests without the engine."""
+    shop = Shop()
+    result = await library(shop)[1](verdict)
+    requests, provider.requests = provider.requests, []
+    return result, sorted(shop.effects), requests
+
+
+@pytest.mark.parametrize("streams", [True, pytest.param(False, marks=pytest.mark.slow)])
+@in_event_loop
+async def test_a_crash_after_every_step_and_an_edit(library: Library, provider: Provider, streams: bool) -> None:
+    """11/E-5600, 11/E-5610, 11/E-5612, 11/E-5620, 11/E-5621: nothing is repeated, and the whole call is shown."""
+    expected = await alone(library, provider, EDIT)
+    shop, crashes = Shop(), Crashes()
+    async with started(lambda: library(shop)[0](model=PATIENT, streams=streams), crashes) as run:
+        assert await answer(run, EDIT.as_form()) == f'send_mail(body={json.dumps(LETTER)}, to="press@example.com")'
+        assert (await run.result(), sorted(shop.effects), provider.requests) == expected
+    assert shop.effects[-1] == f"sent {len(LETTER)} characters to ada@example.com"
+    assert crashes.count >= 5
+
+
+@in_event_loop
+async def test_a_crash_during_every_tool(library: Library, provider: Provider) -> None:
+    """11/E-5601: a tool with retries is called again with the same key, and other calls have other keys."""
+    result, effects, requests = await alone(library, provider, Verdict())
+    shop = Shop()
+    durable = library(shop)[0](model=PATIENT, tool=PATIENT)
+    async with started(lambda: durable, Crashes(loses_results=True)) as run:
+        await answer(run, {"approved": True})
+        assert (await run.result(), sorted(set(shop.effects)), provider.requests) == (result, effects, requests)
+    assert min(Counter(shop.keys).values()) >= 2
+    assert len(set(shop.keys)) == len({key for _, key in shop.keys}) == 3
+
+
+@in_event_loop
+async def test_a_tool_without_retries_waits_for_a_rescue(library: Library, provider: Provider) -> None:
+    """11/E-5601: by default, a call that may have had its effect is not repeated."""
+    shop = Shop(needs_approval=False)
+    del provider.script[0]
+    durable = library(shop)[0](model=PATIENT)
+    async with started(lambda: durable, Crashes(loses_results=True)) as run:
+        assert "during a call of send_mail" in await failure(run)
+        assert len(shop.keys) == 1
+        await run.rescue()
+        await run.result()
+    assert shop.keys == 2 * shop.keys[:1]
+
+
+@in_event_loop
+async def test_a_refusal_with_default_options(library: Library, provider: Provider) -> None:
+    """The model reads the reason, followers get its text once, and another run continues the conversation."""
+    expected = await alone(library, provider, REFUSAL)
+    shop = Shop()
+    create = library(shop)[0]
+    async with started(create) as run:
+        await answer(run, REFUSAL.as_form())
+        assert (await run.result(), sorted(shop.effects), provider.requests) == expected
+        assert "".join([each.value async for each in run.follow() if isinstance(each, Progress)]) == expected[0]
+        conversation = await run.variable("conversation")
+    assert "too much" in str(expected[0])
+    async with started(create, prompt="Why?", conversation=conversation) as run:
+        await run.result()
+    assert provider.requests[3:] == [provider.requests[2]._replace(prompts=[PROMPT, "Why?"])]
+
+
+@in_event_loop
+async def test_a_429_and_a_broken_stream(library: Library, provider: Provider) -> None:
+    """11/E-5603: only the failed requests are sent again."""
+    result, effects, requests = await alone(library, provider, Verdict())
+    shop = Shop()
+    provider.faults = {1: "429", 2: "broken"}
+    durable = library(shop)[0](model=PATIENT)
+    async with started(lambda: durable) as run:
+        await answer(run, {"approved": True})
+        assert (await run.result(), sorted(shop.effects)) == (result, effects)
+    assert provider.requests == [requests[turn] for turn in (0, 1, 1, 2, 2)]
+
+
+@in_event_loop
+async def test_a_changed_prompt_and_a_mistyped_edit(library: Library, provider: Provider) -> None:
+    """11/E-5622: the form opens again. Only new requests have the new instructions."""
+    result, effects, requests = await alone(library, provider, EDIT)
+    shop = Shop()
+    async with started(lambda: library(shop)[0]()) as run:
+        await open_form(run)
+        shop.instructions = "Be brief."
+        await answer(run, Verdict(changes={"too": "ada@example.com"}).as_form())
+        assert (await answer(run, EDIT.as_form())).endswith("has no argument 'too'; it has: body, to")
+        assert (await run.result(), sorted(shop.effects)) == (result, effects)
+    assert provider.requests == [*requests[:2], requests[2]._replace(instructions="Be brief.")]
+
+
+@pytest.mark.parametrize("verdict", [REFUSAL, EDIT], ids=["refusal", "edit"])
+@in_event_loop
+async def test_a_release_drops_an_open_approval(library: Library, provider: Provider, verdict: Verdict) -> None:
+    """11/E-5602: the call that the approver has not accepted is never made."""
+    shop = Shop()
+    del provider.script[0]
+    async with started(lambda: library(shop)[0]()) as run:
+        await open_form(run)
+        shop.needs_approval = False
+        await answer(run, verdict.as_form())
+        assert await run.wait() == "COMPLETED" or "another path" in await failure(run)
+    assert "press@example.com" not in str(shop.effects)
