@@ -141,6 +141,9 @@ impl PermitPool {
     /// Returns the number of holders that wait before this one; `None` if it does not wait.
     pub fn waiting_before(&self, holder: &PermitHolder) -> Option<usize> {
         let sequence = *self.by_holder.get(&hash(holder)).filter(|sequence| self.waiting.contains(sequence))?;
+        if self.next == Some(sequence) {
+            return Some(0);
+        }
         Some(self.work_order.count_before(self.records.get(sequence)?.order.as_ref(), sequence))
     }
 
