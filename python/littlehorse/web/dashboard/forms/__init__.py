@@ -41,13 +41,13 @@ from littlehorse.model import (
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.text.run_ids import is_run_name, run_id_of
 from littlehorse.values.readers.durations import interval_ms
+from littlehorse.web.dashboard.forms.agent_forms import shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.fields import FormField
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
 from littlehorse.web.dashboard.forms.sources import (
     CONTENT,
     Form,
-    answer_form,
     correction_form,
     event_form,
     fetch_workflow,
@@ -216,10 +216,10 @@ def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> A
         )
     is_complete = rpc == "CompleteUserTaskRun"
     is_open = found.task.status in (ASSIGNED, UNASSIGNED)
-    form = answer_form(found)
+    _, form, saved = shown_task(found)
     if not is_open:  # a repeated answer must not change the items of a list a second time
         given = replace(given, texts={path: it for path, it in given.texts.items() if path in form.fields})
-    reading = Reading(form, given, found.task.results, is_complete and is_open)
+    reading = Reading(form, given, saved, is_complete and is_open)
     change = ChangeInboxTaskRequest(
         id=request.user_task_run_id,
         action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,

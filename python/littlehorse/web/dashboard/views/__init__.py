@@ -6,7 +6,7 @@ A view is a function that takes a server client and a query, and returns JSON da
 
 from __future__ import annotations
 
-from littlehorse.web.dashboard import diagram, forms
+from littlehorse.web.dashboard import conversation, diagram, forms
 from littlehorse.web.dashboard.gaps import View, with_gaps
 from littlehorse.web.dashboard.search import find, suggestions
 from littlehorse.web.dashboard.views import (
@@ -57,6 +57,7 @@ _VIEWS: dict[str, View] = {
     "repair-plan": repairs.view_plan,
     "workflows": workflows.view,
     "workflow": workflows.view_one,
+    "conversation": conversation.view,
     "steps": steps.view,
     "tasks": tasks.view,
     "servers": servers.view,

@@ -17,8 +17,8 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus
 from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.forms.agent_forms import shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
-from littlehorse.web.dashboard.forms.sources import answer_form
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
@@ -77,9 +77,10 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     id = UserTaskRunId(wf_run_id=query.run_id("run"), user_task_guid=query.required_text("task"))
     found: InboxTask = client.call_admin("GetInboxTask", id)
     task = found.task
+    shown = shown_task(found)
     return _task(found) | {
-        "notes": to_json_value(task.notes),
-        "fields": describe_fields(answer_form(found), task.results),
+        "notes": shown.notes,
+        "fields": describe_fields(shown.form, shown.saved),
         "comments": _comments(task),
         "refusal": found.refusal,
         "actor": found.signature.actor,

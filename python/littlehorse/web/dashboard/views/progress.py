@@ -23,10 +23,12 @@ def fetch_progress(client: ServerClient, query: Query) -> dict[str, Any]:
         raise RequestError(400, "no position", "after is not a position.") from error
     request = FollowWfRunRequest(wf_run_id=query.run_id(), position=position, wait_ms=WAIT_MS)
     found: FollowWfRunResponse = client.call_admin("FollowWfRun", request)
+    start = found.removed_steps[-1].progress_before if found.removed_steps else 0
     return {
         "position": found.position.hex(),
         "hasChanged": found.has_changed,
-        "progress": [_row(message) for message in found.progress],
+        "hasStartedOver": bool(found.removed_steps),
+        "progress": [_row(message) for message in found.progress[start:]],
     }
 
 

@@ -22,7 +22,7 @@ from littlehorse.runs.story import RunData, describe_run, fetch_newest_steps, fe
 from littlehorse.runs.story.attempts import equal_attempts, repeats_attempt
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.failure_trace import failure_traceback
-from littlehorse.runs.story.model import Problem, Step, Task, Thread
+from littlehorse.runs.story.model import NamedValue, Problem, Step, Task, Thread
 from littlehorse.runs.story.outcome import outcome_of
 from littlehorse.runs.story.positions import positions
 from littlehorse.runs.story.program import Program
@@ -30,6 +30,7 @@ from littlehorse.runs.story.rescue_target import refusal_of_request
 from littlehorse.runs.story.run_data import archived_thread, count_steps, with_programs
 from littlehorse.runs.story.wait_reasons import handled_events
 from littlehorse.text.run_ids import run_name
+from littlehorse.web.dashboard.conversation import last_page
 from littlehorse.web.dashboard.gaps import first_results
 from littlehorse.web.dashboard.graph import workflow
 from littlehorse.web.dashboard.json_view import (
@@ -189,9 +190,16 @@ def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:
         "error": to_json_value(_with_titles(thread.error) if thread.error else thread.raised, LIST_TEXT_MAX),
         "haltedBy": list(thread.halted_by),
         "origin": to_json_value(thread.origin),
-        "variables": to_json_value(thread.variables, DETAIL_TEXT_MAX),
+        "variables": [_variable(each) for each in thread.variables],
         "steps": [_step(step) | {"lines": lines_of(program, step.frames)} for step in thread.steps],
     }
+
+
+def _variable(variable: NamedValue) -> object:
+    shown = to_json_value(variable, DETAIL_TEXT_MAX)
+    # An agent keeps a second copy of its earlier messages in `_history`.
+    page = None if variable.name == "_history" else last_page(variable.value)
+    return shown if page is None else shown | {"conversation": page}
 
 
 def _step(step: Step) -> dict[str, Any]:

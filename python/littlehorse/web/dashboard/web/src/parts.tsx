@@ -104,11 +104,11 @@ export function Short({ of }: { of: Value }) {
 export function Values({ of }: { of: Named[] }) {
   return (
     <dl class="values">
-      {of.map(({ name, value }) => (
+      {of.map(({ name, value, conversation }) => (
         <div key={name}>
           <dt><bdi>{name}</bdi></dt>
           <dd>
-            {value.type === "null" ? <span class="soft">nothing</span> : value.text.length >= LENGTH_MIN || value.text.includes("\n")
+            {conversation ? <span class="soft">the conversation above</span> : value.type === "null" ? <span class="soft">nothing</span> : value.text.length >= LENGTH_MIN || value.text.includes("\n")
               ? <LongValue of={value} />
               : <bdi>{value.text || "“”"}</bdi>}
           </dd>

@@ -4,8 +4,8 @@ import { useEffect, useState } from "preact/hooks";
 import { fetchProgress, refreshViews } from "./server";
 import type { Run, TaskProgress } from "./shapes";
 
-// The end of the text is what matters, and a language model can write for minutes.
-const TEXT_MAX = 20_000;
+// More than the longest answer of a language model. Beyond it, the end of the text is what matters.
+const TEXT_MAX = 1_000_000;
 const RETRY_MS = 2000;
 // A run may take hundreds of steps per second, and each change refreshes the page.
 const CHANGE_PAUSE_MS = 250;
@@ -29,7 +29,8 @@ function useProgress(run: string, isOver: boolean): StepProgress[] {
         }
         try {
           const news = await fetchProgress(run, position, end.signal);
-          if (news.progress.length) set((old) => news.progress.reduce(add, position ? old : []));
+          const keepsOld = position !== "" && !news.hasStartedOver;
+          if (news.progress.length || !keepsOld) set((old) => news.progress.reduce(add, keepsOld ? old : []));
           if (news.hasChanged && position) refreshViews();
           position = news.position;
           if (news.hasChanged) await new Promise((later) => setTimeout(later, CHANGE_PAUSE_MS));

@@ -236,7 +236,7 @@ export function isCached(name: string, fields: QueryFields): boolean {
 }
 
 /** Waits for what the tasks of a run report after a position, up to ten seconds. */
-export async function fetchProgress(id: string, after: string, signal: AbortSignal): Promise<{ position: string; hasChanged: boolean; progress: TaskProgress[] }> {
+export async function fetchProgress(id: string, after: string, signal: AbortSignal): Promise<{ position: string; hasChanged: boolean; hasStartedOver: boolean; progress: TaskProgress[] }> {
   return readContent(await send(apiAddress("progress", { id, after }), { signal }));
 }
 

@@ -2,7 +2,9 @@
 
 /** `isCut`: the text is only the beginning of the value. */
 export interface Value { type: string; text: string; isCut?: boolean }
-export interface Named { name: string; value: Value }
+export interface Named { name: string; value: Value; conversation?: ConversationPage }
+interface MessagePart { role: string; tool: string; text: string }
+export interface ConversationPage { start: number; total: number; size: number; messages: MessagePart[][] }
 
 /** `since` is null if the run does not record when this state began. */
 export interface WaitReason {

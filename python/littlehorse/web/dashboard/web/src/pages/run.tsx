@@ -7,6 +7,7 @@ import { LogView } from "../calls/log";
 import { CallsView } from "../calls/tree";
 import { Diagram } from "../diagram/diagram";
 import type { Box } from "../diagram/shapes";
+import { Conversation } from "../conversation/conversation";
 import { Correction, Corrections, Reruns } from "../correction";
 import { useDraft } from "../drafts";
 import { Fields } from "../fields";
@@ -67,6 +68,9 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
         ))}
         {data.trace && <> · {data.trace.url ? <a href={data.trace.url} target="_blank" rel="noreferrer">Trace</a> : <>trace <code class="trace">{data.trace.id}</code></>}</>}
       </p>
+      {[...new Set([holder, shown])].flatMap((one) => one?.variables.map(({ name, value, conversation }) => conversation && (
+        <Conversation key={`${data.id} ${one.number} ${name}`} run={data.id} thread={one.number} name={name} value={value} latest={conversation} />
+      )))}
       <Progress key={data.id} run={data} />
       <History run={data} thread={thread} position={position} fields={fields} />
       {variables.length > 0 && <Section title="Variables"><Values of={variables} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}
