@@ -8,6 +8,8 @@ from collections import Counter
 import pytest
 
 from littlehorse.client import Progress
+from littlehorse.model import VariableValue
+from littlehorse.web.dashboard.conversation import last_page
 from tests.agents.libraries import LIBRARIES, PROMPT, Library, Shop, Verdict
 from tests.agents.provider import LETTER, Provider, Request
 from tests.agents.runs import PATIENT, Crashes, answer, failure, in_event_loop, open_form, started
@@ -54,6 +56,7 @@ async def test_a_crash_during_every_tool(library: Library, provider: Provider) -
     assert len(set(shop.keys)) == len({key for _, key in shop.keys}) == 3
 
 
+@pytest.mark.slow
 @in_event_loop
 async def test_a_tool_without_retries_waits_for_a_rescue(library: Library, provider: Provider) -> None:
     """11/E-5601: by default, a call that may have had its effect is not repeated."""
@@ -80,6 +83,10 @@ async def test_a_refusal_with_default_options(library: Library, provider: Provid
         assert "".join([each.value async for each in run.follow() if isinstance(each, Progress)]) == expected[0]
         conversation = await run.variable("conversation")
     assert "too much" in str(expected[0])
+    page = last_page(VariableValue(json_obj=json.dumps(conversation)))  # 11/E-5640
+    parts = [part for message in page["messages"] for part in message]
+    assert " ".join(part["role"] for part in parts) == "user call call result result call result assistant"
+    assert [parts[at]["text"] for at in (0, 1, 3, -1)] == [PROMPT, "number: 7", "order 7 is lost", expected[0]]
     async with started(create, prompt="Why?", conversation=conversation) as run:
         await run.result()
     assert provider.requests[3:] == [provider.requests[2]._replace(prompts=[PROMPT, "Why?"])]
@@ -113,6 +120,7 @@ async def test_a_changed_prompt_and_a_mistyped_edit(library: Library, provider: 
 
 
 @pytest.mark.parametrize("verdict", [REFUSAL, EDIT], ids=["refusal", "edit"])
+@pytest.mark.slow
 @in_event_loop
 async def test_a_release_drops_an_open_approval(library: Library, provider: Provider, verdict: Verdict) -> None:
     """11/E-5602: the call that the approver has not accepted is never made."""

@@ -12,7 +12,7 @@ from tests.support.driver import eventually
 def test_the_example_can_be_followed(repository: Path, tmp_path: Path) -> None:
     """The refund happens after its approval."""
     page = (repository / "docs/agents.md").read_text(encoding="utf-8")
-    example = page.partition("## Example")[2].partition("A program starts the agent")[0]
+    example = page.partition("## Pydantic AI")[2].partition("A program starts the agent")[0]
     reader = Reader(tmp_path)
     try:
         for block in blocks(example):

@@ -54,7 +54,7 @@ class DurableLoop(AgentDefinition):
     * `deps`: a function that converts the input `deps` instead, for connections and credentials.
     """
 
-    _loop_type = Loop
+    _loop_type: type[Loop] = Loop
 
     def __init__(self, function: LoopFunction, **options: Unpack[LoopOptions]) -> None:
         if unknown := sorted(options.keys() - LoopOptions.__optional_keys__):

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 from pydantic_core import to_jsonable_python
 
@@ -79,7 +79,11 @@ class Loop:
         self._last_response: str | None = None
         """The key of the latest step, if that is a response which has arrived in this pass."""
 
-    async def model(self, request: object, send: Callable[[], Awaitable[Result] | Result]) -> Result:
+    @overload
+    async def model(self, request: object, send: Callable[[], Awaitable[Result]]) -> Result: ...
+    @overload
+    async def model(self, request: object, send: Callable[[], Result]) -> Result: ...
+    async def model(self, request: object, send: Callable[[], object]) -> object:
         """Returns the recorded response to a request, or calls `send` and records its result.
 
         Args:
@@ -88,12 +92,19 @@ class Loop:
             send: Asks the model. A function without `async` is called in a thread.
         """
         content = self._content("model", "", request)
-        result: Result = await self._step(content, "request to the model", self._options.model, send, is_tool=False)
-        return result
+        return await self._step(content, "request to the model", self._options.model, send, is_tool=False)
 
+    @overload
     async def tool(
-        self, name: str, arguments: Mapping[str, object], call: Callable[[], Awaitable[Result] | Result], id: str = ""
-    ) -> Result:
+        self, name: str, arguments: Mapping[str, object], call: Callable[[], Awaitable[Result]], id: str = ""
+    ) -> Result: ...
+    @overload
+    async def tool(
+        self, name: str, arguments: Mapping[str, object], call: Callable[[], Result], id: str = ""
+    ) -> Result: ...
+    async def tool(
+        self, name: str, arguments: Mapping[str, object], call: Callable[[], object], id: str = ""
+    ) -> object:
         """Returns the recorded result of a tool call, or calls the tool and records its result.
 
         Args:
@@ -104,8 +115,7 @@ class Loop:
         """
         title = f"{name}({', '.join(f'{key}={reprlib.repr(value)}' for key, value in arguments.items())})"
         content = self._content("tool", name, [id, arguments])
-        result: Result = await self._step(content, title, self._options.of_tool(name), call, is_tool=True)
-        return result
+        return await self._step(content, title, self._options.of_tool(name), call, is_tool=True)
 
     async def approve(self, name: str, arguments: Mapping[str, object], id: str = "") -> Decision:
         """Asks an approver about a tool call. The run occupies no worker while it waits.
@@ -226,6 +236,7 @@ class Loop:
             await self._steps.interrupt(Unsupported("A step cannot wait for an approval. Ask before it begins"))
         review = describe("")
         await self._supervisor.admit(review["id"])
+        self._handled_errors = len(self._steps.errors)
         self._last_response = None
         if (answers := self._answers.get(review["id"])) is not None:
             try:
@@ -237,17 +248,22 @@ class Loop:
 
     async def _step(
         self, content: str, title: str, options: StepOptions, function: Callable[[], object], *, is_tool: bool
-    ) -> Any:
+    ) -> object:
         occurrence = self._next_occurrence(content)
         step = Step(f"{occurrence}/{self._tries[occurrence]}", title, options, is_tool, identity=occurrence)
         try:
             if self._is_in_step:  # the record of the outer step covers it
                 return await self._call(step, function, {})
-            return await self._replay_or_execute(step, function)
+            result = await self._replay_or_execute(step, function)
         except Exception:
             self._tries[occurrence] += 1
             self._failed.setdefault(content, []).append(occurrence)
             raise
+        needless_try = self._tries[occurrence] + 1
+        while f"{occurrence}/{needless_try}" in self._steps.journal.called:  # an earlier pass has failed more often
+            self._supervisor.visit(f"{occurrence}/{needless_try}")
+            needless_try += 1
+        return result
 
     async def _replay_or_execute(self, step: Step, function: Callable[[], object]) -> object:
         journal = self._steps.journal

@@ -14,9 +14,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import Status
-from littlehorse.definitions.spec_extensions import RENEWING
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, LHStatus, NodeRun, NodeRunId, WfRun
-from littlehorse.runs.fallback.names import is_internal, node_title, visible_kind, without_edges
+from littlehorse.runs.fallback.names import is_internal, is_renewal, node_title, visible_kind, without_edges
 
 if TYPE_CHECKING:
     from littlehorse.connection.admin.admin_pb2 import RemovedStep, TaskProgress
@@ -183,7 +182,8 @@ class StepTracker:
         """Returns the steps that may have changed; None if all steps of the run must be listed."""
         threads = {thread.number: thread.current_node_position for thread in run.thread_runs}
         started = range(self._thread_count, run.greatest_threadrun_number + 1)
-        has_archived = any(number not in threads for number in (*self._first_open, *started))
+        known = {*threads, *run.thread_run_queue}
+        has_archived = any(number not in known for number in (*self._first_open, *started))
         places = [
             NodeRunId(wf_run_id=run.id, thread_run_number=number, position=position)
             for number, current in threads.items()
@@ -194,13 +194,18 @@ class StepTracker:
             return None
         return places
 
-    def changes(self, nodes: Iterable[NodeRun], run: WfRun) -> list[StepChange]:
+    def changes(self, nodes: Sequence[NodeRun], run: WfRun) -> list[StepChange]:
         """Returns the changes since the last call, in the order in which the steps started."""
         self._enter_generation(_generation_of(run))
         changes = self._changes(nodes)
-        self._first_open = {thread.number: self._first_open.get(thread.number, 0) for thread in run.thread_runs}
-        self._thread_count = run.greatest_threadrun_number + 1
-        self.summary = self._summarize(run)
+        # The steps were read after the run, so they may belong to newer threads.
+        last_thread = max([run.greatest_threadrun_number, *(node.id.thread_run_number for node in nodes)])
+        newer = range(run.greatest_threadrun_number + 1, last_thread + 1)
+        active = [*(thread.number for thread in run.thread_runs), *run.thread_run_queue, *newer]
+        completed = {thread.number for thread in run.thread_runs if thread.status == COMPLETED}
+        self._first_open = {number: self._first_open.get(number, 0) for number in active}
+        self._thread_count = last_thread + 1
+        self.summary = self._summarize(sorted(set(active) - completed))
         return changes
 
     def last_changes(self, steps: Sequence[RemovedStep]) -> list[StepChange]:
@@ -208,13 +213,11 @@ class StepTracker:
         self._enter_generation(steps[0].generation_start.ToMilliseconds())
         for step in steps:
             if step.node_run.status not in _FINAL:
-                step.node_run.status = COMPLETED if RENEWING in step.node_run.node_name else HALTED
+                step.node_run.status = COMPLETED if is_renewal(step.node_run.node_name) else HALTED
         return self._changes(step.node_run for step in steps)
 
-    def _summarize(self, run: WfRun) -> bytes:
-        numbers = sorted(
-            {*(each.number for each in run.thread_runs if each.status != COMPLETED), *run.thread_run_queue}
-        )
+    def _summarize(self, numbers: Sequence[int]) -> bytes:
+        """`numbers` are those of the open threads."""
         count = min(numbers[OPEN_THREADS_MAX:], default=self._thread_count)
         places = [(number, self._first_open.get(number, 0)) for number in numbers[:OPEN_THREADS_MAX]]
         threads = (SeenSteps.THREAD.pack(*place, self._statuses.get(place, -1)) for place in places)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
-from uuid import uuid4
 
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import WRITES_IDX_MAP, BaseCheckpointSaver, ChannelVersions, Checkpoint, CheckpointTuple
 from langgraph.checkpoint.serde.types import ERROR, INTERRUPT, RESUME
 
 from littlehorse.agents.journal import Record
+from littlehorse.agents.loop import digest_of
 from littlehorse.langgraph.recorded_calls import GraphLoop
 
 _PREFIX = "graph/"
@@ -68,6 +68,8 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
     ) -> None:
         """Stores the outcome of a node. A failed node keeps its interrupt, and gets the answer again."""
         has_failed = any(channel == ERROR for channel, _ in writes)
+        if not has_failed:
+            self._loop._last_response = None  # the node has used it, and a person may see it
         kept = [(channel, value) for channel, value in writes if not (has_failed and channel == RESUME)]
         record = {
             "id": config["configurable"]["checkpoint_id"],
@@ -86,8 +88,11 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         self._loop.from_thread(self.aput_writes(*arguments, **options))
 
     async def _store(self, record: Record) -> None:
+        key = _PREFIX + digest_of(record)
+        if key in self._loop._steps.journal.records:  # a node has run again, with the same outcome
+            return
         with self._loop._supervisor.running():
-            await self._loop._steps.write("", {"end": f"{_PREFIX}{uuid4().hex}", "record": record})
+            await self._loop._steps.write("", {"end": key, "record": record})
         self._index(record)
 
     def _index(self, record: Record) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 
 from littlehorse.definitions.calls import SPELLING
-from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, COMPUTING_TASK, PYTHON_RULES, cancel_by
+from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, COMPUTING_TASK, PYTHON_RULES, RENEWING, cancel_by
 from littlehorse.model import CHILD, Node, NodeRun, ThreadRun, ThreadVarDef, WfSpec
 
 # The name that the SDK gives a node: a number, the purpose, the kind.
@@ -136,6 +136,11 @@ def queue_title(task_def: str) -> str:
         return "Python workflows"
     workflow = task_def.removesuffix(f"-{COMPUTING_TASK}")
     return task_def if workflow == task_def else f"workflow {workflow}"
+
+
+def is_renewal(node_name: str) -> bool:
+    """Returns whether a run continues as new at a node."""
+    return RENEWING in node_name
 
 
 def visible_kind(node: NodeRun) -> str:
