@@ -10,7 +10,7 @@ import sys
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from unittest.mock import Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -126,13 +126,13 @@ async def test_only_a_retry_has_the_same_key() -> None:
 @in_event_loop
 async def test_a_rescue_may_need_fewer_tries() -> None:
     """11/E-5602: that is not another path."""
-    bank = Mock(side_effect=[ConnectionError(), ConnectionError("still closed"), "paid"])
+    bank = AsyncMock(side_effect=[ConnectionError(), ConnectionError("still closed"), "paid"])
 
     async def insist(loop: Loop, prompt: str) -> str:
         try:
-            return await loop.tool("pay", {}, bank)
+            return await loop.tool("pay", {}, lambda: bank())
         except ConnectionError:
-            return await loop.tool("pay", {}, bank)
+            return await loop.tool("pay", {}, lambda: bank())
 
     async with started(partial(DurableLoop, insist)) as run:
         assert "still closed" in await failure(run)

@@ -41,7 +41,7 @@ from littlehorse.model import (
 from littlehorse.runs.story.declared_variables import declared_variables
 from littlehorse.text.run_ids import is_run_name, run_id_of
 from littlehorse.values.readers.durations import interval_ms
-from littlehorse.web.dashboard.forms.agent_forms import shown_task
+from littlehorse.web.dashboard.forms.agent_forms import UNCHANGED, shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.fields import FormField
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
@@ -220,11 +220,12 @@ def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> A
     if not is_open:  # a repeated answer must not change the items of a list a second time
         given = replace(given, texts={path: it for path, it in given.texts.items() if path in form.fields})
     reading = Reading(form, given, saved, is_complete and is_open)
+    answers = {name: value for name, value in reading.values.items() if value is not UNCHANGED}
     change = ChangeInboxTaskRequest(
         id=request.user_task_run_id,
         action=ChangeInboxTaskRequest.COMPLETE if is_complete else ChangeInboxTaskRequest.SAVE,
         user_id=request.user_id,
-        results={name: it for name, it in reading.values.items() if it.WhichOneof("value") or found.form_schema},
+        results={name: it for name, it in answers.items() if it.WhichOneof("value") or found.form_schema},
     )
     try:
         with reading.refusals():

@@ -17,7 +17,12 @@ from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.web.dashboard.forms.fields import fields_of
 from littlehorse.web.dashboard.forms.sources import Form, answer_form
 
+UNCHANGED = VariableValue(str="{}")
+"""Stands for the original arguments while a form is read. It is not sent, since older workers refuse any edit."""
+
 _JSON_TYPES: Mapping[type, str] = {str: "string", bool: "boolean", int: "number", float: "number"}
+_AMOUNT_MAX = 10**12
+"""A larger integer is probably an id, which a field for decimals could round."""
 
 
 class ShownTask(NamedTuple):
@@ -39,13 +44,13 @@ def shown_task(task: InboxTask) -> ShownTask:
 
 def _approval(plain: ShownTask) -> ShownTask:
     call = parse_call(plain.notes)
-    changes = _saved_json(plain.saved.get("arguments", VariableValue(str="{}")))
+    changes = _saved_json(plain.saved.get("arguments", UNCHANGED))
     if call is None or not all(name.isidentifier() for name in call.arguments):
         return plain
     if not isinstance(changes, dict) or changes.keys() - call.arguments.keys():
         return plain
     original, current = call.arguments, call.arguments | changes
-    types = {name: {"type": _JSON_TYPES[type(it)]} if type(it) in _JSON_TYPES else {} for name, it in current.items()}
+    types = {name: _schema_of(value) for name, value in current.items()}
     required = [name for name, value in current.items() if value is not None and str(value).strip()]
     schema = record_schema(types, required) | {"title": "Arguments"}
 
@@ -54,8 +59,9 @@ def _approval(plain: ShownTask) -> ShownTask:
             return plain.form.value_of(name, content)
         if not isinstance(content, dict) or content.keys() - original.keys() or set(required) - content.keys():
             raise ValueError(f"must have these fields: {', '.join(original)}")
+        content = {key: _like(original[key], value) for key, value in content.items()}
         changed = {key: value for key, value in content.items() if write_json(value) != write_json(original[key])}
-        return VariableValue(str=write_json(changed)) if changed or changes else VariableValue()
+        return VariableValue(str=write_json(changed)) if changed or changes else UNCHANGED
 
     def content_of(name: str, value: VariableValue) -> object:
         return current if name == "arguments" else plain.form.content_of(name, value)
@@ -63,8 +69,20 @@ def _approval(plain: ShownTask) -> ShownTask:
     fields = fields_of(record_schema({"arguments": schema}, ["arguments"])) if original else {}
     fields |= {name: plain.form.fields[name] for name in ("approved", "reason")}
     notes = f"The agent wants to call {call.tool}.\n\n{call.remark}".strip()
-    saved = {"arguments": VariableValue(str="{}"), **plain.saved} if original else plain.saved
+    saved = {"arguments": UNCHANGED, **plain.saved} if original else plain.saved
     return ShownTask(notes, Form(fields, value_of, content_of), saved)
+
+
+def _schema_of(argument: object) -> Schema:
+    """A whole amount gets a field for decimals, because a model writes 10 for a price of 10.00."""
+    if isinstance(argument, int) and abs(argument) > _AMOUNT_MAX:
+        return {"type": "integer"}
+    return {"type": _JSON_TYPES[type(argument)]} if type(argument) in _JSON_TYPES else {}
+
+
+def _like(original: object, value: object) -> object:
+    """Keeps an integer an integer, if the new value is whole."""
+    return int(value) if type(original) is int and isinstance(value, float) and value.is_integer() else value
 
 
 def _question(plain: ShownTask) -> ShownTask:
