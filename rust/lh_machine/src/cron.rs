@@ -107,6 +107,9 @@ impl Cron {
     /// One sentence that describes the problem.
     pub fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
         let fields: Vec<&str> = text.split_ascii_whitespace().collect();
+        if fields.first().is_some_and(|first| first.starts_with("CRON_TZ=") || first.starts_with("TZ=")) {
+            return Err("it begins with a time zone, which belongs in the schedule's option time_zone".to_owned());
+        }
         let [minute, hour, day, month, weekday] = fields[..] else {
             let count = fields.len();
             return Err(format!("it has {count} fields, not minute, hour, day of month, month and day of week"));

@@ -89,8 +89,7 @@ fn rescue_all(
     let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
     let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), request.thread_run_number)] };
     let has_result = skip_current_node && !request.supplied_result.is_empty() && version.takes_supplied_results();
-    let supplied_result =
-        has_result.then(|| supplied_result::accept(&run, &request.supplied_result, &state.definitions, version));
+    let supplied_result = has_result.then(|| supplied_result::accept(&run, request, &state.definitions, version));
     state.return_run(run);
     let supplied_result = supplied_result.transpose()?;
     let (first, thread_run_number) = threads.remove(0);
@@ -353,14 +352,18 @@ fn rescue_copy(
         let could_not = |message: &str| failed_precondition(format!("Could not rescue threadRun: {message}"));
         let Some(node_ref) = rescued.current_node_ref(thread) else { continue };
         let current = rescued.node_run(node_ref).map(|node_run| node_run.node_name.clone()).unwrap_or_default();
-        let node = match (origin(run, thread), skip && thread == number) {
+        let supplied_result = request.supplied_result.clone().filter(|_| thread == number);
+        let node = match (origin(run, thread), skip && thread == number && supplied_result.is_none()) {
             (None, false) => Ok(current),
             (None, true) => edge::sink(&rescued, node_ref, context),
             (Some(origin), false) => Ok(origin.node_name.clone()),
             (Some(origin), true) => edge::sink_of_node(&rescued, thread, &origin.node_name, context),
         };
         let node = node.map_err(|error| could_not(&error.message))?;
-        advance::enter(&mut rescued, thread, &node, context).map_err(|failure| could_not(&failure.message))?;
+        context.supplied_result = supplied_result.map(Box::new);
+        let arrival = advance::enter(&mut rescued, thread, &node, context);
+        context.supplied_result = None;
+        arrival.map_err(|failure| could_not(&failure.message))?;
         if context.machine_version.links_rescued_tasks() && !(skip && thread == number) {
             let failed = match origin(run, thread) {
                 Some(origin) => run.resident_node(NodeRunRef::new(thread, origin.position)),

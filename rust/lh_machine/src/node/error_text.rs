@@ -1,15 +1,36 @@
 //! Selects the part of a worker's error message that explains the failure of its task (04/TW-57a).
 
-use crate::MachineVersion;
+use crate::{MachineVersion, value::truncate::truncate_middle};
 
 /// First line of the traceback of a Python exception group. The lines below it have a margin.
 const GROUP_HEAD: &str = "  + Exception Group Traceback (most recent call last):";
 
-/// Returns the exception of a Python traceback with all its lines, and one line of any other message.
+/// Returns the exception of a Python traceback with all its lines, the summary of another language's stack trace, and
+/// one line of any other message.
 pub(super) fn reason(text: &str, version: MachineVersion) -> String {
     let exception = version.keeps_whole_exceptions().then(|| python_exception(text)).flatten();
-    exception.unwrap_or_else(|| main_line(text).to_owned())
+    let summary = || version.keeps_first_frames().then(|| stack_summary(text)).flatten();
+    exception.or_else(summary).unwrap_or_else(|| main_line(text).to_owned())
 }
+
+/// Shortens a stack trace of Java, .NET or JavaScript to its first line and its first frame, followed by those of its
+/// last cause. Failures are grouped by these lines (04/E-5330). Returns `None` for a text without frames.
+fn stack_summary(text: &str) -> Option<String> {
+    let lines: Vec<&str> = text.lines().collect();
+    let is_frame = |line: &&str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("at ");
+    let frame_below = |head: usize| lines.iter().skip(head + 1).copied().find(is_frame);
+    let mut kept = vec![*lines.first()?, frame_below(0)?];
+    if let Some(cause) = lines.iter().rposition(|line| line.starts_with("Caused by: ")).filter(|at| *at > 0) {
+        kept.push(lines[cause]);
+        kept.extend(frame_below(cause));
+    }
+    // A long message must not push the frames out of the failure.
+    let shortened = |line: &str| truncate_middle(line, SUMMARY_LINE_BYTES_MAX).unwrap_or_else(|| line.to_owned());
+    Some(kept.into_iter().map(shortened).collect::<Vec<_>>().join("\n"))
+}
+
+/// Maximum length of each of the four lines of a summary. Together, they fit into the 8 KiB of a failure.
+const SUMMARY_LINE_BYTES_MAX: usize = 1900;
 
 /// Returns the text after the frames of the last traceback; for a group, also that of its members.
 fn python_exception(text: &str) -> Option<String> {
@@ -58,7 +79,7 @@ mod tests {
             ("", ""),
         ] {
             assert_eq!(main_line(text), expected, "{text:?}");
-            assert_eq!(reason(text, MachineVersion::CURRENT), expected, "{text:?}");
+            assert_eq!(reason(text, MachineVersion::from_number(20)), expected, "{text:?}");
         }
     }
 

@@ -48,7 +48,7 @@ pub(super) fn arrive(
     record.task_state = Some(task_state);
     super::task_rescue::take_replayed_key(run, node_ref);
     let name = task_def.id.as_ref().map_or("", |id| &id.name);
-    if let Some(result) = run::activation::supplied_result::take(run, node_ref, name) {
+    if let Some(result) = run::activation::supplied_result::take(run, node_ref, name, context) {
         succeed_with(run, at, result, context);
         return Ok(());
     }

@@ -92,10 +92,10 @@ fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>,
         None => reader.refusal_above(&run, thread, &above)?.or_else(|| useless(&run, &failed)).unwrap_or_default(),
     };
     let (wf_run_id, thread_run_number) = whole.unwrap_or_else(|| (run.id(), thread));
-    let takes_result = MachineVersion::from_number(reader.state.applied().machine_version).takes_supplied_results();
-    let failed_task = supplied_result::failed_task(&run).filter(|_| takes_result);
+    let version = MachineVersion::from_number(reader.state.applied().machine_version);
+    let failed_task = supplied_result::failed_task(&run, thread, version).filter(|_| version.takes_supplied_results());
     Ok(Some(RescuePlan {
-        task_def: failed_task.map(|(_, name)| name.to_owned()).unwrap_or_default(),
+        task_def: failed_task.map(|task| task.task_def).unwrap_or_default(),
         wf_run_id: Some(wf_run_id),
         thread_run_number,
         origin_wf_run_id: Some(run.id()),

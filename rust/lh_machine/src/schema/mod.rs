@@ -13,6 +13,7 @@ mod decimal;
 pub mod entrances;
 mod formats;
 pub mod masked_fields;
+mod offsets;
 pub(crate) mod owner_options;
 mod reader;
 mod rule;

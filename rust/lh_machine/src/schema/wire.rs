@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use super::{
     data::{Content, Data, quoted},
     formats::{TextFormat, date_time_text},
+    offsets,
     reader::{self, Mismatch, Strictness},
     rule::{Rule, RuleKind, Schema},
 };
@@ -76,14 +77,17 @@ pub fn read(
         Some(unset_fields) => value::type_notes::with_unset_fields(&value.type_notes, unset_fields),
         None => value.type_notes.clone(),
     };
-    value_of(text, declared).map(|stored| Some(value::type_notes::attach(stored, notes))).map_err(|mismatch| {
-        match Data::parse(text) {
-            Some(data) if version.reads_schemas_closely() && !has_distinct_keys(&data) => {
-                Mismatch::new("must not have two keys with the same meaning")
-            }
-            _ => mismatch,
+    let converted = value_of(text, declared).map_err(|mismatch| match Data::parse(text) {
+        Some(data) if version.reads_schemas_closely() && !has_distinct_keys(&data) => {
+            Mismatch::new("must not have two keys with the same meaning")
         }
-    })
+        _ => mismatch,
+    })?;
+    let mut stored = value::type_notes::attach(converted, notes);
+    if version.keeps_offsets() {
+        offsets::keep(&mut stored, text);
+    }
+    Ok(Some(stored))
 }
 
 /// Gives the fields of Structs in JSON the names of their StructDef, and returns whether one had another. Published

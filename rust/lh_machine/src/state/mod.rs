@@ -141,6 +141,8 @@ pub struct Context<'a> {
     pub effects: &'a mut Effects,
     /// What the run that is being advanced has computed in this command.
     pub work: crate::run::loop_guard::Work,
+    /// The result that a rescue gives to the task whose node it is entering (03/E-5331).
+    pub supplied_result: Option<Box<crate::internal::SuppliedResult>>,
     run_cache: &'a mut run_cache::RunCache,
     flush: &'a mut flush::FlushProgress,
 }
@@ -455,6 +457,7 @@ impl State {
             writes: &mut self.pending_writes,
             effects,
             work: Default::default(),
+            supplied_result: None,
             run_cache: &mut self.run_cache,
             flush: &mut self.flush_progress,
         }

@@ -120,6 +120,16 @@ pub fn with_unset_fields(notes: &[u8], unset_fields: &Json) -> Vec<u8> {
     extended
 }
 
+/// Adds a line to the notes of a value, which are at least optional from then on.
+pub fn add_optional_line(value: &mut VariableValue, line: &Json) {
+    let notes = &mut value.type_notes;
+    notes.push(if notes.is_empty() { OPTIONAL } else { b'\n' });
+    if notes[0] == UNSET_FIELDS {
+        notes[0] = OPTIONAL;
+    }
+    notes.extend(line.to_string().bytes());
+}
+
 /// Returns the secrets in the notes of a value.
 pub fn secrets_of(value: &VariableValue) -> Vec<Json> {
     let lines = value.type_notes.get(1..).filter(|_| have_secret(value)).unwrap_or_default();

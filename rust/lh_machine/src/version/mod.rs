@@ -11,6 +11,7 @@ mod deadlines;
 mod dispatch;
 mod history;
 mod housekeeping;
+mod interfaces;
 mod joins;
 mod order;
 mod outages;

@@ -57,7 +57,7 @@ pub(super) fn begin_rescue(
     if request.skip_current_node && !request.supplied_result.is_empty() {
         let reopened = forced::reopen(owner);
         let failed = reopened.as_ref().unwrap_or(owner);
-        supplied_result::accept(failed, &request.supplied_result, &state.definitions, version)?;
+        supplied_result::accept(failed, request, &state.definitions, version)?;
     }
     let id = owner.id();
     let mut repair = new_repair(owner, moves.iter().map(|(id, _)| id.clone()).collect(), stamp);

@@ -92,6 +92,10 @@ fn check(
     if known.is_none_or(|known| cron_text(known) != cron_text(&new)) {
         new.has_debian_dialect = version.has_calendar_schedules();
     }
+    let every_ms = |schedule: &Schedule| schedule.options.unwrap_or_default().every_ms;
+    if known.map_or(0, every_ms) != every_ms(&new) {
+        new.counts_calendar_days = version.counts_calendar_days();
+    }
     if change.declared_by.is_some() && version.knows_declared_schedules() {
         new.declared_by.clone_from(&change.declared_by);
     }

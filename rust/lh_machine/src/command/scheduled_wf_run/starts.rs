@@ -91,6 +91,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
     /// that none is left out unnoticed.
     fn on_due(&mut self, due_ms: i64, was_missed: bool) -> Option<i64> {
         let (now_ms, version) = (self.context.now_ms, self.context.machine_version);
+        self.timetable.adopt_calendar_days(self.schedule, due_ms);
         let first_kept = match self.options.catch_up() {
             CatchUp::Latest if due_ms <= now_ms - MISSED_AFTER_MS => Some(self.timetable.last(due_ms, now_ms)),
             CatchUp::None if due_ms <= now_ms - MISSED_AFTER_MS => self.timetable.next(now_ms - MISSED_AFTER_MS),

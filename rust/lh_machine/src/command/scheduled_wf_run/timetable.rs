@@ -1,6 +1,6 @@
 //! Computes the times of a schedule, by the rules of its time zone that commands have brought (07/E-1707).
 
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
 
 use super::{id_of, record_key, request_of, schedule_start, zone_name};
 use crate::{
@@ -12,9 +12,12 @@ use crate::{
     run::Run,
 };
 
+const DAY_MS: i64 = 24 * 3600 * 1000;
+
 enum Recurrence {
     Cron(Cron),
     Interval { every_ms: i64, origin_ms: i64 },
+    CalendarDays { days: i64, origin_ms: i64 },
 }
 
 /// The times of a schedule. All are in ms since the epoch.
@@ -39,7 +42,13 @@ impl Timetable {
         let begin_ms = date_of(options.first_date).and_then(start_of);
         let end_ms = date_of(options.last_date).and_then(|date| start_of(date.tomorrow().ok()?));
         let origin_ms = begin_ms.unwrap_or(schedule.interval_origin_ms);
-        let recurrence = cron.map_or(Recurrence::Interval { every_ms: options.every_ms, origin_ms }, Recurrence::Cron);
+        let recurrence = match cron {
+            Some(cron) => Recurrence::Cron(cron),
+            None if schedule.counts_calendar_days && options.every_ms % DAY_MS == 0 => {
+                Recurrence::CalendarDays { days: options.every_ms / DAY_MS, origin_ms }
+            }
+            None => Recurrence::Interval { every_ms: options.every_ms, origin_ms },
+        };
         Ok(Self { recurrence, zone, begin_ms, end_ms, version })
     }
 
@@ -55,6 +64,33 @@ impl Timetable {
             Recurrence::Interval { every_ms, origin_ms } => {
                 Some(origin_ms + ((after_ms - origin_ms).div_euclid(every_ms) + 1) * every_ms)
             }
+            Recurrence::CalendarDays { days, origin_ms } => self.next_in_calendar(days, origin_ms, after_ms),
+        }
+    }
+
+    /// Returns the first time after `after_ms` that has the local time of the origin, a multiple of `days` after it.
+    fn next_in_calendar(&self, days: i64, origin_ms: i64, after_ms: i64) -> Option<i64> {
+        let origin = self.zone.to_datetime(Timestamp::from_millisecond(origin_ms).ok()?);
+        let start_ms = |count: i64| {
+            let start = origin.checked_add(Span::new().try_days(count * days).ok()?).ok()?;
+            Some(self.zone.to_timestamp(start).ok()?.as_millisecond())
+        };
+        // Clocks shift by at most a day, so the count for days of 24 hours is off by at most one.
+        let estimate = (after_ms - origin_ms).div_euclid(days * DAY_MS);
+        (estimate..=estimate + 2).filter_map(start_ms).find(|start_ms| *start_ms > after_ms)
+    }
+
+    /// Lets an interval from an earlier release count calendar days, if both ways of counting have the start at
+    /// `due_ms`. At any other start, the switch would repeat it an hour later, or move it to another day.
+    pub fn adopt_calendar_days(&mut self, schedule: &mut Schedule, due_ms: i64) {
+        let Recurrence::Interval { every_ms, origin_ms } = self.recurrence else { return };
+        let days = every_ms / DAY_MS;
+        if self.version.counts_calendar_days()
+            && every_ms % DAY_MS == 0
+            && self.next_in_calendar(days, origin_ms, due_ms - 1) == Some(due_ms)
+        {
+            schedule.counts_calendar_days = true;
+            self.recurrence = Recurrence::CalendarDays { days, origin_ms };
         }
     }
 

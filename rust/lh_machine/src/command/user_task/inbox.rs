@@ -45,7 +45,14 @@ fn work(
     context: &mut Context<'_>,
 ) -> Result<(), Rejection> {
     let Some(task) = user_task::user_task(run, node_ref) else { return Ok(()) };
-    let requests = requests(command, task)?;
+    let is_masked = run.nodes.get(&node_ref).is_some_and(|record| record.has_masked_answer);
+    let is_repeated = if is_masked && context.machine_version.repeats_partial_answers() {
+        // The caller can no longer read the results that it has left unchanged.
+        command.results.iter().all(|(name, value)| task.results.get(name) == Some(value))
+    } else {
+        command.results == task.results
+    };
+    let requests = requests(command, task, is_repeated)?;
     for request in &requests {
         check_request(request)?;
         check_size(run, node_ref, request)?;
@@ -64,7 +71,7 @@ fn work(
 }
 
 /// Returns the requests of the contract that the command stands for; none if it has had its effect already.
-fn requests(command: &InboxCommand, task: &pb::UserTaskRun) -> Result<Vec<Request>, Rejection> {
+fn requests(command: &InboxCommand, task: &pb::UserTaskRun, is_repeated: bool) -> Result<Vec<Request>, Rejection> {
     let is_own = task.user_id.as_ref() == Some(&command.user_id);
     let is_of_group = task.user_group.as_ref().is_some_and(|group| command.groups.contains(group));
     if !(command.may_change_all_tasks || is_own || is_of_group) {
@@ -84,9 +91,7 @@ fn requests(command: &InboxCommand, task: &pb::UserTaskRun) -> Result<Vec<Reques
             let comment = command.comment.clone();
             Ok(vec![Request::PutComment(pb::PutUserTaskRunCommentRequest { user_task_run_id, user_id, comment })])
         }
-        Action::Complete if is_own && task.status() == UserTaskRunStatus::Done && task.results == results => {
-            Ok(Vec::new())
-        }
+        Action::Complete if is_own && task.status() == UserTaskRunStatus::Done && is_repeated => Ok(Vec::new()),
         _ if !user_task::is_open(task) || task.user_id.is_some() && !is_own => Err(unavailable(task)),
         Action::Claim => Ok(claim.into_iter().collect()),
         Action::Release if !is_own => Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! Lets a rescue supply the result of a failed task, so that no worker executes it again (03/E-2230, E-2231).
+//! Lets a rescue supply the result of a failed task, so that no worker executes it again (03/E-2230, E-5331).
 //!
 //! The step begins again as for a retry, but its TaskRun has succeeded as soon as it exists. So the history has the
 //! failure and the result, and masks, shortcuts and reruns treat the result like any other.
@@ -8,44 +8,58 @@ use prost::Message;
 use super::{activations_mut, branch, rescue};
 use crate::{
     MachineVersion, Rejection, RejectionCode, admin,
-    admin::OperationOutcome,
+    command::rescue_thread_run::origin,
+    extensions::COMPUTING_TASK,
     internal::SuppliedResult,
     pb::{self, node::Node, task_node::TaskToExecute},
     run::{NodeRunRef, Run},
     schema::entrances,
-    state::Definitions,
+    state::{Context, Definitions},
     value,
 };
 
-/// Returns the outcome and the TaskDef of the task that has failed a run with activations.
-pub fn failed_task(run: &Run) -> Option<(&OperationOutcome, &str)> {
-    let outcome = rescue::first_cause(run).filter(|_| rescue::applies(run))?.outcome.as_ref()?;
-    let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &outcome.node_name)?;
+/// Returns the task that has failed a run with activations, or else this thread, as a result without a value.
+pub fn failed_task(run: &Run, thread: i32, version: MachineVersion) -> Option<SuppliedResult> {
+    if rescue::applies(run) {
+        let outcome = rescue::first_cause(run)?.outcome.as_ref()?;
+        let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &outcome.node_name)?;
+        let task_def = task_def_of(node)?;
+        return Some(SuppliedResult { branch: outcome.branch, operation: outcome.operation, task_def, value: None });
+    }
+    let failed = run.thread(thread).filter(|_| version.supplies_results_to_threads())?;
+    let node = match origin(run, thread) {
+        Some(origin) => run.spec_of(thread).node(&failed.thread_spec_name, &origin.node_name)?,
+        None => run.node_of(NodeRunRef::current(failed))?,
+    };
+    let task_def = task_def_of(node).filter(|name| !name.ends_with(COMPUTING_TASK))?;
+    (failed.status() == pb::LhStatus::Error).then(|| SuppliedResult { task_def, ..Default::default() })
+}
+
+fn task_def_of(node: &pb::Node) -> Option<String> {
     match node.node.as_ref()? {
-        Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. }) => {
-            Some((outcome, &id.name))
-        }
+        Node::Task(pb::TaskNode { task_to_execute: Some(TaskToExecute::TaskDefId(id)), .. }) => Some(id.name.clone()),
         _ => None,
     }
 }
 
-/// Checks an encoded `lhadmin.SuppliedResult` like the report of a worker.
+/// Checks the result in a request like the report of a worker.
 ///
 /// # Errors
 /// No task has failed the run, or the value does not fit its TaskDef.
 pub fn accept(
     run: &Run,
-    encoded: &[u8],
+    request: &pb::RescueThreadRunRequest,
     definitions: &Definitions,
     version: MachineVersion,
 ) -> Result<SuppliedResult, Rejection> {
     let refused = |message: String| Rejection::new(RejectionCode::FailedPrecondition, message);
-    let no_task = "A result can be supplied only for a task that has failed a Python workflow.";
-    let (outcome, name) = failed_task(run).ok_or_else(|| refused(no_task.to_owned()))?;
+    let no_task = "A result can be supplied only for a task that has failed its run.";
+    let failed = failed_task(run, request.thread_run_number, version).ok_or_else(|| refused(no_task.to_owned()))?;
+    let name = failed.task_def.as_str();
     let task_def = definitions.task_def(&run.tenant, name);
     let task_def = task_def.ok_or_else(|| refused(format!("The TaskDef {name} has been deleted.")))?;
-    let request = admin::SuppliedResult::decode(encoded).map_err(|error| Rejection::invalid(error.to_string()))?;
-    let given = request.value.unwrap_or_default();
+    let supplied = admin::SuppliedResult::decode(&request.supplied_result[..]);
+    let given = supplied.map_err(|error| Rejection::invalid(error.to_string()))?.value.unwrap_or_default();
     value::check_named("The result", &given).map_err(Rejection::invalid)?;
     let return_type = task_def.return_type.as_ref();
     let struct_defs = definitions.of(&run.tenant);
@@ -53,12 +67,7 @@ pub fn accept(
     let accepted = entrances::task_result(schemas, name, given, (return_type, &struct_defs), version)
         .and_then(|checked| value::ingress::task_output(return_type, checked, &struct_defs))
         .map_err(|reason| Rejection::invalid(format!("The result does not fit the task {name}: {reason}")))?;
-    Ok(SuppliedResult {
-        branch: outcome.branch,
-        operation: outcome.operation,
-        task_def: name.to_owned(),
-        value: Some(accepted),
-    })
+    Ok(SuppliedResult { value: Some(accepted), ..failed })
 }
 
 /// Keeps the result of a rescue until its task begins again, which a migration may delay.
@@ -67,7 +76,15 @@ pub fn keep(run: &mut Run, supplied: Option<SuppliedResult>) {
 }
 
 /// Returns the result for a task that begins. Only the next task of the branch can get it.
-pub fn take(run: &mut Run, node_ref: NodeRunRef, task_def: &str) -> Option<pb::VariableValue> {
+pub fn take(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    task_def: &str,
+    context: &mut Context<'_>,
+) -> Option<pb::VariableValue> {
+    if let Some(supplied) = context.supplied_result.take() {
+        return supplied.value.filter(|_| supplied.task_def == task_def);
+    }
     let waiting_branch = run.history.activations.as_deref()?.supplied_result.as_ref()?.branch;
     let is_activation = run.nodes.get(&node_ref)?.activation.is_some();
     if is_activation || branch(run, node_ref.thread)?.id != waiting_branch {
