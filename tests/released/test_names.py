@@ -11,7 +11,9 @@ from tests.sdk.test_published_names import accepts
 ALSO_TAKES = {None: ("?", "+", "*"), "?": ("*",), "+": ("*",)}
 
 # Deliberate changes, each with its reason; cleared when a release renews `names.txt`.
-DECIDED: dict[str, str] = {}
+DECIDED: dict[str, str] = {
+    "coroutine littlehorse.durable.receive": "without an annotation, it returns the content (03/E-5310)",
+}
 
 
 def is_compatible(kind: str, now: Any, then: Any) -> bool:

@@ -22,7 +22,7 @@ from littlehorse.durable.machine.scope import scope
 from littlehorse.logs import current_task
 from littlehorse.model.object_id_pb2 import TaskDefId, TaskRunId, WfRunId
 from littlehorse.model.service_pb2 import ScheduledTask
-from littlehorse.text.keys import Key, id_of_key
+from littlehorse.text.keys import Key, id_of_key, optional_key_text
 from littlehorse.values.passing.contents import as_sent, read_data
 from littlehorse.worker.context import CheckpointContext, WorkerContext
 
@@ -381,9 +381,9 @@ class DirectRun(Generic[R]):
         """The runs that the workflow has begun with `start`, oldest first."""
         return list(self._mailbox.started)
 
-    def send_event(self, name: str, content: Any = None, *, correlation_key: str | None = None) -> None:
+    def send_event(self, name: str, content: Any = None, *, correlation_key: Key | None = None) -> None:
         """Gives an event to its handler, or keeps it until the workflow receives it or defines a handler."""
-        self._mailbox.put((name, correlation_key), content)
+        self._mailbox.put((name, optional_key_text(correlation_key)), content)
 
     @overload
     async def request(self, name: str, content: Any = None, *, reply: type[T]) -> T: ...

@@ -28,7 +28,7 @@ from littlehorse.durable.direct import (
     mailboxes,
 )
 from littlehorse.durable.values.signed import Signed, checked_rules, signed_answer
-from littlehorse.text.keys import Key
+from littlehorse.text.keys import Key, optional_key_text
 from littlehorse.values.passing.contents import NotedContent, as_sent, read_data, recipient
 from littlehorse.worker.task_definition import resolved_signature
 
@@ -56,24 +56,28 @@ def _read_event(name: str, content: Any, annotation: Any) -> Any:
 
 
 @overload
-async def receive(name: str, /, *, key: str | None = None) -> None: ...
+async def receive(name: str, /, *, key: Key | None = None) -> Any: ...
 
 
 @overload
-async def receive(name: str, annotation: type[T], /, *, key: str | None = None) -> T: ...
+async def receive(name: str, annotation: None, /, *, key: Key | None = None) -> None: ...
 
 
-async def receive(name: str, annotation: Any = None, /, *, key: str | None = None) -> Any:
+@overload
+async def receive(name: str, annotation: type[T], /, *, key: Key | None = None) -> T: ...
+
+
+async def receive(name: str, annotation: Any = Any, /, *, key: Key | None = None) -> Any:
     """Waits for an event, and returns its content. Events that arrived earlier count too, oldest first.
 
         payment = await receive("paid", Payment)
 
     Args:
         name: Name of the event, as in `run.send_event(name, content)`.
-        annotation: Type of the content; without it, the content is ignored.
+        annotation: Type of the content. Without it, any value is accepted. With None, the content is ignored.
         key: Waits for `client.send_event(name, key, content)` instead, so the sender does not need a run id.
     """
-    content = await _mailbox(f"the event {name}").take((name, key))
+    content = await _mailbox(f"the event {name}").take((name, optional_key_text(key)))
     return None if annotation is None else _read_event(name, content, annotation)
 
 

@@ -36,6 +36,11 @@ def key_text(key: Key) -> str:
     raise TypeError(f"A key must be a string, an integer or a UUID, not {type(key).__name__}: convert it to a string")
 
 
+def optional_key_text(key: Key | None) -> str | None:
+    """Like `key_text`, for a key that may be absent."""
+    return None if key is None else key_text(key)
+
+
 def id_of_key(key: Key) -> str:
     """Returns the id for a key. It is the same in every process and every release.
 

@@ -27,7 +27,7 @@ from littlehorse.durable.values.prefill import prefilled_results
 from littlehorse.durable.values.user_tasks import signing_rules, user_task_node
 from littlehorse.model import TaskNode, VariableAssignment, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
-from littlehorse.text.keys import id_of_key
+from littlehorse.text.keys import id_of_key, key_text
 from littlehorse.text.run_ids import run_id_of
 from littlehorse.values.compiled.wire import VARINTS, tag
 from littlehorse.values.converter.type_hints import json_value
@@ -140,7 +140,7 @@ def _receive(call: Call, context: RequestContext) -> Request:
     key = _given(call)[0]
     if key is None:
         return name, Node(external_event={}).SerializeToString()
-    assignment = argument(_text(key, "the key of an event"), context.masks.hides_argument(name, "key", key))
+    assignment = argument(VariableValue(str=str.__str__(key_text(key))), context.masks.hides_argument(name, "key", key))
     return name, Node(external_event={"correlation_key": assignment}).SerializeToString()
 
 

@@ -36,12 +36,21 @@ def _with_earlier_forms(definition: AnyWorkflow) -> CompiledWorkflow:
     assert compiled.code is not None
     # The context has the precision of decimals, which another thread would lack.
     earlier = EarlierForms(partial(contextvars.copy_context().run, released_code, definition))
-    if compiled.has_protocol_methods:
+    if compiled.has_protocol_methods or compiled.has_untyped_events:
         earlier = earlier.with_newest(compiled.code)
+    if compiled.has_protocol_methods:
         compiled = apply_passes(definition, replace(compiled.choices, keeps_protocol_methods=True))
-        assert compiled.code is not None
+    if compiled.has_untyped_events:
+        compiled = _reading_untyped_events(definition, compiled)
+    assert compiled.code is not None
     settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
     return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_forms=earlier))
+
+
+def _reading_untyped_events(definition: AnyWorkflow, ignoring: CompiledWorkflow) -> CompiledWorkflow:
+    """Compiles a workflow again, so that `receive` returns contents without an annotation. That needs a worker."""
+    compiled = apply_passes(definition, replace(ignoring.choices, reads_untyped_events=True))
+    return with_live_settings(definition, compiled) if ignoring.is_standalone else compiled
 
 
 def _deployed_form(definition: AnyWorkflow) -> CompiledWorkflow:

@@ -43,6 +43,8 @@ class FreezingChoices:
     """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
     follows_holders: bool = False
     """Whether the records and services in closures, and registries of services, count as settings (decision 102)."""
+    reads_untyped_events: bool = False
+    """Whether a `receive` without an annotation returns the content. Up to 0.3.0, it returned None."""
     may_stand_alone: bool = True
     masks_secret_answers: bool = False
     """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""

@@ -61,6 +61,7 @@ from littlehorse.durable.compiler.shortcuts.expansion import Expansion, expand
 from littlehorse.durable.compiler.shortcuts.search import NeedsWorker, ShortcutsResult, add_shortcuts, may_stand_alone
 from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
 from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
+from littlehorse.durable.compiler.spec._untyped_events import annotate_as_any, untyped_receives
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
@@ -128,6 +129,8 @@ class CompiledWorkflow:
     """As in `ShortcutsResult`."""
     written_events: frozenset[str] = frozenset()
     """The names of its events as the source has them."""
+    has_untyped_events: bool = False
+    """Whether it may use the result of a `receive` without an annotation."""
     is_standalone: bool = False
     """Whether the server executes it without a Python worker."""
     differs_from_folders: bool = False
@@ -198,6 +201,9 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     freezer = workflow.freezer
     refuse_unknown_syntax(freezer.own_trees(), freezer.refusals)
     mistakes = _find_mistakes(workflow)
+    untyped = untyped_receives(freezer.own_trees().values())
+    if choices.reads_untyped_events:
+        annotate_as_any(untyped)
     expansion = _expand(workflow) if may_expand and may_stand_alone(freezer) and not _masks_paths(workflow) else None
     analysis = _analyse(workflow, expansion)
     lowered = _lower(workflow, analysis, expansion)
@@ -246,6 +252,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         stored_defaults=() if choices.follows_worker else tuple(defaults),
         embeds_mutable=shortcuts.embeds_mutable,
         written_events=events,
+        has_untyped_events=bool(untyped),
         is_standalone=expansion is not None,
         differs_from_folders=freezer.project.differs_from_folders,
         replaced_packages=frozenset(freezer.replaced_packages),

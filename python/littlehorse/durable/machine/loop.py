@@ -28,6 +28,7 @@ from littlehorse.durable.machine.operations import (
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import unprotected
 from littlehorse.durable.machine.tracking import Tracked, mark_changed, touch
+from littlehorse.text.keys import Key, optional_key_text
 
 YIELDS_MAX = 10_000
 """Number of `sleep(0)` in one activation after which the next one waits for the server, so that polling ends."""
@@ -124,18 +125,18 @@ class Loop(Tracked):
 
     def put_back(self, name: str, detail: Any, content: Any) -> None:
         """Gives an event that nothing has taken to a `receive` or a handler, or keeps it."""
-        key = detail[0]
+        key = optional_key_text(detail[0])
         for operation in self.operations.values():
-            if operation.kind == RECEIVE and operation.target == name and operation.detail[0] == key:
+            if operation.kind == RECEIVE and operation.target == name and optional_key_text(operation.detail[0]) == key:
                 operation.set_result(content)
                 return
         if key is not None or not self.handle(name, content):
             touch(self).unread += ((name, key, content, scope.event) if scope.event else (name, key, content),)
 
-    def take_unread(self, name: str, key: str | None) -> list[Any]:
+    def take_unread(self, name: str, key: Key | None) -> list[Any]:
         """Removes the oldest event that was put back, and returns a list with its content; empty if there is none."""
         for index, (its_name, its_key, content, *event) in enumerate(self.unread):
-            if (its_name, its_key) == (name, key):
+            if (its_name, its_key) == (name, optional_key_text(key)):
                 scope.next_event = "".join(event)
                 touch(self).unread = self.unread[:index] + self.unread[index + 1 :]
                 return [content]

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from littlehorse.exceptions import SerdeException
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.text.keys import Key, id_of_key, key_text
+from littlehorse.text.keys import Key, id_of_key, optional_key_text
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.annotations import full_codec_for
@@ -118,7 +118,7 @@ def recipient(run_id: str | None, run_key: Key | None, key: Key | None) -> tuple
         raise TypeError(f"run_id is a str, not {type(run_id).__name__}")
     if run_id is not None and run_id.count("_") >= _DEPTH_MAX:
         raise ValueError(f"run_id has more than {_DEPTH_MAX} parts, which no run has")
-    return run_id if run_key is None else id_of_key(run_key), None if key is None else key_text(key)
+    return run_id if run_key is None else id_of_key(run_key), optional_key_text(key)
 
 
 def form_name(form: type) -> str:

@@ -1,0 +1,46 @@
+"""Lets a `receive` without an annotation return the content of its event (03/E-5310).
+
+The frozen `receive` ignores the content if it gets no annotation, and its code is part of the digest of every released
+workflow with an event. So the calls whose result may be used get the annotation `object` instead. A plain
+`await receive("go")` stays as it is, and keeps its digest and its shortcuts.
+"""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+from collections.abc import Iterable, Iterator
+
+from littlehorse.durable.compiler.syntax.resolution import static_callee
+from littlehorse.durable.compiler.syntax.templates import expression
+from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.primitives import receive
+
+_PASSING_RESULTS_ON = (asyncio.wait_for, asyncio.gather, asyncio.shield)
+
+_OBJECT = "None.__class__.__base__"
+"""The class `object`. Frozen code has only the names that its source has used."""
+
+
+def untyped_receives(trees: Iterable[ast.AST]) -> list[ast.Call]:
+    """Returns the calls of `receive` that have no annotation, and whose result may be used."""
+    nodes = [node for tree in trees for node in walk(tree)]
+    calls = [node for node in nodes if isinstance(node, ast.Call) and static_callee(node) is receive]
+    discarded = {part for node in nodes if isinstance(node, ast.Expr) for part in _discarded_parts(node.value)}
+    return [call for call in calls if len(call.args) == 1 and call not in discarded]
+
+
+def annotate_as_any(calls: Iterable[ast.Call]) -> None:
+    """Makes these calls of `receive` accept and return any value."""
+    for call in calls:
+        call.args.append(expression(_OBJECT, call))
+
+
+def _discarded_parts(discarded: ast.expr) -> Iterator[ast.expr]:
+    """Yields an expression whose value is discarded, and the operands that only pass their results on to it."""
+    yield discarded
+    if isinstance(discarded, ast.Await):
+        yield from _discarded_parts(discarded.value)
+    elif isinstance(discarded, ast.Call) and any(static_callee(discarded) is known for known in _PASSING_RESULTS_ON):
+        for argument in discarded.args:
+            yield from _discarded_parts(argument)
