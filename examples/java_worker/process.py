@@ -12,7 +12,7 @@ from littlehorse.exceptions import LHTaskException
 class Refund(BaseModel):
     """Java knows its fields as `orderId`, `amount` and `dryRun`."""
 
-    model_config = ConfigDict(alias_generator=to_camel, populate_by_name=True)
+    model_config = ConfigDict(alias_generator=to_camel, populate_by_name=True, serialize_by_alias=True)
     order_id: str
     amount: Decimal
     dry_run: bool

@@ -27,10 +27,11 @@ from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.passing.sending import send_to_other_program
-from littlehorse.worker.task_arguments import in_order_of
+from littlehorse.worker.task_arguments import in_order_of, misplaced_parameters
 from littlehorse.worker.task_definition import (
     default_name,
     implementation_of,
+    input_name,
     known_task,
     stored_default,
     task_def_name,
@@ -149,6 +150,10 @@ class JobCall:
         Raises TypeError as a call of the function would, ValueError for an invalid option, and InvalidRequest for a
         value that cannot be sent.
         """
+        if isinstance(self.task, TaskDefinition) and self.task.is_external:
+            ordered = in_order_of(task_def, self._parameters()[: len(task_def.input_vars)])
+            for text in misplaced_parameters(list(map(input_name, ordered)), task_def):
+                raise TypeError(f"The declaration of {self.name} differs from its TaskDef: {text}")
         rules = self.call_rules
         inputs, options = self._spelled_inputs(task_def, rules) if rules.is_spelled else self._inputs(task_def, rules)
         options.pop("key", None)  # it determines the id of the run only
@@ -240,7 +245,7 @@ class JobCall:
         definition = self._definition()
         is_external = definition is not None and definition.is_external
         if parameter is None or is_external or isinstance(value, VariableValue) or accepts_anything(annotation):
-            return _to_value(value, annotation, declared)
+            return _to_value(value, annotation, declared, is_external)
         if definition is None:
             if is_checked(annotation):
                 _require_no_notes(checked_input(_in_utc(value), annotation, parameter.name), parameter.name)
@@ -319,7 +324,7 @@ def _in_utc(value: Any) -> Any:
     return value.astimezone(UTC) if isinstance(value, datetime) and value.tzinfo else value
 
 
-def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
+def _to_value(value: Any, annotation: Any, input: VariableDef, is_external: bool = False) -> VariableValue:
     """Converts an argument as a workflow converts a constant. The annotation is Any without a function."""
     declared = input.type_def
     # Otherwise the run would keep an INT, whereas the function declares a float.
@@ -328,7 +333,7 @@ def _to_value(value: Any, annotation: Any, input: VariableDef) -> VariableValue:
     if annotation is Any or isinstance(value, VariableValue):
         return to_request_value(value, input.name, declared)
     write = value_writer(annotation, declared)
-    if is_passable(annotation) and (has_aliases(annotation) or not is_checked(annotation)):
+    if is_passable(annotation) and (is_external or has_aliases(annotation) or not is_checked(annotation)):
         write = partial(send_to_other_program, annotation=annotation, declared=declared)
     try:
         return written_with_numbers(write, value, annotation)

@@ -65,6 +65,8 @@ class Receiver:
 
     def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
         self._advice = advice
+        self.lacks_schemas = bool(version.name) and theirs is None
+        """Whether the version is known, and has no schema for these values."""
         self._version = f"version {version.major_version}.{version.revision} of {version.name}"
         found = differences(own, theirs) if theirs and theirs != own else ()
         has_other_fields = any(it.kind in (Kind.DROPPED, Kind.RENAMED) for it in found)

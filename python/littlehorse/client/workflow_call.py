@@ -17,6 +17,7 @@ from littlehorse.text.definition_names import definition_name
 from littlehorse.utils import to_variable_value
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter import ValueMismatch
+from littlehorse.values.notes.annotations import has_aliases
 from littlehorse.values.passing.arguments import received
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.conditions import has_own_code, require_conditions
@@ -89,6 +90,19 @@ def inputs_of_call(
             inputs[input_name(parameter)] = as_omitted()
         elif not rules.marks_omission(name):
             inputs[input_name(parameter)] = _valid_input(parameter, parameter.default)
+    return inputs
+
+
+def inputs_with_aliases(
+    workflow: WorkflowDefinition[..., Any], positional: Sequence[Any], named: Mapping[str, Any]
+) -> dict[str, VariableValue]:
+    """Returns the inputs that have fields with aliases, as a workflow in another language reads them (09/E-5333)."""
+    given = _bound(workflow.name, workflow.signature, positional, named)
+    inputs = {}
+    for name, parameter in workflow.signature.parameters.items():
+        if has_aliases(parameter.annotation):
+            write = converter_for(parameter.annotation).plain_writer()
+            inputs[input_name(parameter)] = VariableValue.FromString(write(given.get(name, parameter.default)))
     return inputs
 
 

@@ -23,6 +23,11 @@ def event_name(name: str) -> str:
     return _NOT_IN_EVENT_NAMES.sub(_in_event_name, name)
 
 
+def folded_name(name: str) -> str:
+    """Returns the same text for the spellings of a name in all languages: `order_id`, `orderId` and `order-id`."""
+    return name.replace("_", "").replace("-", "").lower()
+
+
 def _in_definition_name(found: re.Match[str]) -> str:
     return "-" if found[0].isascii() else _code_point(found[0])
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -17,6 +17,7 @@ from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.task_def_pb2 import TaskDef
 from littlehorse.model.task_run_pb2 import VarNameAndVal
 from littlehorse.model.type_definition_pb2 import VariableValue
+from littlehorse.text.definition_names import folded_name
 from littlehorse.utils import extract_value
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.converter import ValueMismatch
@@ -33,6 +34,17 @@ if TYPE_CHECKING:
     from littlehorse.model.service_pb2_grpc import LittleHorseAsyncStub
 
 _log = Log("worker", former="LHTaskWorker")
+
+
+def misplaced_parameters(declared: Sequence[str], task_def: TaskDef) -> Iterator[str]:
+    """Describes the parameters that a TaskDef has at another position, in the spelling of any language (02/E-5332)."""
+    deployed = [variable.name for variable in task_def.input_vars]
+    for own, theirs in zip(declared, deployed, strict=False):
+        if own == theirs:
+            continue
+        matching = [own] if own in deployed else [name for name in deployed if folded_name(name) == folded_name(own)]
+        if matching and theirs not in matching:
+            yield f"{own} has the position of {theirs}, and would arrive as that parameter"
 
 
 def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Parameter]:

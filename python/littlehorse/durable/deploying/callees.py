@@ -14,6 +14,7 @@ import json
 from collections.abc import Container, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
+from inspect import Parameter
 from typing import TYPE_CHECKING
 
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
@@ -29,10 +30,12 @@ from littlehorse.durable.options import RESULT
 from littlehorse.exceptions import TaskSchemaMismatchException
 from littlehorse.model import GetLatestWfSpecRequest, TaskDef, TaskDefId, WfSpec
 from littlehorse.runs.versions import Version
-from littlehorse.values.notes.annotations import has_aliases
+from littlehorse.text.definition_names import folded_name
+from littlehorse.values.notes.annotations import models_without_written_aliases
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 from littlehorse.worker.calling.expected_schemas import result_differences
 from littlehorse.worker.task import check_declaration
+from littlehorse.worker.task_arguments import misplaced_parameters
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:
@@ -149,6 +152,7 @@ class Callees:
             return
         stored = find(self._call, "GetTaskDefSchema", id, UNIMPLEMENTED, PERMISSION_DENIED)
         if not (stored and stored.json):  # it is written in another language, or was never deployed
+            self._check_without_schemas(task, task_def)
             return
         deployed = json.loads(stored.json)
         expected = borders.with_input_names(self._expected["tasks"][task.name], task_def)
@@ -175,6 +179,21 @@ class Callees:
         self._compare_exceptions(task, deployed)
         self._binding.tasks[task.name] = recorded
         self._deployed_tasks[task.name] = deployed
+
+    def _check_without_schemas(self, task: AnyTask, task_def: TaskDef) -> None:
+        """Checks the call of a task in another language, of which the server knows only the names and types."""
+        order = ", ".join(variable.name for variable in task_def.input_vars)
+        advice = f"Declare its parameters in the order ({order})"
+        self._binding.problems += [
+            Problem(f"task {task.name}", text, advice) for text in _swapped_parameters(task, task_def)
+        ]
+        for model in models_without_written_aliases(self._caller.signature.return_annotation):
+            note = (
+                f"Workflow {self._caller.name} returns the fields of {model.__name__} without their aliases. If a "
+                "program in another language reads its result, add serialize_by_alias=True to the model_config"
+            )
+            if task.is_external and note not in self._binding.notes:
+                self._binding.notes.append(note)
 
     def _compare_exceptions(self, callee: AnyDefinition, deployed: Schemas) -> None:
         """Finds the exceptions of an imported copy that the caller catches, and that the owner has changed since."""
@@ -244,10 +263,7 @@ def _texts(of_inputs: list[Difference], of_result: list[Difference], harmless: t
 
 
 def _swapped_parameters(task: AnyTask, task_def: TaskDef) -> Iterator[str]:
-    deployed = [variable.name for variable in task_def.input_vars]
-    for declared, name in zip(_input_names(task), deployed, strict=False):
-        if declared != name and declared in deployed:
-            yield f"{declared} has the position of {name}, and would arrive as that parameter"
+    return misplaced_parameters(_input_names(task), task_def)
 
 
 def _variable_texts(child: AnyWorkflow, spec: WfSpec) -> Iterator[str]:
@@ -255,10 +271,25 @@ def _variable_texts(child: AnyWorkflow, spec: WfSpec) -> Iterator[str]:
     variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
     required = {variable.var_def.name for variable in variables if variable.required}
     given = set(_input_names(child))
-    for name in sorted(given - {variable.var_def.name for variable in variables}):
-        yield f"it has no variable {name}"
+    names = {variable.var_def.name for variable in variables}
+    unused = {folded_name(name): name for name in sorted(names - given)}
+    for parameter in child.signature.parameters.values():
+        name = input_name(parameter)
+        if name not in names and (meant := unused.get(folded_name(name))):
+            given.add(meant)
+            yield f"it has no variable {name}, but {meant}, so declare {_declaration(parameter, meant)}"
+        elif name not in names:
+            yield f"it has no variable {name}"
+        for model in models_without_written_aliases(parameter.annotation):
+            remedy = f"add serialize_by_alias=True to the model_config of {model.__name__}"
+            yield f"it would get the fields of {parameter.name} without their aliases, so {remedy}"
     for name in sorted(required - given):
-        yield f"it requires {name}"
-    for name, parameter in child.signature.parameters.items():
-        if has_aliases(parameter.annotation):
-            yield f"it would get the fields of {name} without their aliases, so give the fields its own names"
+        example = Parameter("value", Parameter.KEYWORD_ONLY)
+        yield f"it requires {name}" + ("" if name.isidentifier() else f", as in {_declaration(example, name)}")
+
+
+def _declaration(parameter: Parameter, variable: str) -> str:
+    """Returns the source of a parameter for a variable whose name differs from its own."""
+    is_class = isinstance(parameter.annotation, type) and parameter.annotation is not Parameter.empty
+    annotation = parameter.annotation.__name__ if is_class else "..."
+    return f'`{parameter.name}: Annotated[{annotation}, LHType("{variable}")]`, with LHType from littlehorse.worker'

@@ -20,6 +20,9 @@ _LIBRARIES = re.compile(r"[/\\](?:site-packages|dist-packages|lib(?:64)?/python3
 _SERVERS_PREFIX = "Task execution failed: "
 # Pydantic adds this line to each invalid field.
 _LINK = "For further information visit "
+_CLASS_NAME = re.compile(r"[\w.$]{1,180}")
+_PART_LENGTH_MAX = 180
+"""Maximum number of characters of a class or a frame in a cause. An acknowledgement takes 1,000 in all."""
 _REASON_LENGTH_MAX = 500
 """Maximum number of characters of a reason, which is part of sentences, tables and notifications."""
 
@@ -40,7 +43,29 @@ def whole_reason_of(message: str) -> str:
     frames = [at for at, line in enumerate(lines) if _FRAME.match(line) or line.endswith(_BEGIN)]
     if frames:
         lines = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] + 1 :])) or lines[-1:]
+    elif any(map(_is_foreign_frame, lines[1:])):
+        lines = lines[:1]
     return in_one_line("\n".join(lines)).removeprefix(_SERVERS_PREFIX)
+
+
+def _is_foreign_frame(line: str) -> bool:
+    return line.startswith((" ", "\t")) and line.lstrip().startswith("at ")
+
+
+def cause_in_stack_trace(message: str) -> str:
+    """Returns the classes and the first frames in a stack trace of Java, .NET or JavaScript (04/E-5330).
+
+    Returns nothing for any other text.
+    """
+    parts: list[str] = []
+    for section in message.split("\nCaused by: "):
+        head, *below = section.split("\n")
+        name = head.partition(":")[0].strip()[:_PART_LENGTH_MAX]
+        frame = next(filter(_is_foreign_frame, below), "").strip()[:_PART_LENGTH_MAX]
+        if not parts and not (frame and _CLASS_NAME.fullmatch(name)):
+            return ""
+        parts.append(f"{name} {frame}".strip())
+    return parts[0] if len(parts) == 1 else f"{parts[0]}, caused by {parts[-1]}"
 
 
 def exception_class_path(message: str) -> str:
@@ -119,3 +144,8 @@ def class_and_text(line: str) -> tuple[str, str]:
     """Splits the line with which a traceback ends."""
     name, _, text = line.partition(": ")
     return name, text
+
+
+def is_about_null_bytes(error: Exception) -> bool:
+    """Returns whether Python has refused a source file because of null bytes, which every text in UTF-16 has."""
+    return "source code" in str(error) and "null bytes" in str(error)

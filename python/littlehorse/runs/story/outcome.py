@@ -12,7 +12,13 @@ from littlehorse.model import ERROR, EXCEPTION, LHErrorType, NodeRun, WfRun
 from littlehorse.runs.fallback import messages
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.fallback.outcomes import derive_failure
-from littlehorse.runs.fallback.tracebacks import in_one_line, reason_of, shortened, whole_reason_of
+from littlehorse.runs.fallback.tracebacks import (
+    cause_in_stack_trace,
+    in_one_line,
+    reason_of,
+    shortened,
+    whole_reason_of,
+)
 from littlehorse.runs.story.model import Cancellation, Problem, Step, Story, Thread
 from littlehorse.runs.story.resumable.step_context import added_field
 from littlehorse.text.run_ids import run_name
@@ -99,7 +105,8 @@ def _is_technical(failure_name: str) -> bool:
 def _cause(original: OriginalFailure) -> str:
     """Returns what failures at one step have in common. It depends on their text only if no class is known."""
     if not original.exception and _is_technical(original.name):
-        return messages.cause_of(reason_of(messages.titled(original.name, original.message)))
+        message = messages.titled(original.name, original.message)
+        return cause_in_stack_trace(message) or messages.cause_of(reason_of(message))
     place = f" in {original.function}, line {original.line}" if original.line else ""
     if original.HasField("place"):  # a WfSpec has no lines
         place = f" in {original.step} (#{original.place + 1})"

@@ -158,8 +158,8 @@ def refusal_of_result(plan: RescuePlan) -> str:
     if plan.task_def:
         return refusal_of_request(plan, planned_request(plan, skips=True))
     return (
-        "A result can be supplied only for a task that has failed a Python workflow, once all servers are upgraded. "
-        "In any other run, correct the variable and skip the step."
+        "A result can be supplied only for a task that has failed its run, once all servers are upgraded. "
+        "Otherwise, correct the variable and skip the step."
     )
 
 

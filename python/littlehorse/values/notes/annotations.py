@@ -430,6 +430,16 @@ def has_secrets(annotation: object) -> bool:
 
 def has_aliases(annotation: object) -> bool:
     """Returns whether an annotation has a field that other languages get under another name. Raises nothing."""
+    return bool(_classes_with_aliases(annotation))
+
+
+def models_without_written_aliases(annotation: object) -> list[type]:
+    """Returns the classes in an annotation whose fields have aliases, but whose JSON has the names of the fields."""
+    configs = {cls: getattr(cls, "model_config", {}) for cls in _classes_with_aliases(annotation)}
+    return [cls for cls, config in configs.items() if not config.get("serialize_by_alias")]
+
+
+def _classes_with_aliases(annotation: object) -> list[type]:
     is_known = is_passable(annotation) and annotation is not inspect.Signature.empty
     classes = [cls for codec in codecs_in(full_codec_for(annotation)) for cls in codec.classes()] if is_known else []
-    return any(field.alias for cls in classes for field in declared_fields(cls).values())
+    return [cls for cls in classes if any(field.alias for field in declared_fields(cls).values())]
