@@ -42,7 +42,7 @@ QUICK_TESTS := tests/admin tests/dashboard/test_built_page.py tests/durable/comp
 # The Python tests of `make test`, by part. The server gets every folder that is not named here, so none is left out.
 DURABLE_TESTS := tests/agents tests/durable tests/examples tests/extensions tests/pydantic_ai tests/released tests/source tests/teams
 SDK_TESTS := tests/applications tests/client tests/sdk tests/testing
-CLI_TESTS := tests/cli tests/docs tests/mcp_server tests/story
+CLI_TESTS := tests/cli tests/docs tests/interfaces tests/mcp_server tests/story
 WEB_TESTS := tests/dashboard tests/http_api tests/web
 OTHER_TIERS := tests/packaging tests/tidy
 SERVER_TESTS := tests $(addprefix --ignore ,$(DURABLE_TESTS) $(SDK_TESTS) $(CLI_TESTS) $(WEB_TESTS) $(OTHER_TIERS))

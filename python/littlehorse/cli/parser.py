@@ -16,7 +16,7 @@ from littlehorse.text.typed_text import trimmed
 
 # Placeholders of subcommands. If one is missing, the help is printed, because it lists the possible values.
 CHOSEN_NAMES = ("COMMAND", "KIND", "ACTION", "SHELL")
-_ENCODINGS = {"WORKFLOW": definition_name, "TASK": definition_name, "EVENT": event_name}
+_ENCODINGS = {"WORKFLOW": definition_name, "TASK": definition_name, "LIMIT": definition_name, "EVENT": event_name}
 """By their placeholders, the arguments that take a name as a program has written it (02/E-3330)."""
 _OF_STATUS = ("argument --status:", "argument STATUS:")
 _INVALID_CHOICE = re.compile(r"invalid choice: '(?P<given>.{0,200})' \(choose from ")

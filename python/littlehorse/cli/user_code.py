@@ -15,6 +15,7 @@ from types import ModuleType
 import grpc
 
 from littlehorse.cli.errors import CliError
+from littlehorse.runs.fallback.tracebacks import is_about_null_bytes
 
 _PACKAGE = Path(__file__).resolve().parents[1]
 
@@ -32,6 +33,14 @@ def import_source(location: str) -> ModuleType:
             return _import_file(path) if is_file else _import_module(location)
         except ImportError as error:
             raise CliError(f"{location} cannot be imported: {error}.") from error
+        except (SyntaxError, ValueError) as error:
+            # Python names neither the file nor the cause, and the class of the error depends on its version.
+            if not is_about_null_bytes(error):
+                raise
+            subject = (
+                location if is_file and b"\0" in path.read_bytes() else f"{location}, or a module that it imports,"
+            )
+            raise CliError(f"{subject} seems to be in UTF-16, which Python cannot read: save it as UTF-8.") from error
 
 
 def _import_module(name: str) -> ModuleType:

@@ -10,7 +10,7 @@ from typing import Any, Literal
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import read, to_request_value
 from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.model import UserTaskField, UserTaskRun, VariableValue
+from littlehorse.model import UserTaskField, VariableValue
 from littlehorse.utils import to_type
 from littlehorse.values.converter import json_text
 from littlehorse.values.converter.json_values import to_json_step
@@ -45,11 +45,6 @@ class Field:
 def field_of(field: UserTaskField) -> Field:
     """Converts a field of the contract."""
     return Field(field.name, field.display_name or field.name, to_type(field.type), field.required, field.description)
-
-
-def has_answers(task: UserTaskRun, answers: Mapping[str, VariableValue]) -> bool:
-    """Returns whether a completed task has these answers, as far as its masks show."""
-    return all(task.results.get(name) in (value, VariableValue(str="*****")) for name, value in answers.items())
 
 
 def needs_schema(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> bool:
@@ -118,7 +113,7 @@ def answers_of(instance: Any, fields: tuple[Field, ...]) -> dict[str, Any]:
 
 
 def answers_for(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> dict[str, VariableValue]:
-    """Converts answers to the types of their fields; None leaves a field empty.
+    """Converts answers to the types of their fields; None empties a field.
 
     Raises InvalidRequest for a field that the form does not have.
     """
@@ -130,5 +125,4 @@ def answers_for(fields: tuple[Field, ...], answers: Mapping[str, Any]) -> dict[s
             float(value) if by_name[name].type is float and type(value) is int else value, name, has_notes=False
         )
         for name, value in answers.items()
-        if value is not None
     }

@@ -8,6 +8,7 @@ from typing import Any, Protocol, get_args
 
 from littlehorse.connection.admin import admin_pb2 as admin
 from littlehorse.definitions.limit_numbers import WhenFull, has_numbers, parse_starts, starts_text, when_full
+from littlehorse.text.definition_names import definition_name
 from littlehorse.worker.task_definition import task_def_name
 
 __all__ = ["Limit", "WhenFull", "has_numbers", "parse_starts", "starts_text", "when_full"]
@@ -34,7 +35,7 @@ class Limit:
     with the same limit in their option `limits` share it.
 
     Args:
-        name: Lower-case letters, digits and hyphens.
+        name: Any name that a task may have. `read_source` is stored as `read-source`.
         task: The function of the task, or the name of its TaskDef. The tasks in a list share the limit.
         workflow: A workflow or its name, in place of `task`. The names below are then variables of the workflow.
         by: Name of an input, such as the customer. `running` and `starts` then apply to each of its values separately.
@@ -64,6 +65,9 @@ class Limit:
     fair_by: str | None = None
     weight: str | None = None
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "name", definition_name(self.name) or self.name)
+
     def to_message(self) -> admin.Limit:
         """Returns the message that stores the limit. Raises ValueError for numbers that are out of range."""
         if self.running is not None and not 0 < self.running < 1 << 32:
@@ -74,8 +78,11 @@ class Limit:
             raise ValueError(f"priority is {self.priority!r}: it must be a whole number, or the name of an input")
         if not isinstance(self.weight, str | None):
             raise ValueError(f"weight is {self.weight!r}: it must be the name of an input")
-        tasks = [task_def_name(task) if callable(task) else task or "" for task in _as_list(self.task)]
-        workflows = [flow if isinstance(flow, str) else getattr(flow, "name", "") for flow in _as_list(self.workflow)]
+        tasks = [task_def_name(task) if callable(task) else definition_name(task or "") for task in _as_list(self.task)]
+        workflows = [
+            definition_name(flow) if isinstance(flow, str) else getattr(flow, "name", "")
+            for flow in _as_list(self.workflow)
+        ]
         message = admin.Limit(
             name=self.name,
             task=tasks[0],

@@ -13,15 +13,14 @@ from pydantic import Field
 from littlehorse.client import (
     AsyncClient,
     AsyncRun,
-    AsyncUserTask,
     ClientError,
-    Conflict,
     InvalidRequest,
     NotFound,
     Status,
     TimedOut,
     Unreachable,
 )
+from littlehorse.client.answering import merged_results, require_accepted, submit_answers
 from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
@@ -29,16 +28,14 @@ from littlehorse.client.catalog.descriptions import describe_user_task, fetch_us
 from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.forms import answers_for, answers_in
 from littlehorse.client.keys import new_run_id, user_task_id_of
 from littlehorse.client.start_options import IF_ENDED
 from littlehorse.client.values import timestamp, to_request_value
 from littlehorse.config import LHConfig
-from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.mcp_server.catalog import KEY
 from littlehorse.mcp_server.run_state import describe, wait_for_end
-from littlehorse.model import CompleteUserTaskRunRequest, SearchWfRunRequest, VariableMatch, VariableValue
+from littlehorse.model import SearchWfRunRequest, VariableMatch, VariableValue
 from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.search.kinds import Kind, comparable
 from littlehorse.runs.search.query import with_query
@@ -169,7 +166,7 @@ class Tools:
     async def answer_user_task(
         self,
         user_task: Annotated[str, Field(description="id of the user task", min_length=1)],
-        answers: Annotated[dict[str, Any], Field(description="values by the names of the fields")],
+        answers: Annotated[dict[str, Any], Field(description="values by field; omitted fields keep their values")],
         user: Annotated[
             str | None, Field(description="id of the user that gives the answers; by default the user of this server")
         ] = None,
@@ -178,36 +175,18 @@ class Tools:
 
         Call it only with answers that the user has given. Afterwards, the run continues: see wait_for_run.
         """
-        task = await self._client.user_task(user_task)
-        found = await fetch_user_task(self._connection, user_task_id_of(task.id))
+        found = await fetch_user_task(self._connection, user_task_id_of(user_task))
         form = Answers(found)
         try:
             values = form.read(answers)
         except ValueMismatch as mismatch:
             raise invalid_value("answers", mismatch) from None
-        if user:
-            await task.complete(user, values)
-        else:
-            await self._complete_as_caller(task, found, values)
-        done = {"status": task.status, "user": task.user, "saved_answers": form.contents(found.task.results) | answers}
-        return {**describe_user_task(found), **done, "run": user_task.rpartition("/")[0]}
-
-    async def _complete_as_caller(self, task: AsyncUserTask, found: InboxTask, answers: dict[str, Any]) -> None:
-        """Completes a user task in the name that the server knows from the certificate or login (06/U-45a)."""
-        if not self._connection.config.is_secure():  # only encrypted connections have an identity
+        if not (user or self._connection.config.is_secure()):  # only encrypted connections have an identity (06/U-45a)
             raise InvalidRequest("The server does not know your name: give the user that answers")
-        results = answers_for(task.fields, answers)
-        masked = [] if task.status == "DONE" else ["*****"]  # those of an earlier answer could be anybody's
-        request = CompleteUserTaskRunRequest(user_task_run_id=user_task_id_of(task.id), results=results)
-        await self._connection.call(self._connection.rpcs.CompleteUserTaskRun, request)
-        sent = answers_in(results, found)
-        # The server returns OK even if it drops answers that arrive too late (06/U-29).
-        try:
-            await task.refresh()
-        except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
-            task.status, task.answers = "DONE", sent
-        if task.status != "DONE" or any(task.answers.get(name) not in (it, *masked) for name, it in sent.items()):
-            raise Conflict(f"User task {task.id} has already been completed or cancelled: these answers were dropped")
+        task = await self._connection.fetch_with(lambda call: submit_answers(call, found, user or "", values))
+        require_accepted(found.task, task, user or "", values)
+        done = {"status": "DONE", "user": task.user_id, "saved_answers": form.contents(merged_results(found, values))}
+        return {**describe_user_task(found), **done, "run": user_task.rpartition("/")[0]}
 
     async def _state_after_waiting(self, run: AsyncRun) -> State:
         """Waits for the end of a new run. An error must not hide its id, or the assistant would start another one."""

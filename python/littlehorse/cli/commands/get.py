@@ -19,6 +19,7 @@ from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_ru
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.owners import ownership_blocks
 from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import ABSENT_CODES, find
 from littlehorse.model import COMPLETED, NodeRunId, TaskDefId, TaskRunId, VariableId
 from littlehorse.runs.display.spelling import is_current
@@ -86,7 +87,7 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 def user_task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls GetUserTaskRun."""
-    reply = connection.call("GetUserTaskRun", parse_user_task_run_id(arguments.id))
+    reply = with_inbox(connection.call)("GetUserTaskRun", parse_user_task_run_id(arguments.id))
     return CommandResult(reply, show_user_task.user_task_run(reply))
 
 
@@ -99,7 +100,7 @@ def variable(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     reply = connection.call("GetVariable", variable_id)
     program = fetch_program(connection.call, reply.wf_spec_id)
     schema = fetch_variable_schema(connection.call, variable_id.wf_run_id, name) if program and is_current() else None
-    return CommandResult(reply, show.variable(reply, program, schema))
+    return CommandResult(reply, show.variable(reply, program, schema or None))
 
 
 def wf_spec(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -33,7 +33,7 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
     limit = add_command(
         kinds, "limit", put, "how many tasks or runs there are at a time, and in which order tasks are executed", output
     )
-    limit.add_argument("name", metavar="NAME", help="lower-case letters, digits and hyphens")
+    limit.add_argument("name", metavar="LIMIT", help="name of the limit")
     subject = limit.add_mutually_exclusive_group(required=True)
     subject.add_argument("--task", default="", metavar="TASK", help="limit the tasks of this task")
     subject.add_argument("--workflow", default="", metavar="WORKFLOW", help="limit the runs of this workflow")
@@ -81,7 +81,7 @@ def declare_put(kinds: argparse._SubParsersAction[argparse.ArgumentParser], outp
 def declare_get(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits get`."""
     limit = add_command(kinds, "limit", get, "a limit, or all of them", output)
-    limit.add_argument("name", nargs="?", metavar="NAME", help="name of the limit (default: all)")
+    limit.add_argument("name", nargs="?", metavar="LIMIT", help="name of the limit (default: all)")
 
 
 def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
@@ -90,7 +90,7 @@ def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], out
         kinds, "limits", list_use, "how much work is running and waiting, per limit or per value", output
     )
     limits.add_argument(
-        "name", nargs="?", default="", metavar="NAME", help="name of a limit, to see each of its values"
+        "name", nargs="?", default="", metavar="LIMIT", help="name of a limit, to see each of its values"
     )
     limits.add_argument(
         "--count", type=whole_number, default=0, metavar="N", help="maximum number of rows (default: 100)"
@@ -100,7 +100,7 @@ def declare_list(kinds: argparse._SubParsersAction[argparse.ArgumentParser], out
 def declare_delete(kinds: argparse._SubParsersAction[argparse.ArgumentParser], output: argparse.ArgumentParser) -> None:
     """Declares the arguments of `lh limits delete`."""
     limit = add_command(kinds, "limit", delete, "a limit that no longer applies", output)
-    limit.add_argument("name", metavar="NAME", help="name of the limit")
+    limit.add_argument("name", metavar="LIMIT", help="name of the limit")
 
 
 def put(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

@@ -16,6 +16,7 @@ from littlehorse.cli.display.output import CommandResult, Table
 from littlehorse.cli.input.values import parse_wf_run_id
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.admin.client import request_class
+from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import all_results, find
 from littlehorse.model import (
     ASSIGNED,
@@ -101,13 +102,14 @@ def user_task_runs(connection: Connection, arguments: argparse.Namespace) -> Com
     """Calls ListUserTaskRuns. Without a run, lists the newest open user tasks of all runs."""
     if arguments.wf_run is not None:
         return _user_tasks_of_run(connection, arguments)
+    call = with_inbox(connection.call)
     found: list[UserTaskRun] = []
     has_more = False
     for status in (UNASSIGNED, ASSIGNED):
         request = SearchUserTaskRunRequest(status=status, limit=OPEN_USER_TASKS_MAX)
-        page = newest_page(partial(connection.call, "SearchUserTaskRun"), request)
+        page = newest_page(partial(call, "SearchUserTaskRun"), request)
         has_more |= page.HasField("bookmark")
-        found += filter(None, (find(connection.call, "GetUserTaskRun", id) for id in page.results))
+        found += filter(None, (find(call, "GetUserTaskRun", id) for id in page.results))
     found.sort(key=lambda task: task.scheduled_time.ToNanoseconds(), reverse=True)
     is_cut = has_more or len(found) > OPEN_USER_TASKS_MAX
     del found[OPEN_USER_TASKS_MAX:]

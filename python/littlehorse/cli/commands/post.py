@@ -12,7 +12,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import parse_annotated, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.keys import id_of_event
@@ -38,7 +38,6 @@ from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.event_schema import fetch_common_event_schema, fetch_event_schema
 from littlehorse.text.run_ids import run_name
-from littlehorse.text.typed_text import quoted
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -141,17 +140,15 @@ def event_content(connection: Connection, arguments: argparse.Namespace) -> Vari
             raise CliError("--type needs a VALUE.", exit_code=2)
         return VariableValue()
     definition: ExternalEventDef = connection.call("GetExternalEventDef", ExternalEventDefId(name=arguments.event))
-    declared = TypeDefinition()
-    is_open = arguments.value == "null" or not definition.HasField("type_information")
-    has_fields = arguments.value.lstrip().startswith(("{", "["))
-    schema = _schema(connection, arguments) if (is_open or has_fields) and not arguments.type else None
-    if schema and (value := _by_schema(arguments, schema)) and is_open:
-        return value
-    if definition.HasField("type_information"):
-        if not definition.type_information.HasField("return_type"):
-            raise CliError(f"Event {arguments.event} is declared without content: leave out VALUE.")
-        declared = definition.type_information.return_type
-    elif arguments.type is None:
+    declared = definition.type_information.return_type
+    has_type = definition.HasField("type_information")
+    if has_type and not definition.type_information.HasField("return_type"):
+        raise CliError(f"Event {arguments.event} is declared without content: leave out VALUE.")
+    needs_schema = not has_type or arguments.value == "null" or arguments.value.lstrip().startswith(("{", "["))
+    schema = _schema(connection, arguments) if needs_schema and not arguments.type else None
+    if schema is not None:
+        return _by_schema(connection, arguments, schema, declared)
+    if not has_type and arguments.type is None:
         raise CliError(f"Event {arguments.event} declares no type: give the type of VALUE, e.g. --type STR.")
     if arguments.type is not None:
         if declared.HasField("primitive_type") and VariableType.Name(declared.primitive_type) != arguments.type:
@@ -165,20 +162,21 @@ def _schema(connection: Connection, arguments: argparse.Namespace) -> dict[str, 
     """Returns what the run expects; None if no version says that."""
     if run := getattr(arguments, "wf_run", None):
         return fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
-    return None if arguments.value == "null" else fetch_common_event_schema(connection.call, arguments.event)
+    return fetch_common_event_schema(connection.call, arguments.event)
 
 
-def _by_schema(arguments: argparse.Namespace, schema: dict[str, Any]) -> VariableValue:
-    """Returns VALUE as JSON. Refuses a field that the receiver would drop (03/E-1763)."""
-    from littlehorse.values.readers.schema_values import require_known_fields, sent_value, typed_content  # slow
+def _by_schema(
+    connection: Connection, arguments: argparse.Namespace, schema: dict[str, Any], declared: TypeDefinition
+) -> VariableValue:
+    """Parses VALUE for a Python workflow. Refuses a field that it would drop (03/E-1763)."""
+    from littlehorse.values.converter import ValueMismatch  # slow to import
 
-    refusal = f"{quoted(arguments.value)} is not a value for event {arguments.event!r}"
+    if arguments.event.startswith(REQUEST_PREFIX) and "content" in schema.get("properties", ()):
+        schema = schema | {"additionalProperties": {}}  # the schema of a request lacks its id
     try:
-        value = sent_value(typed_content(arguments.value, schema, schema), schema, schema)
-    except ValueError as error:
-        raise CliError(f"{refusal}: {error}.") from error
-    try:  # the schema of a request has only its content
-        return value if arguments.event.startswith(REQUEST_PREFIX) else require_known_fields(value, schema)
-    except ValueError as error:
-        kind = "JSON_ARR" if value.json_arr else "JSON_OBJ"
-        raise CliError(f"{refusal}: {error}. To send it anyway, add --type {kind}.") from error
+        return parse_annotated(arguments.value, schema, declared, arguments.event, "event", connection.struct_def)
+    except CliError as error:
+        kind = {"[": "JSON_ARR", "{": "JSON_OBJ"}.get(arguments.value.lstrip()[:1])
+        if kind is None or not isinstance(error.__cause__, ValueMismatch):
+            raise
+        raise CliError(f"{error} To send it anyway, add --type {kind}.") from error

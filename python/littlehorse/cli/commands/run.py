@@ -47,6 +47,7 @@ from littlehorse.model import (
 from littlehorse.runs.display.spelling import is_current, status_word, word
 from littlehorse.runs.display.terminal import Screen, visible
 from littlehorse.runs.fallback.names import named_task
+from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.text.definition_names import event_name
 from littlehorse.text.keys import id_of_key
 from littlehorse.text.run_ids import run_name
@@ -185,8 +186,8 @@ def run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
             wf_run, is_new = connection.call("RunWf", request), True
     except grpc.RpcError as error:
         raise_if_inputs_are_missing(connection, wf_spec, request.variables, error)
-        is_invalid = error.code() is grpc.StatusCode.INVALID_ARGUMENT
-        missing = required_inputs(connection, wf_spec, request.variables) if is_invalid else ""
+        lacks_inputs = refusal_reason(error).code == "MISSING_INPUT"
+        missing = required_inputs(connection, wf_spec, request.variables) if lacks_inputs else ""
         if not missing:
             raise
         raise CliError(f"{explain(error, connection.settings.address)}: add {missing}") from error
@@ -282,7 +283,7 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
     inputs = {}
     for name, content in from_file.items():
         source = json_file.title(arguments.input)
-        if parameters is not None and name != SPELLING and parameters.is_described(name):
+        if parameters is not None and name != SPELLING:
             inputs[name] = parameters.read_content(name, content, source)
             continue
         try:
@@ -298,15 +299,18 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
     return inputs
 
 
-def parse_assignment(
-    text: str, wf_spec: WfSpec, struct_defs: StructDefs | None = None, *, option: str = "--var"
-) -> tuple[str, VariableValue]:
+def parse_assignment(text: str, wf_spec: WfSpec, struct_defs: StructDefs | None = None) -> tuple[str, VariableValue]:
     """Parses `name=value`; the WfSpec declares the type of the value."""
+    name, value = split_assignment(text, "--var")
+    return name, parse_value(value, find_variable(wf_spec, name).var_def.type_def, name, struct_defs=struct_defs)
+
+
+def split_assignment(text: str, option: str) -> tuple[str, str]:
+    """Returns the name and the value in the argument of an option. Raises CliError."""
     name, mark, value = text.partition("=")
     if not mark:
         raise CliError(f"{option} {text} has no value: write {option} {name}=VALUE.", exit_code=2)
-    name = trimmed(name)
-    return name, parse_value(value, find_variable(wf_spec, name).var_def.type_def, name, struct_defs=struct_defs)
+    return trimmed(name), value
 
 
 def _await_event(connection: Connection, wf_run: WfRun, names: list[str], progress: RunProgress) -> CommandResult:

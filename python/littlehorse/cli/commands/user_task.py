@@ -10,26 +10,24 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show_user_task
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, time_text
+from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, refusing, time_text
 from littlehorse.cli.parser import Assignments, add_command
-from littlehorse.client.forms import has_answers
-from littlehorse.connection.reads import find
+from littlehorse.client.answering import fetch_form, has_answers, save_answers, submit_answers
+from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.model import (
     CANCELLED,
     DONE,
     AssignUserTaskRunRequest,
     CancelUserTaskRunRequest,
-    CompleteUserTaskRunRequest,
     PutUserTaskRunCommentRequest,
-    SaveUserTaskRunProgressRequest,
     TypeDefinition,
-    UserTaskDef,
     UserTaskRun,
-    UserTaskRunId,
     VariableType,
     VariableValue,
 )
 from littlehorse.text.run_ids import run_name
+from littlehorse.text.typed_text import quoted
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -80,7 +78,7 @@ def assign(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls AssignUserTaskRun without override: of two concurrent claims, the server rejects the second (06/U-25)."""
     user_task_run_id = parse_user_task_run_id(arguments.id)
-    current: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
+    current: UserTaskRun = with_inbox(connection.call)("GetUserTaskRun", user_task_run_id)
     request = AssignUserTaskRunRequest(
         user_task_run_id=user_task_run_id,
         user_id=arguments.user,
@@ -91,15 +89,9 @@ def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResul
 
 def save(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SaveUserTaskRunProgress (06/U-36)."""
-    user_task_run_id = parse_user_task_run_id(arguments.id)
-    policies = SaveUserTaskRunProgressRequest.SaveUserTaskRunAssignmentPolicy
-    request = SaveUserTaskRunProgressRequest(
-        user_task_run_id=user_task_run_id,
-        results=_results(connection, user_task_run_id, arguments.result),
-        user_id=arguments.user,
-        policy=policies.IGNORE_CLAIM if arguments.override else policies.FAIL_IF_CLAIMED_BY_OTHER,
-    )
-    return _result(connection.call("SaveUserTaskRunProgress", request))
+    found = fetch_form(connection.call, parse_user_task_run_id(arguments.id))
+    results = _results(found, arguments.result)
+    return _result(save_answers(connection.call, found, arguments.user, results, arguments.override))
 
 
 def complete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -107,23 +99,15 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
     Raises CliError if the task was cancelled. If another user completed it first, the output names that user.
     """
-    user_task_run_id = parse_user_task_run_id(arguments.id)
-    results = _results(connection, user_task_run_id, arguments.result)
-    previous: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
-    request = CompleteUserTaskRunRequest(user_task_run_id=user_task_run_id, results=results, user_id=arguments.user)
-    connection.call("CompleteUserTaskRun", request)
-    current: UserTaskRun | None = find(connection.call, "GetUserTaskRun", user_task_run_id)
-    if current is None:
-        # The run has gone on and deleted the task, as `continue_as_new` does.
-        current = UserTaskRun.FromString(previous.SerializeToString())
-        if previous.status not in (DONE, CANCELLED):
-            current.MergeFrom(UserTaskRun(status=DONE, user_id=arguments.user, results=results))
+    found = fetch_form(connection.call, parse_user_task_run_id(arguments.id))
+    results = _results(found, arguments.result)
+    current = submit_answers(connection.call, found, arguments.user, results)
     if current.status == CANCELLED:
         name = "/".join(arguments.id)
         raise CliError(f"User task {name} was cancelled, so the server did not accept this answer.")
     # Another user may have completed the task between two of these calls.
     has_mine = current.user_id == arguments.user and has_answers(current, results)
-    is_accepted = previous.status != DONE and has_mine
+    is_accepted = found.task.status != DONE and has_mine
     return _result(current, "" if is_accepted else _too_late(current))
 
 
@@ -145,17 +129,12 @@ def comment(connection: Connection, arguments: argparse.Namespace) -> CommandRes
     request = PutUserTaskRunCommentRequest(
         user_task_run_id=parse_user_task_run_id(arguments.id), user_id=arguments.user, comment=arguments.text
     )
-    return _result(connection.call("PutUserTaskRunComment", request))
+    return _result(with_inbox(connection.call)("PutUserTaskRunComment", request))
 
 
-def _results(
-    connection: Connection, user_task_run_id: UserTaskRunId, assignments: list[str]
-) -> dict[str, VariableValue]:
+def _results(found: InboxTask, assignments: list[str]) -> dict[str, VariableValue]:
     """Parses the fields in the types that the form declares. Raises CliError for a field that it does not declare."""
-    if not assignments:
-        return {}
-    run: UserTaskRun = connection.call("GetUserTaskRun", user_task_run_id)
-    form: UserTaskDef = connection.call("GetUserTaskDef", run.user_task_def_id)
+    form = found.form
     types = {field.name: field.type for field in form.fields}
     results = {}
     for text in assignments:
@@ -164,16 +143,29 @@ def _results(
             raise CliError(f"--result {text} has no value: write --result {name}=VALUE.", exit_code=2)
         if name not in types:
             raise CliError(f"Form {form.name} has no field {name!r}; it has: {', '.join(types) or 'none'}.")
-        declared = TypeDefinition(primitive_type=types[name])
-        is_null = value == "null" and types[name] != VariableType.STR  # the server knows whether the field allows it
-        results[name] = VariableValue() if is_null else parse_value(value, declared, name, role="field")
+        results[name] = _answer(found, name, value, TypeDefinition(primitive_type=types[name]))
     return results
+
+
+def _answer(found: InboxTask, name: str, text: str, declared: TypeDefinition) -> VariableValue:
+    is_text = declared.primitive_type == VariableType.STR
+    if text == "null" and not is_text:  # the server knows whether the field allows it
+        return VariableValue()
+    value = parse_value(text, declared, name, role="field")
+    if not (is_text and found.form_schema):
+        return value
+    from littlehorse.client.catalog.answers import Answers  # these are slow to import
+    from littlehorse.values.readers.schema_values import typed_content
+
+    form = Answers(found)
+    with refusing(name, f"{quoted(text)} is not a value for field {name!r}"):
+        return form.value_of(name, typed_content(value.str, form.schema["properties"][name], form.schema))
 
 
 def _change(connection: Connection, rpc: str, request: Any) -> CommandResult:
     """Calls an RPC. Returns the UserTaskRun as it is then, because the response is empty."""
-    connection.call(rpc, request)
-    return _result(connection.call("GetUserTaskRun", request.user_task_run_id))
+    with_inbox(connection.call)(rpc, request)
+    return _result(with_inbox(connection.call)("GetUserTaskRun", request.user_task_run_id))
 
 
 def _result(run: UserTaskRun, note: str = "") -> CommandResult:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Sequence
 
 from littlehorse.cli.errors import CliError
@@ -25,6 +26,7 @@ _FULL_NAMES = re.compile(
     r"|\b(JANUARY|FEBRUARY|MARCH|APRIL|JUNE|JULY|AUGUST|SEPTEMBER|OCTOBER|NOVEMBER|DECEMBER)\b"
 )
 _AROUND_OPERATORS = re.compile(r" ?([,/-]) ?")
+_ZONE_PREFIX = re.compile(r"(?:CRON_)?TZ=(\S{1,100})", re.IGNORECASE)
 _FIELD = re.compile(r"[0-9A-Z*?#,/-]+")
 
 
@@ -34,6 +36,9 @@ def read_cron(words: Sequence[str]) -> str:
     `words` are the arguments, of which there are several if the expression was typed without quotes.
     """
     typed = plain(" ".join(words)).strip("'\"“”‘’")
+    if zone := _ZONE_PREFIX.match(typed):
+        advice = f"remove {quoted(zone[0])}, and add --time-zone {shlex.quote(zone[1])}"
+        raise CliError(f"A cron expression has no time zone: {advice}", exit_code=2)
     text = _AROUND_OPERATORS.sub(r"\1", _FULL_NAMES.sub(lambda found: found[0][:3], typed.upper()))
     text = _MACROS.get(text, text)
     fields = text.split()

@@ -5,26 +5,21 @@ The contract has only JSON_OBJ for a record or a union, and accepts a value for 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_value
+from littlehorse.cli.input.values import parse_annotated, refusing
 from littlehorse.definitions.calls import SPELLING, Spelling, rules_by_name
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import TypeDefinition, VariableType, VariableValue, WfSpec
+from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import is_python
 from littlehorse.runs.story.event_schema import fetch_task_schemas
 from littlehorse.runs.story.run_data import fetch_source
-from littlehorse.text.typed_text import quoted
 
 if TYPE_CHECKING:
     from littlehorse.client.catalog.workflow import Workflow
-
-_JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
-_PYTHON_CONSTANTS = {"True": "true", "False": "false", "None": "null"}
 
 
 class Parameters:
@@ -69,59 +64,37 @@ class Parameters:
     def read_text(self, name: str, text: str) -> VariableValue:
         """Parses the value of `--var`. Raises CliError."""
         declared = self._type(name)
-        is_scalar = declared.HasField("primitive_type") and declared.primitive_type not in _JSON_TYPES
-        if text == "null" and self.is_described(name) and not self._signature:
-            from littlehorse.values.readers.schema_values import means_null  # slow to import
-
-            if means_null(text, self.schema["properties"][name], self.schema):
-                return VariableValue()
-        if text in _PYTHON_CONSTANTS and self._takes_anything(name):  # as a text, "False" would be true
-            text = _PYTHON_CONSTANTS[text]
-        if is_scalar or not self.is_described(name):
-            value = parse_value(text, declared, name, struct_defs=self._connection.struct_def)
-            if self._signature and self.is_described(name):
-                with self._refusals(name, ""):
-                    self._workflow().check_signature(name, value)
-            return value
-        from littlehorse.values.readers.schema_values import typed_content  # slow to import
-
-        with self._refusals(name, f"{quoted(text)} is not a value for variable {name!r}"):
-            return self._read(name, typed_content(text, self.schema["properties"][name], self.schema))
+        value = parse_annotated(text, self._schema_of(name), declared, name, "variable", self._connection.struct_def)
+        return self._checked(name, value)
 
     def read_content(self, name: str, content: Any, source: str) -> VariableValue:
-        """Converts a value of `--input` that `is_described`. Raises CliError."""
-        with self._refusals(name, f"{source} has a wrong value for variable {name!r}"):
-            return self._read(name, content)
+        """Converts a value of `--input`. Raises CliError."""
+        from littlehorse.client.catalog.expected import ExpectedValue  # slow to import
 
-    def _takes_anything(self, name: str) -> bool:
-        from littlehorse.values.readers.schema_values import json_types  # slow to import
+        expected = ExpectedValue(self._schema_of(name), self._type(name), self._connection.struct_def)
+        with refusing(name, f"{source} has a wrong value for variable {name!r}"):
+            value = expected.read_typed(self._workflow().unwrapped(name, content))
+        return self._checked(name, value)
 
-        return "any" in json_types(self.schema["properties"][name], self.schema)
+    def _schema_of(self, name: str) -> dict[str, Any]:
+        own = self.schema["properties"][name] if self.is_described(name) else {}
+        return own | {"$defs": self.schema.get("$defs", {})}
 
-    def _read(self, name: str, content: Any) -> VariableValue:
-        workflow = self._workflow()
-        if content is None and self._task_schemas:
+    def _checked(self, name: str, value: VariableValue) -> VariableValue:
+        """Makes the checks that the server leaves out. Raises CliError."""
+        if self._signature and self.is_described(name):
+            with refusing(name, f"Invalid value of {name}"):
+                self._workflow().check_signature(name, value)
+        if self._task_schemas and value.WhichOneof("value") is None:
             from littlehorse.values.readers.schema_values import allows_null  # slow to import
 
-            if not allows_null(self.schema["properties"][name], self.schema):
+            if not allows_null(self._schema_of(name), self.schema):
                 raise CliError(f"Invalid value of {name}: it cannot be null. Omit it to get its default.")
-        return workflow.read_input(name, workflow.unwrapped(name, content))
+        return value
 
     def _type(self, name: str) -> TypeDefinition:
         declared = self._wf_spec.thread_specs[self._wf_spec.entrypoint_thread_name].variable_defs
         return next(each.var_def.type_def for each in declared if each.var_def.name == name)
-
-    @contextmanager
-    def _refusals(self, name: str, subject: str) -> Iterator[None]:
-        """Words a mismatch as the server does."""
-        from littlehorse.values.converter import ValueMismatch
-
-        try:
-            yield
-        except ValueMismatch as mismatch:
-            raise CliError(f"Invalid value of {'.'.join((name, *mismatch.path))}: it {mismatch.reason}.") from None
-        except ValueError as error:
-            raise CliError(f"{subject}: {error}.") from error
 
 
 def fetch_parameters(connection: Connection, wf_spec: WfSpec) -> Parameters | None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
 
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.ids import id_number, id_parts, parse_user_task_run_id, parse_wf_run_id
@@ -14,11 +16,15 @@ from littlehorse.values.readers.composites import StructDefs, type_text
 from littlehorse.values.readers.timestamps import parse_time, time_text
 from littlehorse.values.readers.variables import json_value, read_value, seconds_between, value_text
 
+if TYPE_CHECKING:
+    from littlehorse.values.converter.json_schema import Schema
+
 __all__ = [
     "find_variable",
     "id_number",
     "id_parts",
     "json_value",
+    "parse_annotated",
     "parse_result",
     "parse_time",
     "parse_user_task_run_id",
@@ -30,6 +36,7 @@ __all__ = [
     "value_text",
 ]
 
+_JSON_TYPES = (VariableType.JSON_OBJ, VariableType.JSON_ARR)
 # The types whose values are strings in JSON.
 _QUOTED_TYPES = (VariableType.STR, VariableType.TIMESTAMP, VariableType.BYTES)
 
@@ -60,6 +67,40 @@ def parse_value(
         raise CliError(f"{quoted(text)} is not a value of type {expected} for {role} {name!r}: {error}.") from error
 
 
+def parse_annotated(
+    text: str, schema: Schema | None, declared: TypeDefinition, name: str, role: str, struct_defs: StructDefs | None
+) -> VariableValue:
+    """Like `parse_value`, for a receiver in Python, whose annotation has this schema. Other receivers have None."""
+    is_scalar = declared.HasField("primitive_type") and declared.primitive_type not in _JSON_TYPES
+    is_time = declared.primitive_type == VariableType.TIMESTAMP
+    if schema is None or (is_scalar and not is_time and "type" in schema):
+        return parse_value(text, declared, name, role, struct_defs)
+    from littlehorse.client.catalog.expected import ExpectedValue  # these are slow to import
+    from littlehorse.values.readers.schema_values import has_several_types, means_null, typed_content, without_wrapper
+
+    if means_null(text, schema, schema):
+        return VariableValue()
+    expected = ExpectedValue(schema, declared, struct_defs)
+    if is_scalar and not has_several_types(schema):
+        value = parse_value(text, declared, name, role, struct_defs)
+        return expected.read_typed(text) if is_time else value
+    with refusing(name, f"{quoted(text)} is not a value for {role} {name!r}"):
+        return expected.read_typed(without_wrapper(typed_content(text, schema, schema), schema))
+
+
+@contextmanager
+def refusing(name: str, subject: str) -> Iterator[None]:
+    """Raises a ValueError as a CliError that begins with `subject`. A mismatch is worded as by the server."""
+    from littlehorse.values.converter import ValueMismatch  # slow to import
+
+    try:
+        yield
+    except ValueMismatch as mismatch:
+        raise CliError(f"Invalid value of {'.'.join((name, *mismatch.path))}: it {mismatch.reason}.") from mismatch
+    except ValueError as error:
+        raise CliError(f"{subject}: {error}.") from error
+
+
 def parse_result(text: str, declared: TypeDefinition, task: str, struct_defs: StructDefs) -> VariableValue:
     """Parses the result of a task. A string may be written as JSON, as `lh runs result` prints it. Raises CliError."""
     is_untyped = declared.WhichOneof("defined_type") is None
@@ -68,4 +109,4 @@ def parse_result(text: str, declared: TypeDefinition, task: str, struct_defs: St
             text = json.loads(text)
             if is_untyped:
                 declared = TypeDefinition(primitive_type=VariableType.STR)
-    return parse_value(text, declared, task, "the result of task", struct_defs)
+    return parse_annotated(text, {}, declared, task, "the result of task", struct_defs)

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 from littlehorse.client.asynchronous.bulk_start import CONCURRENCY_DEFAULT, AsyncBulkStart
 from littlehorse.client.asynchronous.completion import AsyncCompletionWait
+from littlehorse.client.asynchronous.named_inputs import unambiguous
 from littlehorse.client.asynchronous.prepared import AsyncJobStart, AsyncNamedStart, AsyncPreparedStart
 from littlehorse.client.asynchronous.run import AsyncRun
 from littlehorse.client.asynchronous.run_of_key import AsyncRunOfKey
@@ -51,6 +52,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.runs.fallback.names import named_task
+from littlehorse.text.definition_names import definition_name
 from littlehorse.text.run_ids import run_id_of
 
 P = ParamSpec("P")
@@ -365,7 +367,8 @@ class AsyncClient:
             workflow: The workflow or its name; each run uses the latest version at that time. A task, or
                 `task-NAME`, starts jobs with the options of its decorator.
             cron: Minute, hour, day of month, month and day of week, as in a crontab. `L` is the month's last day.
-            every: The time between two starts, instead of `cron`. The first one is that long from now.
+            every: The time between two starts, instead of `cron`. The first one is that long from now. Whole days
+                keep their local time when the clocks change.
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
             time_zone: A name such as Europe/Berlin; by default that of the server.
@@ -389,19 +392,20 @@ class AsyncClient:
         name = workflow_name(workflow := scheduled_workflow(workflow))
         if named_task(name):
             await self._connection.fetch_with(lambda call: register_if_missing(call, name))
+        inputs = await unambiguous(self._connection, name, inputs or {})
         request = ScheduleWfRequest(
             wf_spec_name=name,
             cron_expression=cron,
             id=options.id,
-            variables=to_scheduled_values(to_request_values(inputs or {})),
+            variables=to_scheduled_values(to_request_values(inputs)),
         )
         try:
-            stored = await store_schedule(self._connection, request, None if is_plain else options, inputs or {})
+            stored = await store_schedule(self._connection, request, None if is_plain else options, inputs)
         except Conflict:
             found = await self._connection.read(
                 self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id)
             )
-            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs or {}):
+            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs):
                 raise
             stored = found
         return AsyncSchedule(self._connection, stored)
@@ -543,7 +547,7 @@ class AsyncClient:
 
     async def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
-        await self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name))
+        await self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=definition_name(name)))
 
     async def user_task(self, id: str) -> AsyncUserTask:
         """Finds a user task. Raises NotFound if it does not exist.
@@ -572,5 +576,5 @@ class AsyncClient:
         forms = AsyncForms(self._connection)
         for each in OPEN if status is None else (status,):
             request = SearchUserTaskRunRequest(user_id=user, user_group=group, user_task_def_name=form, status=each)
-            async for id in self._connection.results(self._connection.rpcs.SearchUserTaskRun, request):
-                yield await forms.find(id)
+            async for task in forms.search(request):
+                yield task

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from littlehorse.client.asynchronous.named_inputs import unambiguous
 from littlehorse.client.asynchronous.run import AsyncRun, R
 from littlehorse.client.asynchronous.run_end import start_and_read_at_end
 from littlehorse.client.asynchronous.run_of_key import find_after_outage, latest_of_key
@@ -21,7 +22,7 @@ from littlehorse.client.other_versions import Receiver, drop_needless_spelling, 
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
 from littlehorse.client.waiting import ENDS, deadline
-from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.client.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.definitions.calls import SPELLING
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -226,7 +227,10 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
     async def _request(self) -> RunWfRequest:
         variables = inputs_of_call(self._workflow, self._positional, self._named)
         if has_records(self._workflow):
-            (await self._latest_inputs()).adapt(variables)
+            receiver = await self._latest_inputs()
+            receiver.adapt(variables)
+            if receiver.lacks_schemas and self._workflow.is_external:
+                variables |= inputs_with_aliases(self._workflow, self._positional, self._named)
         request = RunWfRequest()  # keywords are slow, above all for a map
         request.wf_spec_name = self._workflow.name
         request.id = new_run_id(self.key)
@@ -264,6 +268,7 @@ class AsyncNamedStart(AsyncPreparedStart[Any]):
         self._inputs = inputs
 
     async def _request(self) -> RunWfRequest:
+        self._inputs = await unambiguous(self._connection, self._workflow, self._inputs)
         return RunWfRequest(
             wf_spec_name=self._workflow, id=new_run_id(self.key), variables=to_request_values(self._inputs)
         )

@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from littlehorse.client.asynchronous.follower import AsyncRunFollower
+from littlehorse.client.asynchronous.named_inputs import corrections
 from littlehorse.client.asynchronous.run_end import read_at_end, read_result
 from littlehorse.client.asynchronous.sending import post_to_run, send_to_run, warn_if_lost
 from littlehorse.client.asynchronous.thrown_events import new_events
@@ -30,7 +31,7 @@ from littlehorse.client.keys import Key, new_id
 from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.repairs import cancel_run, is_being_rescued, report_version_of_rerun, rescue_run, start_rerun
-from littlehorse.client.values import moment, read, to_request_value
+from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
     AWAIT_SECONDS_MIN,
@@ -64,7 +65,6 @@ from littlehorse.model import (
     ListUserTaskRunRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
-    TypeDefinition,
     VariableId,
     VariableValue,
     WfRun,
@@ -448,7 +448,7 @@ class AsyncRun(Generic[R]):
 
         Args:
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
-            result: The result with which a Python workflow continues after its failed task instead.
+            result: The result with which the run continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
             migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
         """
@@ -468,9 +468,8 @@ class AsyncRun(Generic[R]):
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
         has the wrong type, or if it is `*****` in place of a masked value.
         """
-        declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
-        typed = to_request_value(value, name, declared[name].type_def if name in declared else TypeDefinition())
-        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed)
+        typed = await corrections(self._connection, self.wf_run_id, {name: value})
+        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name])
         await self._connection.fetch_with(lambda call: call("SetVariable", request))
         return await self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
@@ -499,12 +498,8 @@ class AsyncRun(Generic[R]):
             position=node.position,
             avoids_repeats=not force,
             uses_latest=migrate,
+            variables=await corrections(self._connection, self.wf_run_id, variables) if variables else None,
         )
-        if variables:
-            declared = await self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
-            for name, value in variables.items():
-                type_def = declared[name].type_def if name in declared else TypeDefinition()
-                request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = await self._connection.fetch_with(partial(start_rerun, request=request))
         await self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
         if not migrate:

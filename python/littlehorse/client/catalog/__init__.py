@@ -5,6 +5,7 @@
 | `schemas.py` | types of the contract as JSON Schema, and their values as JSON |
 | `readers.py` | checks JSON against a schema that the server does not know |
 | `plain_schemas.py` | simplifies schemas for assistants |
+| `expected.py` | the meaning of JSON for a Python workflow or task, in every interface |
 | `workflow.py` | the inputs of one version of a workflow |
 | `answers.py` | the form of a user task |
 | `catalog.py` | finds workflows on the server |

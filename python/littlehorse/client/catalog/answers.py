@@ -33,7 +33,8 @@ class Answers:
     def value_of(self, name: str, content: Any) -> VariableValue:
         """Converts the answer to a field. Raises ValueError that contains only the reason."""
         if self.is_checked:
-            return answer_value(content, self.schema["properties"][name], self.schema)
+            schema = self.schema["properties"][name]
+            return answer_value(screened(content, [schema], self.schema), schema, self.schema)
         return converted(content, self._types[name], {})
 
     def content_of(self, name: str, value: VariableValue) -> Any:
@@ -60,17 +61,20 @@ class Answers:
         return named
 
     def read(self, answers: dict[str, Any]) -> dict[str, VariableValue]:
-        """Converts answers; null leaves a field empty that cannot be null. Raises ValueMismatch."""
+        """Converts answers; null is no answer to a field whose annotation excludes it. Raises ValueMismatch."""
         answers = self._by_name(answers)
         if unknown := ", ".join(sorted(answers.keys() - self._types.keys())):
             raise ValueMismatch(f"has no field {unknown[:100]}; it has: {', '.join(self._types) or 'none'}")
-        answers = screened(answers, [self.schema], self.schema)
         results: dict[str, VariableValue] = {}
         for name, content in answers.items():
+            if content is None and self.is_checked and not self.takes_null(name):
+                continue
             try:
-                results |= {} if content is None and not self.takes_null(name) else {name: self.value_of(name, content)}
+                results[name] = self.value_of(name, content)
+            except ValueMismatch as mismatch:
+                raise mismatch.inside(name) from None
             except ValueError as error:
-                raise ValueMismatch(getattr(error, "reason", f"is invalid: {error}"), (name,)) from None
+                raise ValueMismatch(f"is invalid: {error}", (name,)) from None
         return results
 
     def contents(self, results: Mapping[str, VariableValue]) -> dict[str, Any]:

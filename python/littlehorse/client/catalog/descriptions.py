@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from littlehorse.client.answering import fetch_form
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.client.catalog.workflow import is_function, own_variables
 from littlehorse.client.connection import AsyncConnection
-from littlehorse.client.errors import NotAllowed
 from littlehorse.client.forms import Field
 from littlehorse.client.values import moment
 from littlehorse.connection.admin.admin_pb2 import InboxTask
@@ -55,12 +55,7 @@ def key_and_values(found: RunSummary) -> dict[str, object]:
 
 async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> InboxTask:
     """Returns a user task with its form; without its schema for a caller with rights for certain names only."""
-    try:
-        found: InboxTask = await connection.call_admin("GetInboxTask", id)
-    except NotAllowed:
-        task = await connection.call(connection.rpcs.GetUserTaskRun, id)
-        return InboxTask(task=task, form=await connection.call(connection.rpcs.GetUserTaskDef, task.user_task_def_id))
-    return found
+    return await connection.fetch_with(partial(fetch_form, id=id))
 
 
 def describe_user_task(found: InboxTask) -> dict[str, Any]:

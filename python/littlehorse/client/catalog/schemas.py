@@ -5,9 +5,10 @@ from __future__ import annotations
 import base64
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from littlehorse.client.errors import InvalidRequest
@@ -26,8 +27,10 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import INTEGER, Schema, key_schema, or_null, record_schema, text_schema
 from littlehorse.values.converter.json_values import require_supported
+from littlehorse.values.notes.format import notes_of
 from littlehorse.values.readers.composites import typed_value
 from littlehorse.values.readers.json_text import read_json, write_json
+from littlehorse.values.readers.timestamps import parse_datetime
 from littlehorse.values.readers.variables import read_value
 
 StructDefs = Mapping[tuple[str, int], StructDef]
@@ -115,14 +118,22 @@ def invalid_value(name: str, error: ValueError) -> InvalidRequest:
 
 def converted(content: Any, declared: TypeDefinition, struct_defs: StructDefs) -> VariableValue:
     """Converts JSON to a value of the declared type. Raises ValueError that contains only the reason."""
+    return converted_with(content, declared, partial(struct_def_in, struct_defs))
 
-    def struct_def(id: StructDefId) -> StructDef:
-        found = struct_defs.get((id.name, id.version))
-        if found is None:
-            raise ValueError(f"the StructDef {id.name} does not exist, or you may not read it")
-        return found
 
-    return _plain_value(content, declared) or typed_value(content, declared, _primitive, struct_def)
+def converted_with(
+    content: Any, declared: TypeDefinition, find_struct: Callable[[StructDefId], StructDef] | None
+) -> VariableValue:
+    """Does the same with a function that finds StructDefs."""
+    return _plain_value(content, declared) or typed_value(content, declared, _primitive, find_struct)
+
+
+def struct_def_in(struct_defs: StructDefs, id: StructDefId) -> StructDef:
+    """Returns a StructDef that has been fetched. Raises ValueError."""
+    found = struct_defs.get((id.name, id.version))
+    if found is None:
+        raise ValueError(f"the StructDef {id.name} does not exist, or you may not read it")
+    return found
 
 
 def _plain_value(content: Any, declared: TypeDefinition) -> VariableValue | None:
@@ -144,22 +155,33 @@ def _primitive(text: str, kind: VariableType) -> VariableValue:
     """Parses text like `lh`, but leaves strings as they are: an assistant does not type them in a shell."""
     if kind == VariableType.STR:
         return VariableValue(str=text)
-    if kind == VariableType.TIMESTAMP:
-        with suppress(ValueError, OverflowError):  # `lh` reads other forms, and explains errors
-            # RFC 3339 also permits offsets that no zone has, which `lh` takes for typing errors.
-            if (moment := datetime.fromisoformat(text)).tzinfo and moment.isoformat() == text:
-                return VariableValue(utc_timestamp=timestamp(moment.astimezone(UTC)))
+    if kind == VariableType.TIMESTAMP and (moment := _iso_time(text)):
+        return VariableValue(utc_timestamp=timestamp(moment.astimezone(UTC)))
     return read_value(text, TypeDefinition(primitive_type=kind))
 
 
+def time_in(text: str) -> datetime:
+    """Returns the time that `converted` reads from a text, with its offset. Raises ValueError."""
+    return _iso_time(text) or parse_datetime(text)
+
+
+def _iso_time(text: str) -> datetime | None:
+    """Parses a time as Python writes it. That permits offsets that no zone has, which `lh` takes for typing errors."""
+    with suppress(ValueError, OverflowError):  # `lh` reads other forms, and explains errors
+        moment = datetime.fromisoformat(text)
+        if moment.tzinfo and moment.isoformat() == text and moment.astimezone(UTC):
+            return moment
+    return None
+
+
 def to_json(value: VariableValue) -> Any:
-    """Converts a value to JSON. Times are in UTC, bytes in base64."""
+    """Converts a value to JSON. Times have their offset, and bytes are in base64."""
     return jsonable(read(value))
 
 
 def to_exact_json(value: VariableValue) -> Any:
     """Does the same, but numbers in JSON keep their digits, and times theirs. JSON that is invalid stays text."""
-    if value.HasField("utc_timestamp"):
+    if value.HasField("utc_timestamp") and not notes_of(value):
         return value.utc_timestamp.ToJsonString()
     text = value.json_obj or value.json_arr
     try:
@@ -174,8 +196,8 @@ def jsonable(content: Any) -> Any:
         return {key if isinstance(key, str) else _key(key): jsonable(item) for key, item in content.items()}
     if isinstance(content, list):
         return [jsonable(item) for item in content]
-    if isinstance(content, datetime):  # nested times have no time zone, but are in UTC, too
-        return content.replace(tzinfo=UTC).isoformat()
+    if isinstance(content, datetime):  # nested times without type notes have no zone, but are in UTC
+        return content.replace(tzinfo=content.tzinfo or UTC).isoformat()
     if isinstance(content, bytes):
         return base64.b64encode(content).decode()
     return run_name(content) if isinstance(content, WfRunId) else content

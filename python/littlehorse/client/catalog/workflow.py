@@ -6,9 +6,10 @@ import json
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
+from littlehorse.client.catalog.expected import ExpectedValue
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import (
@@ -17,6 +18,7 @@ from littlehorse.client.catalog.schemas import (
     declared_type,
     invalid_value,
     schema_of,
+    struct_def_in,
     to_exact_json,
     to_json,
 )
@@ -34,7 +36,7 @@ from littlehorse.model import (
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import WRAPPED, Schema, record_schema
 from littlehorse.values.converter.unions import WRAPPER
-from littlehorse.values.readers.schema_values import json_types, screened, sent_value, unwrapped
+from littlehorse.values.readers.schema_values import json_types, screened, unwrapped, without_wrapper
 
 _TIME_WITHOUT_ZONE = re.compile(r'("[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]{8,18})"')
 
@@ -204,7 +206,8 @@ class Workflow:
 
     def content_of(self, name: str, value: VariableValue) -> Any:
         """Returns the JSON of an input."""
-        return self.unwrapped(name, to_exact_json(value))
+        content = to_exact_json(value)
+        return unwrapped(content) if self.schema["properties"].get(name, {}).get(WRAPPED) else content
 
     def declared_value(self, name: str, content: Any) -> VariableValue:
         """Converts JSON to the declared type of a variable. Raises ValueError that contains only the reason."""
@@ -212,20 +215,18 @@ class Workflow:
             content = {WRAPPER: content}
         return converted(content, declared_type(self.variables[name].var_def), self.struct_defs)
 
-    def read_input(self, name: str, content: Any) -> VariableValue:
-        """Converts an input that a person or an assistant has written. Raises ValueError with the reason.
+    def expected(self, name: str) -> ExpectedValue:
+        """Describes an input of a version that `is_checked`."""
+        schema = self.schema["properties"][name] | {"$defs": self.schema["$defs"]}
+        return ExpectedValue(schema, declared_type(self.inputs[name].var_def), partial(struct_def_in, self.struct_defs))
 
-        Text for a number or a time is read as by `lh`. What does not have the declared type is left to the server.
-        """
-        schema = self.schema["properties"][name]
-        if self._described:
-            content = screened(content, [schema], self.schema)
-        try:
-            value = self.declared_value(name, content)
-        except ValueError:
-            if not self.is_checked:
-                raise
-            return sent_value(content, schema, self.schema)
+    def read_input(self, name: str, content: Any) -> VariableValue:
+        """Converts an input that a person or an assistant has written. Raises ValueError with the reason."""
+        if self.is_checked:
+            return self.expected(name).read_typed(content)
+        if self.signature:
+            content = screened(content, [self.schema["properties"][name]], self.schema)
+        value = self.declared_value(name, content)
         self.check_signature(name, value)
         return value
 
@@ -271,7 +272,7 @@ class Workflow:
 
     def unwrapped(self, name: str, content: Any) -> Any:
         """Returns the value of an input that may be written in its stored form, `{"value": ...}`."""
-        return unwrapped(content) if self.schema["properties"].get(name, {}).get(WRAPPED) else content
+        return without_wrapper(content, self.schema["properties"].get(name, {}))
 
     def read_values(self, arguments: dict[str, Any]) -> dict[str, VariableValue]:
         """Converts JSON to values of the declared types, by variable. Raises InvalidRequest."""

@@ -24,6 +24,7 @@ from littlehorse.client.schedule_status import change_request
 from littlehorse.client.start_options import KeyOptions, StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
 from littlehorse.client.synchronous.completion import CompletionWait
+from littlehorse.client.synchronous.named_inputs import unambiguous
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run import Run
 from littlehorse.client.synchronous.run_of_key import RunOfKey
@@ -54,6 +55,7 @@ from littlehorse.model import (
     WfRunId,
 )
 from littlehorse.runs.fallback.names import named_task
+from littlehorse.text.definition_names import definition_name
 from littlehorse.text.run_ids import run_id_of
 
 P = ParamSpec("P")
@@ -364,7 +366,8 @@ class Client:
             workflow: The workflow or its name; each run uses the latest version at that time. A task, or
                 `task-NAME`, starts jobs with the options of its decorator.
             cron: Minute, hour, day of month, month and day of week, as in a crontab. `L` is the month's last day.
-            every: The time between two starts, instead of `cron`. The first one is that long from now.
+            every: The time between two starts, instead of `cron`. The first one is that long from now. Whole days
+                keep their local time when the clocks change.
             key: A string, integer or UUID that identifies the schedule. None creates a new schedule each time.
             inputs: Values by the names of the workflow's variables.
             time_zone: A name such as Europe/Berlin; by default that of the server.
@@ -386,17 +389,18 @@ class Client:
         name = workflow_name(workflow := scheduled_workflow(workflow))
         if named_task(name):
             self._connection.fetch_with(lambda call: register_if_missing(call, name))
+        inputs = unambiguous(self._connection, name, inputs or {})
         request = ScheduleWfRequest(
             wf_spec_name=name,
             cron_expression=cron,
             id=options.id,
-            variables=to_scheduled_values(to_request_values(inputs or {})),
+            variables=to_scheduled_values(to_request_values(inputs)),
         )
         try:
-            stored = store_schedule(self._connection, request, None if is_plain else options, inputs or {})
+            stored = store_schedule(self._connection, request, None if is_plain else options, inputs)
         except Conflict:
             found = self._connection.read(self._connection.rpcs.GetScheduledWfRun, ScheduledWfRunId(id=request.id))
-            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs or {}):
+            if found is None or not is_plain or not is_same_schedule(found, request, workflow, inputs):
                 raise
             stored = found
         return Schedule(self._connection, stored)
@@ -538,7 +542,7 @@ class Client:
 
     def delete_limit(self, name: str) -> None:
         """Deletes a limit. Work that was waiting for it continues. Raises NotFound if there is none."""
-        self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=name))
+        self._connection.call_admin("DeleteLimit", DeleteLimitRequest(name=definition_name(name)))
 
     def user_task(self, id: str) -> UserTask:
         """Finds a user task. Raises NotFound if it does not exist.
@@ -567,5 +571,4 @@ class Client:
         forms = Forms(self._connection)
         for each in OPEN if status is None else (status,):
             request = SearchUserTaskRunRequest(user_id=user, user_group=group, user_task_def_name=form, status=each)
-            for id in self._connection.results(self._connection.rpcs.SearchUserTaskRun, request):
-                yield forms.find(id)
+            yield from forms.search(request)

@@ -18,13 +18,14 @@ from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id, new_run_id
 from littlehorse.client.other_versions import Receiver, drop_needless_spelling, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
+from littlehorse.client.synchronous.named_inputs import unambiguous
 from littlehorse.client.synchronous.run import R, Run
 from littlehorse.client.synchronous.run_end import start_and_read_at_end
 from littlehorse.client.synchronous.run_of_key import find_after_outage, latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, receiver_in, warn_if_lost
 from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
 from littlehorse.client.waiting import ENDS, deadline
-from littlehorse.client.workflow_call import inputs_of_call
+from littlehorse.client.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
 from littlehorse.definitions.calls import SPELLING
 from littlehorse.durable.definitions import WorkflowDefinition
@@ -229,7 +230,10 @@ class FunctionStart(PreparedStart[R]):
     def _request(self) -> RunWfRequest:
         variables = inputs_of_call(self._workflow, self._positional, self._named)
         if has_records(self._workflow):
-            (self._latest_inputs()).adapt(variables)
+            receiver = self._latest_inputs()
+            receiver.adapt(variables)
+            if receiver.lacks_schemas and self._workflow.is_external:
+                variables |= inputs_with_aliases(self._workflow, self._positional, self._named)
         request = RunWfRequest()  # keywords are slow, above all for a map
         request.wf_spec_name = self._workflow.name
         request.id = new_run_id(self.key)
@@ -267,6 +271,7 @@ class NamedStart(PreparedStart[Any]):
         self._inputs = inputs
 
     def _request(self) -> RunWfRequest:
+        self._inputs = unambiguous(self._connection, self._workflow, self._inputs)
         return RunWfRequest(
             wf_spec_name=self._workflow, id=new_run_id(self.key), variables=to_request_values(self._inputs)
         )

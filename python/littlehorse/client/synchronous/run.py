@@ -29,11 +29,12 @@ from littlehorse.client.migration import fetch_migration, version_text
 from littlehorse.client.other_versions import record_type
 from littlehorse.client.repairs import cancel_run, is_being_rescued, report_version_of_rerun, rescue_run, start_rerun
 from littlehorse.client.synchronous.follower import RunFollower
+from littlehorse.client.synchronous.named_inputs import corrections
 from littlehorse.client.synchronous.run_end import read_at_end, read_result
 from littlehorse.client.synchronous.sending import post_to_run, send_to_run, warn_if_lost
 from littlehorse.client.synchronous.thrown_events import new_events
 from littlehorse.client.synchronous.user_task import Forms, UserTask
-from littlehorse.client.values import moment, read, to_request_value
+from littlehorse.client.values import moment, read
 from littlehorse.client.waiting import (
     AWAIT_SECONDS_MAX,
     AWAIT_SECONDS_MIN,
@@ -67,7 +68,6 @@ from littlehorse.model import (
     ListUserTaskRunRequest,
     ResumeWfRunRequest,
     StopWfRunRequest,
-    TypeDefinition,
     VariableId,
     VariableValue,
     WfRun,
@@ -444,7 +444,7 @@ class Run(Generic[R]):
 
         Args:
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
-            result: The result with which a Python workflow continues after its failed task instead.
+            result: The result with which the run continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
             migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
         """
@@ -464,9 +464,8 @@ class Run(Generic[R]):
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
         has the wrong type, or if it is `*****` in place of a masked value.
         """
-        declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
-        typed = to_request_value(value, name, declared[name].type_def if name in declared else TypeDefinition())
-        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed)
+        typed = corrections(self._connection, self.wf_run_id, {name: value})
+        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name])
         self._connection.fetch_with(lambda call: call("SetVariable", request))
         return self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
@@ -495,12 +494,8 @@ class Run(Generic[R]):
             position=node.position,
             avoids_repeats=not force,
             uses_latest=migrate,
+            variables=corrections(self._connection, self.wf_run_id, variables) if variables else None,
         )
-        if variables:
-            declared = self._connection.fetch_with(partial(declared_variables, wf_run_id=self.wf_run_id))
-            for name, value in variables.items():
-                type_def = declared[name].type_def if name in declared else TypeDefinition()
-                request.variables[name].CopyFrom(to_request_value(value, name, type_def))
         run = self._connection.fetch_with(partial(start_rerun, request=request))
         self._connection.fetch_with(partial(report_rerun, run=run, names=variables or ()))
         if not migrate:

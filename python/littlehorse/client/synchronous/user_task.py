@@ -5,12 +5,14 @@ Made of `asynchronous/user_task.py` by `python -m tests.client.make_twin`: chang
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
+from littlehorse.client.answering import fetch_form, require_accepted, save_answers, submit_answers
 from littlehorse.client.connection import Connection
-from littlehorse.client.errors import Conflict, NotAllowed, NotFound, ignoring_status
+from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
 from littlehorse.client.forms import (
     OPEN,
     Field,
@@ -20,19 +22,18 @@ from littlehorse.client.forms import (
     answers_in,
     answers_of,
     field_of,
-    has_answers,
     may_have_json,
     needs_schema,
 )
 from littlehorse.client.values import moment, require_valid_model
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import UNIMPLEMENTED
 from littlehorse.model import (
     AssignUserTaskRunRequest,
     CancelUserTaskRunRequest,
-    CompleteUserTaskRunRequest,
     PutUserTaskRunCommentRequest,
-    SaveUserTaskRunProgressRequest,
+    SearchUserTaskRunRequest,
     UserTaskDef,
     UserTaskDefId,
     UserTaskRun,
@@ -45,6 +46,11 @@ from littlehorse.text.run_ids import run_name
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
     from pydantic import BaseModel
+
+
+def _call(connection: Connection, rpc: str, request: object) -> Any:
+    """Calls an RPC for user tasks, with the right `inbox` if necessary."""
+    return connection.fetch_with(lambda call: with_inbox(call)(rpc, request))
 
 
 class UserTask:
@@ -105,15 +111,18 @@ class UserTask:
         self._update(self._fetch())
 
     def _fetch(self) -> UserTaskRun:
-        task: UserTaskRun = self._connection.call(self._connection.rpcs.GetUserTaskRun, self._id)
-        if task.scheduled_time != self._opened:
-            raise NotFound(f"User task {self.id} was deleted. A new run with the same id has opened another one")
+        task: UserTaskRun = _call(self._connection, "GetUserTaskRun", self._id)
+        self._require_same(task)
         return task
 
-    def _change(self, rpc: Any, request: Any) -> Any:
-        """Sends a change, unless the id now belongs to the task of another run (06/E-1801)."""
+    def _require_same(self, task: UserTaskRun) -> None:
+        """Raises NotFound if the id now belongs to the task of another run (06/E-1801)."""
+        if task.scheduled_time != self._opened:
+            raise NotFound(f"User task {self.id} was deleted. A new run with the same id has opened another one")
+
+    def _change(self, rpc: str, request: Any) -> Any:
         self._fetch()
-        return self._connection.call(rpc, request)
+        return _call(self._connection, rpc, request)
 
     def claim(self, user: str) -> None:
         """Assigns the task to a user; its group stays. Raises Conflict if it has a user: of two claims, one succeeds.
@@ -134,27 +143,30 @@ class UserTask:
         request = AssignUserTaskRunRequest(
             user_task_run_id=self._id, user_id=user, user_group=group, override_claim=override
         )
-        self._change(self._connection.rpcs.AssignUserTaskRun, request)
+        self._change("AssignUserTaskRun", request)
         self.refresh()
 
-    def _results(self, answers: Mapping[str, Any]) -> dict[str, VariableValue]:
+    def _prepare(self, answers: Mapping[str, Any]) -> tuple[InboxTask, dict[str, VariableValue]]:
+        """Returns the form with its present draft, and the answers as values of the contract."""
+        found = self._connection.fetch_with(partial(fetch_form, id=self._id))
+        self._require_same(found.task)
+        if found.form_schema:
+            self._described = found
         if needs_schema(self.fields, answers):
             answers = answers_by_schema(self._describe(), answers)
-        return answers_for(self.fields, answers)
+        return found, answers_for(self.fields, answers)
 
     def save(self, user: str, answers: Mapping[str, Any]) -> None:
-        """Saves incomplete answers, which replace those that were saved before.
+        """Saves incomplete answers as a draft.
 
         Raises Conflict if the task is assigned to another user.
 
         Args:
             user: Id of the user that fills in the form.
-            answers: Values by the names of the fields; omitted fields are empty.
+            answers: Values by the names of the fields. An omitted field keeps its prefilled or saved value.
         """
-        request = SaveUserTaskRunProgressRequest(
-            user_task_run_id=self._id, user_id=user, results=self._results(answers)
-        )
-        self._update(self._change(self._connection.rpcs.SaveUserTaskRunProgress, request))
+        found, results = self._prepare(answers)
+        self._update(self._connection.fetch_with(lambda call: save_answers(call, found, user, results)))
 
     def complete(self, user: str, answers: Mapping[str, Any] | DataclassInstance | BaseModel) -> None:
         """Submits the form, and the run continues. Calling it twice with the same answers is safe.
@@ -164,31 +176,19 @@ class UserTask:
 
         Args:
             user: Id of the user that filled in the form.
-            answers: Values by the names of the fields; optional fields may be omitted. Or an instance of the form.
+            answers: An instance of the form, or values by the names of the fields. An omitted field keeps its
+                prefilled or saved value.
         """
         require_valid_model(answers, self.form)
-        results = self._results(answers if isinstance(answers, Mapping) else answers_of(answers, self.fields))
-        request = CompleteUserTaskRunRequest(user_task_run_id=self._id, user_id=user, results=results)
-        self._change(self._connection.rpcs.CompleteUserTaskRun, request)
-        # CompleteUserTaskRun returns OK even if the server drops answers that arrive too late (06/U-29).
-        try:
-            current = self._fetch()
-        except NotFound:  # the run has gone on and deleted the task, as `continue_as_new` does
-            self.status, self.user = "DONE", user
-            self.answers = answers_in(results, self._described)
-            return
+        given = answers if isinstance(answers, Mapping) else answers_of(answers, self.fields)
+        found, results = self._prepare(given)
+        current = self._connection.fetch_with(lambda call: submit_answers(call, found, user, results))
         self._update(current)
-        if self.status == "CANCELLED":
-            raise Conflict(f"User task {self.id} was cancelled: the server did not accept the answers")
-        if current.user_id != user or not has_answers(current, results):
-            raise Conflict(
-                f"User task {self.id} had already been completed by {current.user_id}: the server did not accept the "
-                "answers"
-            )
+        require_accepted(found.task, current, user, results)
 
     def cancel(self) -> None:
         """Cancels the task without answers. The run fails at this step unless the workflow handles the failure."""
-        self._change(self._connection.rpcs.CancelUserTaskRun, CancelUserTaskRunRequest(user_task_run_id=self._id))
+        self._change("CancelUserTaskRun", CancelUserTaskRunRequest(user_task_run_id=self._id))
         self.refresh()
 
     def comment(self, user: str, text: str) -> None:
@@ -199,7 +199,7 @@ class UserTask:
             text: Text of the comment.
         """
         request = PutUserTaskRunCommentRequest(user_task_run_id=self._id, user_id=user, comment=text)
-        self._update(self._change(self._connection.rpcs.PutUserTaskRunComment, request))
+        self._update(self._change("PutUserTaskRunComment", request))
 
 
 class Forms:
@@ -211,14 +211,27 @@ class Forms:
 
     def find(self, id: UserTaskRunId) -> UserTask:
         """Returns the user task with this id."""
-        return self.of(self._connection.call(self._connection.rpcs.GetUserTaskRun, id))
+        return self.of(_call(self._connection, "GetUserTaskRun", id))
+
+    def search(self, request: SearchUserTaskRunRequest) -> Iterator[UserTask]:
+        """Yields the user tasks that match. Staff with the right `inbox` find those in their inbox."""
+        while True:
+            page = _call(self._connection, "SearchUserTaskRun", request)
+            for id in page.results:
+                yield self.find(id)
+            if not page.HasField("bookmark"):
+                return
+            request.bookmark = page.bookmark
 
     def of(self, task: UserTaskRun) -> UserTask:
         """Returns the user task with its form."""
         key = task.user_task_def_id.name, task.user_task_def_id.version
         if key not in self._definitions:
             id = UserTaskDefId(name=key[0], version=key[1])
-            self._definitions[key] = self._connection.call(self._connection.rpcs.GetUserTaskDef, id)
+            try:
+                self._definitions[key] = self._connection.call(self._connection.rpcs.GetUserTaskDef, id)
+            except NotAllowed:
+                self._definitions[key] = (self._connection.fetch_with(partial(fetch_form, id=task.id))).form
         found = UserTask(self._connection, task, self._definitions[key])
         found._update(task)
         return found

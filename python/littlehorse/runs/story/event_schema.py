@@ -13,9 +13,18 @@ _VERSIONS_MAX = 1000
 
 
 def fetch_event_schema(call: Call, run: WfRunId, event: str) -> dict[str, Any] | None:
-    """Returns None if the run's version stores no such schema, or if the caller cannot read the run or the version."""
-    schema: dict[str, Any] | None = _fetch_schemas(call, run).get("events", {}).get(event)
-    return schema
+    """Returns the schema by which a run reads an event, which is empty if it takes any value.
+
+    Returns None if its version stores no schemas or has no such event, or if the caller cannot read it.
+    """
+    return _event_schema(fetch_version(call, run), event)
+
+
+def _event_schema(wf_spec: WfSpec, event: str) -> dict[str, Any] | None:
+    nodes = (node for thread in wf_spec.thread_specs.values() for node in thread.nodes.values())
+    is_received = any(node.external_event.external_event_def_id.name == event for node in nodes)
+    schemas: dict[str, dict[str, dict[str, Any]]] = schemas_of(wf_spec) if is_received else {}
+    return schemas.get("events", {}).get(event, {}) if schemas else None
 
 
 def fetch_common_event_schema(call: Call, event: str) -> dict[str, Any] | None:
@@ -23,8 +32,9 @@ def fetch_common_event_schema(call: Call, event: str) -> dict[str, Any] | None:
     page = find(call, "SearchWfSpec", SearchWfSpecRequest(limit=_VERSIONS_MAX), *ABSENT_CODES)
     names = {id.name for id in page.results} if page and not page.bookmark else set()
     latest = (find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), *ABSENT_CODES) for name in names)
-    found = [it for each in latest if each and (it := schemas_of(each).get("events", {}).get(event))]
-    return found[0] if found and all(each == found[0] for each in found) else None
+    found = [schema for wf_spec in latest if wf_spec and (schema := _event_schema(wf_spec, event)) is not None]
+    found = [schema for schema in found if schema] or found
+    return found[0] if found and all(schema == found[0] for schema in found) else None
 
 
 def fetch_task_schemas(call: Call, wf_spec: WfSpec) -> str:
@@ -36,13 +46,20 @@ def fetch_task_schemas(call: Call, wf_spec: WfSpec) -> str:
 
 def fetch_variable_schema(call: Call, run: WfRunId, name: str) -> dict[str, Any] | None:
     """Like `fetch_event_schema`, for an input or a local."""
-    schemas: dict[str, dict[str, dict[str, Any]]] = _fetch_schemas(call, run)
+    return variable_schema(call, fetch_version(call, run), name)
+
+
+def variable_schema(call: Call, wf_spec: WfSpec, name: str) -> dict[str, Any] | None:
+    """Does the same for all runs of a version."""
+    schemas: dict[str, dict[str, dict[str, dict[str, Any]]]] = schemas_of(wf_spec)
+    if not schemas:
+        return {} if fetch_task_schemas(call, wf_spec) else None  # the server does not check a job's corrections
     inputs = schemas.get("inputs", {})
     own = inputs.get("properties", {}).get(name)
-    return schemas.get("variables", {}).get(name) if own is None else own | {"$defs": inputs.get("$defs", {})}
+    return schemas.get("variables", {}).get(name, {}) if own is None else own | {"$defs": inputs.get("$defs", {})}
 
 
-def _fetch_schemas(call: Call, run: WfRunId) -> dict[str, Any]:
+def fetch_version(call: Call, run: WfRunId) -> WfSpec:
+    """Returns the version of a run; an empty one if the caller cannot read it."""
     found = find(call, "GetWfRun", run, *ABSENT_CODES)
-    wf_spec = found and find(call, "GetWfSpec", found.wf_spec_id, *ABSENT_CODES)
-    return schemas_of(wf_spec) if wf_spec else {}
+    return (found and find(call, "GetWfSpec", found.wf_spec_id, *ABSENT_CODES)) or WfSpec()

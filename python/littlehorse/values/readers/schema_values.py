@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from littlehorse.model import VariableType, VariableValue
-from littlehorse.utils import extract_value
+from littlehorse.text.definition_names import folded_name
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_schema import ALIASES, UNCHECKED, WRAPPED, Schema
 from littlehorse.values.converter.json_values import require_supported
@@ -15,6 +15,7 @@ from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.json_text import WrittenFloat, read_json, write_json
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
+_PYTHON_CONSTANTS = {"True": True, "False": False, "None": None}
 _FIELD_TYPES = {
     VariableType.BOOL: {"boolean"},
     VariableType.INT: {"boolean", "integer"},
@@ -57,6 +58,16 @@ def is_wrapper(content: object) -> bool:
 def unwrapped(content: Any) -> Any:
     """Returns the value of such a union."""
     return content[WRAPPER] if is_wrapper(content) else content
+
+
+def is_wrapped_any(schema: Schema) -> bool:
+    """Returns whether a parameter takes any value, which is stored like that of such a union."""
+    return bool(schema.get(WRAPPED)) and schema.keys().isdisjoint(("anyOf", "enum", "$ref", "type"))
+
+
+def without_wrapper(content: Any, schema: Schema) -> Any:
+    """Returns the value of a union that a user may have written in its stored form. `Any` takes an object as it is."""
+    return unwrapped(content) if schema.get(WRAPPED) and not is_wrapped_any(schema) else content
 
 
 def sent_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
@@ -102,6 +113,8 @@ def typed_content(text: str, schema: Schema, root: Schema) -> Any:
     """Parses what a person has typed: JSON, or text without its quotes where that is allowed. Raises ValueError."""
     if is_text(schema, root):
         return None if means_null(text, schema, root) else text
+    if text in _PYTHON_CONSTANTS and "any" in json_types(schema, root):  # as a text, "False" would be true
+        return _PYTHON_CONSTANTS[text]
     try:
         return read_json(text)
     except ValueError:
@@ -115,23 +128,7 @@ def has_several_types(schema: Schema) -> bool:
     return bool(schema.get(WRAPPED)) or len(json_types(schema, schema) - {"null"}) > 1
 
 
-def typed_union(text: str, schema: Schema) -> VariableValue:
-    """Parses the value of such a variable, which may be written in its stored form. Raises ValueError."""
-    content = typed_content(text, schema, schema)
-    return sent_value(unwrapped(content) if schema.get(WRAPPED) else content, schema, schema)
-
-
-def require_known_fields(correction: VariableValue, schema: Schema) -> VariableValue:
-    """Returns what a person has typed for a variable. Raises ValueMismatch for a field that may be a typo."""
-    content = extract_value(correction) if schema else None
-    if isinstance(content, dict | list):
-        screened(unwrapped(content) if schema.get(WRAPPED) else content, [schema], schema, checks_decimals=False)
-    return correction
-
-
-def screened(
-    content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False, checks_decimals: bool = True
-) -> Any:
+def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False) -> Any:
     """Returns JSON from outside without what the server tolerates for the sake of Python. Raises ValueMismatch.
 
     A field that no record in its place has may be a typo, and is refused or dropped. A decimal must be finite. A whole
@@ -143,7 +140,7 @@ def screened(
         return content
     if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
         return float(content)
-    is_decimal = checks_decimals and {each.get("format") for each in members} == {"decimal"}
+    is_decimal = {each.get("format") for each in members} == {"decimal"}
     if is_decimal and type(content) is str and any(word in content.lower() for word in ("nan", "inf")):
         raise ValueMismatch("must be a finite decimal number")
     if is_decimal and type(content) is float and float(f"{content:.15g}") != content:  # its parser may have rounded it
@@ -160,7 +157,7 @@ def screened(
             known = ", ".join(dict.fromkeys(it for each in containers for it in each["properties"])) or "none"
             raise ValueMismatch(f"has no field {str(name)[:100]!r}; it has: {known}")
         try:
-            kept |= {name: screened(item, parts, root, drops_unknown, checks_decimals)} if parts else {}
+            kept |= {name: screened(item, parts, root, drops_unknown)} if parts else {}
         except ValueMismatch as mismatch:
             raise mismatch.inside(name) from None
     return kept if kind == "object" else list(kept.values())
@@ -168,10 +165,7 @@ def screened(
 
 def _is_misspelled(name: str, record: Schema, content: object) -> bool:
     """Returns whether a name differs from that of an omitted field only in case, `_` or `-`."""
-    given, *omitted = (
-        it.replace("_", "").replace("-", "").lower() for it in (name, *record["properties"].keys() - content)
-    )
-    return given in omitted
+    return folded_name(name) in map(folded_name, record["properties"].keys() - content)
 
 
 def _parts_at(container: Schema, name: str | int) -> list[Schema]:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from zoneinfo import ZoneInfo, available_timezones
 
@@ -98,11 +98,24 @@ class TimeSpan:
 
     first_ns: int
     last_ns: int
+    zone: tzinfo | None = field(default=UTC, compare=False)
+    """The zone in which it was written; None for that of the machine."""
 
 
 def parse_time(text: str) -> Timestamp:
     """Returns the moment that the text names; for a day, its beginning. Raises ValueError with an explanation."""
     return _timestamp(parse_span(text).first_ns)
+
+
+def parse_datetime(text: str) -> datetime:
+    """Like `parse_time`, with the offset of the zone that the text names, or else with that of local time.
+
+    A number of seconds since 1970 is in UTC.
+    """
+    span = parse_span(text)
+    instant = _timestamp(span.first_ns).ToDatetime(tzinfo=UTC)
+    local = _in_zone(instant, span.zone)
+    return local.replace(tzinfo=timezone(local.utcoffset() or timedelta(0)), fold=0)
 
 
 def parse_date(text: str) -> date:
@@ -147,7 +160,7 @@ def parse_span(text: str, otherwise: str = "is not a date or time") -> TimeSpan:
         if written.isdecimal():
             return _number(written)
         if found := _EPOCH_WITH_FRACTION.fullmatch(written):
-            return _from(int(found[1]) * _SECOND_NS, found[2])
+            return _from(int(found[1]) * _SECOND_NS, found[2], UTC)
         return _date_and_time(written)
     except _AmbiguousTime as error:
         raise ValueError(f"{quoted(written)} {error}") from error
@@ -163,8 +176,13 @@ class _AmbiguousTime(Exception):
 
 def to_local(instant: datetime) -> datetime:
     """Converts to local time; returns UTC if the local time cannot be represented."""
+    return _in_zone(instant, _local_zone.get())
+
+
+def _in_zone(instant: datetime, zone: tzinfo | None) -> datetime:
+    """Converts to a zone (None: the machine's); returns UTC if the local time cannot be represented."""
     try:
-        local = instant.astimezone(_local_zone.get())
+        local = instant.astimezone(zone)
     # The first or last day of the calendar, which programs use for "never"; on Windows, all times before 1970.
     except (OverflowError, OSError):
         return instant
@@ -192,9 +210,10 @@ def _timestamp(nanoseconds: int) -> Timestamp:
 def _number(digits: str) -> TimeSpan:
     """Parses digits: a compact date (and time), or a number of seconds, milliseconds and so on since the epoch."""
     if len(digits) == 8:
-        return _day(datetime.strptime(digits, "%Y%m%d").date(), None)
+        return _day(datetime.strptime(digits, "%Y%m%d").date(), _local_zone.get())
     if len(digits) == 14:
-        return _from(_instant_ns(datetime.strptime(digits, "%Y%m%d%H%M%S"), None), "")
+        zone = _local_zone.get()
+        return _from(_instant_ns(datetime.strptime(digits, "%Y%m%d%H%M%S"), zone), "", zone)
     if len(digits) == 12 and (compact := _compact(digits)) is not None:
         raise _AmbiguousTime(
             f"is either {compact:%Y-%m-%dT%H:%M} or a number of milliseconds since 1970, "
@@ -236,15 +255,16 @@ def _date_and_time(text: str) -> TimeSpan:
     local = datetime(day.year, day.month, day.day, hour, minute, second)
     name = (clock["zone"] or "").upper()
     is_short_name = name.isalpha() and name not in ("Z", "UTC", "GMT")
-    first = _named_instant_ns(local, name) if is_short_name else _instant_ns(local, _zone(name))
-    return _from(first, clock["fraction"] or "")
+    zone = _zone("" if is_short_name else name)
+    first = _named_instant_ns(local, name) if is_short_name else _instant_ns(local, zone)
+    return _from(first, clock["fraction"] or "", zone)
 
 
-def _from(second_ns: int, fraction: str) -> TimeSpan:
+def _from(second_ns: int, fraction: str, zone: tzinfo | None) -> TimeSpan:
     """Returns the period of one unit of the last digit: a second without fraction, a millisecond with three digits."""
     digits = fraction[:9]
     first = second_ns + int(digits.ljust(9, "0"))
-    return TimeSpan(first, first + 10 ** (9 - len(digits)) - 1)
+    return TimeSpan(first, first + 10 ** (9 - len(digits)) - 1, zone)
 
 
 def _date(text: str) -> date:
@@ -315,7 +335,7 @@ def _day(day: date, zone: tzinfo | None) -> TimeSpan:
     midnight = datetime(day.year, day.month, day.day)
     first = _ns(_utc(midnight, zone, fold=0))
     last = _LAST_NS if day == date.max else _ns(_utc(midnight + timedelta(days=1), zone, fold=0)) - 1
-    return TimeSpan(first, last)
+    return TimeSpan(first, last, zone)
 
 
 def _instant_ns(local: datetime, zone: tzinfo | None) -> int:

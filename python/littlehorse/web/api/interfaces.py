@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Any, Generic, TypeVar
 
 from littlehorse.client.catalog.catalog import Catalog
+from littlehorse.client.catalog.expected import ExpectedValue
 from littlehorse.client.catalog.readers import Reader, reader_of
 from littlehorse.client.catalog.schemas import StructDefs, from_json, invalid_value, schema_of
 from littlehorse.client.catalog.workflow import Workflow, changed_variables
@@ -21,9 +22,9 @@ from littlehorse.model import ExternalEventDef, ExternalEventDefId, VariableValu
 from littlehorse.runs.search.declared import declared_values
 from littlehorse.runs.search.kinds import ORDERED
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.values.converter.json_schema import Schema, or_null
+from littlehorse.values.converter.json_schema import ALIASES, Schema, or_null
 from littlehorse.values.readers.json_text import WrittenFloat, write_json
-from littlehorse.values.readers.schema_values import allows_null, screened, sent_value
+from littlehorse.values.readers.schema_values import allows_null, screened
 from littlehorse.values.readers.schema_values import is_wrapper as is_wrapper
 from littlehorse.values.readers.schema_values import unwrapped as unwrapped
 from littlehorse.web.api.connection import CallerConnection, Metadata
@@ -36,6 +37,7 @@ CACHE_SECONDS = 1.0
 CACHED_MAX = 1000
 """Maximum number of cached descriptions, over all callers."""
 
+_ANY_VALUE = ExpectedValue({})
 _NOTES = ("default", "description")
 
 T = TypeVar("T")
@@ -105,17 +107,25 @@ class WorkflowInterface:
         # The server takes null for the default. Only jobs and the senders of webhooks rely on that.
         is_lenient = drops_unknown or self._workflow.task_schemas
         optional = set() if is_lenient else schemas.keys() - self.input_schema["required"]
-        for name, content in screened(data, [self.input_schema], self.input_schema, drops_unknown).items():
+        screened(dict.fromkeys(data), [self.input_schema], self.input_schema)  # refuses unknown inputs
+        for name, content in data.items():
             try:
                 if content is None and name in optional and not allows_null(schemas[name], self.input_schema):
                     raise ValueMismatch("must not be null; omit it to get its default")
-                values[name] = sent_value(content, schemas.get(name, {}), self.input_schema)
+                values[name] = self._expected.get(name, _ANY_VALUE).read(content, drops_unknown)
             except ValueMismatch as mismatch:
                 raise mismatch.inside(name) from None
         values = self._workflow.completed(values)
         if missing := [name for name in self.input_schema["required"] if name not in values]:
             raise ValueMismatch(f"lacks {', '.join(missing)}")
         return values
+
+    @cached_property
+    def _expected(self) -> dict[str, ExpectedValue]:
+        """The inputs by their names and by their aliases."""
+        by_name = {name: self._workflow.expected(name) for name in self._workflow.inputs}
+        paths = ((path, expected) for expected in by_name.values() for path in expected.schema.get(ALIASES, ()))
+        return {path[0]: expected for path, expected in paths if len(path) == 1} | by_name
 
     @cached_property
     def _read(self) -> Reader:
@@ -180,7 +190,7 @@ class EventInterface:
             return VariableValue(json_obj=write_json(data))  # a Decimal needs these digits (03/E-1381)
         if data is None or not is_typed:
             with mismatches_in("content"):
-                return sent_value(data, {}, {})
+                return _ANY_VALUE.read(data)
         declared = self.definition.type_information.return_type
         with mismatches_in("content"):
             content = reader_of(schema_of(declared, self._struct_defs), drops_unknown)(data)

@@ -8,6 +8,7 @@ from typing import Any
 from google.protobuf.timestamp_pb2 import Timestamp
 from starlette.responses import Response
 
+from littlehorse.client.answering import merged_results
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.descriptions import describe_user_task, time_text
 from littlehorse.client.catalog.readers import reader_of
@@ -79,11 +80,12 @@ async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response
     found = await call.connection.call_admin("GetInboxTask", id) if must_read else InboxTask()
     if fields.get("opened_ms") not in (None, found.task.scheduled_time.ToMilliseconds()):
         raise Problem(404, "This user task was deleted. A new run with the same id has opened another one")
+    answers = await _read_answers(call, Answers(found), fields["answers"]) if "answers" in fields else None
     request = ChangeInboxTaskRequest(
         id=id,
         action=action,
         user_id=fields.get("user", ""),
-        results=await _read_answers(call, Answers(found), fields["answers"]) if "answers" in fields else None,
+        results=None if answers is None else merged_results(found, answers),
         comment=fields.get("comment", ""),
     )
     with refusals_at("answers"):
@@ -93,7 +95,12 @@ async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response
 
 _USER = schemas.described(schemas.NAME, "By default the caller. Required if the server does not authenticate callers.")
 _OPENED = schemas.described({"type": "integer"}, "Tells the task from that of a later run with the same id")
-_ANSWERS = {"answers": {"type": "object", "description": "Values by field, as in `answers_schema` of the task"}}
+_ANSWERS = {
+    "answers": {
+        "type": "object",
+        "description": "Values by field, as in `answers_schema`. Omitted fields keep their values",
+    }
+}
 _DETAILS: dict[str, Schema] = {"answers_schema": {"type": "object"}, "saved_answers": {"type": "object"}}
 _SUMMARY: dict[str, Schema] = {
     "user_task": schemas.described(schemas.TEXT, "RUN/TASK, as in its path"),
@@ -150,7 +157,7 @@ OPERATIONS = [
     ),
     _change_operation("claim", "Take a task; 409 if another user has it", {}),
     _change_operation("release", "Return a task to its group", {}),
-    _change_operation("save", "Take a task, and replace its draft", _ANSWERS),
+    _change_operation("save", "Take a task, and add answers to its draft", _ANSWERS),
     _change_operation("complete", "Take a task, and complete it; the same request may be repeated", _ANSWERS),
     _change_operation("comment", "Add a comment to a task", {"comment": {"type": "string", "minLength": 1}}),
 ]

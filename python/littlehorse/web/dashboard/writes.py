@@ -18,7 +18,7 @@ from littlehorse.model import STR, TIMESTAMP, RescueThreadRunRequest, VariableDe
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.replays import lines_of, refusal_of
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
-from littlehorse.web.dashboard.forms import FORMS, FormInput, changed_values, switch_view
+from littlehorse.web.dashboard.forms import FORMS, FormInput, bulk_corrections, changed_values, switch_view
 from littlehorse.web.dashboard.graph import inputs_of
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError, as_json
@@ -186,7 +186,7 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
     if arguments.get("does") == "rerun":
         spec = chosen_version(client, query.text("workflow"), query.text("version"))
         declared = (variable.var_def for variable in inputs_of(spec))
-        values = changed_values(client, declared, FormInput.from_json(arguments))
+        values = bulk_corrections(client, declared, spec, FormInput.from_json(arguments))
         variables = {name: MessageToDict(value) for name, value in values.items()}
         request.update({"search": search, "variables": variables})
         if arguments.get("step") or "task" not in arguments:

@@ -14,7 +14,8 @@ from littlehorse.cli.commands.many_runs.causes import (
     replay_of_trial,
     versions_of_reruns,
 )
-from littlehorse.cli.commands.run import get_wf_spec, parse_assignment
+from littlehorse.cli.commands.run import get_wf_spec
+from littlehorse.cli.commands.runs.correction import parse_bulk_correction
 from littlehorse.cli.commands.runs.filters import add_variable_filter, search_request
 from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
 from littlehorse.cli.errors import CliError
@@ -195,7 +196,7 @@ def create(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     if arguments.set:
         wf_spec = get_wf_spec(connection, arguments.wf_spec, None, None)
         for text in arguments.set:
-            name, value = parse_assignment(text, wf_spec, connection.struct_def, option="--set")
+            name, value = parse_bulk_correction(connection, wf_spec, text)
             request.variables[name].CopyFrom(value)
     frees_places = request.does == "cancel" and arguments.status in ("RUNNING", "HALTED")
     starts_others = frees_places and _has_waiting_runs(connection, request.wf_spec)

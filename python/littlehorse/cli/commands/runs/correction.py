@@ -6,12 +6,13 @@ import argparse
 from itertools import islice
 
 from littlehorse.cli.access.connection import Connection
+from littlehorse.cli.commands.run import split_assignment
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult, struct_of
 from littlehorse.cli.display.run_status import run_status
 from littlehorse.cli.display.wait_reasons import obstacle
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import find_variable, parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, add_command, whole_number
 from littlehorse.client.errors import Conflict
@@ -28,13 +29,14 @@ from littlehorse.model import (
     VariableValue,
     WfRun,
     WfRunId,
+    WfSpec,
 )
 from littlehorse.runs.fallback.names import node_title
 from littlehorse.runs.replays import lines_of
 from littlehorse.runs.story.copies import open_copies
 from littlehorse.runs.story.corrections import describe_tasks, latest_correction, unreached
 from littlehorse.runs.story.declared_variables import declared_variables
-from littlehorse.runs.story.event_schema import fetch_variable_schema
+from littlehorse.runs.story.event_schema import fetch_variable_schema, variable_schema
 from littlehorse.runs.story.find_step import find_step
 from littlehorse.runs.story.kept_values import kept_values
 from littlehorse.runs.story.repeated_steps import describe_repeats, repeated_steps
@@ -42,7 +44,6 @@ from littlehorse.runs.story.rescue_target import rescue_plan
 from littlehorse.runs.story.run_data import fetch_history, fetch_program, list_node_runs
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
-from littlehorse.text.typed_text import quoted
 
 # Maximum number of copies of a variable that are named. A run may have thousands of child runs.
 COPIES_MAX = 5
@@ -200,16 +201,18 @@ def _value(connection: Connection, wf_run: WfRun, arguments: argparse.Namespace)
 def _parse(
     connection: Connection, run: WfRunId, declared: dict[str, VariableDef], name: str, value: str
 ) -> VariableValue:
-    """Parses a value by its schema if it may have several types, or else by the declared one. Raises CliError."""
+    """Parses the new value of a variable. Raises CliError."""
     if name not in declared:
         raise CliError(f"The run has no variable {name!r}; it has: {', '.join(declared) or 'none'}.")
-    from littlehorse.values.readers.schema_values import has_several_types, require_known_fields, typed_union  # slow
+    schema = fetch_variable_schema(connection.call, run, name)
+    return parse_annotated(value, schema, declared[name].type_def, name, "variable", connection.struct_def)
 
-    schema = fetch_variable_schema(connection.call, run, name) or {}
-    try:
-        if has_several_types(schema):
-            return require_known_fields(typed_union(value, schema), schema)
-        parsed = parse_value(value, declared[name].type_def, name, struct_defs=connection.struct_def)
-        return require_known_fields(parsed, schema)
-    except ValueError as error:
-        raise CliError(f"{quoted(value)} is not a value for variable {name!r}: {error}.") from error
+
+def parse_bulk_correction(connection: Connection, wf_spec: WfSpec, assignment: str) -> tuple[str, VariableValue]:
+    """Parses the argument of `--set`, which corrects many runs of a workflow. Raises CliError."""
+    from littlehorse.client.catalog.expected import for_repair  # slow to import
+
+    name, text = split_assignment(assignment, "--set")
+    declared = find_variable(wf_spec, name).var_def.type_def
+    schema = variable_schema(connection.call, wf_spec, name)
+    return name, for_repair(parse_annotated(text, schema, declared, name, "variable", connection.struct_def), wf_spec)

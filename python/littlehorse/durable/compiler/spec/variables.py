@@ -32,7 +32,7 @@ from littlehorse.model import ThreadVarDef, VariableType, WfRunVariableAccessLev
 from littlehorse.values.notes.annotations import declared_type
 from littlehorse.values.passing.annotations import is_optional
 from littlehorse.values.passing.conditions import is_field_info
-from littlehorse.values.passing.sending import default_value
+from littlehorse.values.passing.sending import workflow_default
 from littlehorse.values.passing.types import Kind
 from littlehorse.worker.task_definition import input_name
 
@@ -175,7 +175,9 @@ def input_definition(
         refusals.add(f"the default of {parameter.name} is a Field: {advice}", location)
     elif not declared.required and parameter.default is not None and rules.has_stored_default(parameter):
         try:
-            variable.default_value.CopyFrom(default_value(parameter.default, parameter.annotation, variable.type_def))
+            variable.default_value.CopyFrom(
+                workflow_default(parameter.default, parameter.annotation, variable.type_def)
+            )
         except (SerdeException, TypeError, ValueError) as error:
             refusals.add(f"the default of {parameter.name} cannot be stored: {error}", location)
         if hides_default:

@@ -21,6 +21,7 @@ from typing import Any
 
 import grpc
 
+from littlehorse.client.catalog.expected import for_repair
 from littlehorse.client.errors import Conflict
 from littlehorse.client.repairs import start_rerun
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
@@ -39,6 +40,7 @@ from littlehorse.model import (
     WfSpecId,
 )
 from littlehorse.runs.story.declared_variables import declared_variables
+from littlehorse.runs.story.event_schema import fetch_version
 from littlehorse.text.run_ids import is_run_name, run_id_of
 from littlehorse.values.readers.durations import interval_ms
 from littlehorse.web.dashboard.forms.agent_forms import UNCHANGED, shown_task
@@ -65,6 +67,7 @@ __all__ = [
     "FORMS",
     "FormField",
     "FormInput",
+    "bulk_corrections",
     "changed_values",
     "require_all",
     "switch_view",
@@ -181,7 +184,8 @@ def _set_variable(client: ServerClient, rpc: str, request: Any, given: FormInput
     declared = declared_variables(client.call, request.wf_run_id, request.thread_run_number)
     if request.name not in given.texts:
         raise RequestError(400, "no value", f"Enter a new value for {request.name[:100]}.")
-    reading = Reading(correction_form(client, declared.values(), request.wf_run_id, given.texts), given, {})
+    version = fetch_version(client.call, request.wf_run_id)
+    reading = Reading(correction_form(client, declared.values(), version, given.texts), given, {})
     request.value.CopyFrom(reading.values.get(request.name, VariableValue()))
     with reading.refusals():
         return client.call_admin(rpc, request)
@@ -191,7 +195,8 @@ def _rerun(client: ServerClient, rpc: str, request: Any, given: FormInput) -> An
     """Starts a new run from a step, with other values for the variables of its thread and of the first one."""
     threads = dict.fromkeys((0, request.thread_run_number)) if given.texts else ()
     declared = [it for each in threads for it in declared_variables(client.call, request.wf_run_id, each).values()]
-    reading = Reading(correction_form(client, declared, request.wf_run_id, given.texts), given, {})
+    version = fetch_version(client.call, request.wf_run_id)
+    reading = Reading(correction_form(client, declared, version, given.texts), given, {})
     for name in given.texts:
         request.variables[name].CopyFrom(reading.values.get(name, VariableValue()))
     with reading.refusals():
@@ -205,6 +210,14 @@ def changed_values(client: ServerClient, declared: Iterable[VariableDef], given:
     """Returns the variables that the user has changed; an emptied one is NULL. Raises RequestError."""
     values = Reading(variables_form(client, declared), given, {}).values
     return {name: values.get(name, VariableValue()) for name in given.texts}
+
+
+def bulk_corrections(
+    client: ServerClient, declared: Iterable[VariableDef], version: WfSpec, given: FormInput
+) -> dict[str, VariableValue]:
+    """Like `changed_values`, for a repair that reruns the runs of a workflow."""
+    values = Reading(correction_form(client, declared, version, given.texts), given, {}).values
+    return {name: for_repair(values.get(name, VariableValue()), version) for name in given.texts}
 
 
 def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:

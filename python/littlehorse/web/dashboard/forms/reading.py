@@ -21,7 +21,7 @@ from littlehorse.values.converter.json_values import duration_of, duration_text
 from littlehorse.values.readers.durations import read_seconds
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.numbers import read_decimal, read_double
-from littlehorse.values.readers.timestamps import date_order, local_zone, parse_date, parse_time
+from littlehorse.values.readers.timestamps import date_order, local_zone, parse_date, parse_datetime, parse_time
 from littlehorse.values.readers.variables import read_value
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
 from littlehorse.web.dashboard.forms.sources import Form
@@ -212,7 +212,8 @@ class Reading:
                 return parse_date(text).isoformat()
             case "TIMESTAMP":
                 with local_zone(self._time_zone()):
-                    return parse_time(text).ToJsonString()
+                    moment = parse_datetime(text)
+                    return moment.isoformat() if moment.utcoffset() else parse_time(text).ToJsonString()
             case "LOCAL_TIME":
                 return _local_time(text)
             case "TIME":

@@ -4,10 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from littlehorse.client.catalog.answers import Answers
-from littlehorse.client.catalog.schemas import converted, declared_type, schema_of, struct_ids, to_exact_json
+from littlehorse.client.catalog.expected import ExpectedValue
+from littlehorse.client.catalog.schemas import (
+    converted,
+    declared_type,
+    schema_of,
+    struct_def_in,
+    struct_ids,
+    to_exact_json,
+)
 from littlehorse.client.catalog.workflow import Workflow, needs_source
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.reads import PERMISSION_DENIED
@@ -22,15 +31,13 @@ from littlehorse.model import (
     WfRunId,
     WfSpec,
 )
-from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_task_schemas, fetch_variable_schema
+from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_task_schemas, variable_schema
 from littlehorse.runs.story.run_data import fetch_source
-from littlehorse.values.converter.json_schema import record_schema
+from littlehorse.values.converter.json_schema import WRAPPED, Schema, record_schema
 from littlehorse.values.readers.schema_values import (
     has_several_types,
-    require_known_fields,
-    screened,
-    sent_value,
-    typed_union,
+    typed_content,
+    unwrapped,
 )
 from littlehorse.web.dashboard.forms.fields import FormField, fields_of
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -68,30 +75,29 @@ def answer_form(task: InboxTask) -> Form:
     fields = {
         name: replace(each, is_nullable=answers.takes_null(name)) for name, each in fields_of(answers.schema).items()
     }
-
-    def value_of(name: str, content: Any) -> VariableValue:
-        content = screened(content, [answers.schema["properties"][name]], answers.schema)
-        return answers.value_of(name, content)
-
-    return Form(fields, value_of, answers.content_of)
+    return Form(fields, answers.value_of, answers.content_of)
 
 
 def event_form(client: ServerClient, name: str, run: WfRunId | None) -> Form:
-    """Returns the form for the content of an event that a run waits for. Without any declared type, that is text."""
+    """Returns the form for the content of an event that a run waits for. For the builder, the default type is text."""
     schema = None if run is None else fetch_event_schema(client.call, run, name)
-    if schema is not None:
-        root = record_schema({CONTENT: schema | {"title": "Content"}}, [CONTENT]) | {"$defs": schema.get("$defs", {})}
-
-        def value_of(_: str, content: Any) -> VariableValue:
-            return sent_value(screened(content, [schema], root), schema, root)
-
-        return Form(fields_of(root), value_of)
+    if schema:
+        return _content_form(schema)
     definition: ExternalEventDef = client.call("GetExternalEventDef", ExternalEventDefId(name=name))
     declared = definition.type_information.return_type
     has_type = declared.WhichOneof("defined_type") is not None
+    if schema is not None and not has_type:
+        return _content_form(schema)
     type = declared if has_type else TypeDefinition(primitive_type=VariableType.STR)
     form = variables_form(client, [VariableDef(name=CONTENT, type_def=type)])
     return replace(form, fields={CONTENT: replace(form.fields[CONTENT], title="Content", is_required=has_type)})
+
+
+def _content_form(schema: Schema) -> Form:
+    """Returns the form for an event of a Python workflow. Without an annotation, the content is optional."""
+    root = record_schema({CONTENT: schema | {"title": "Content"}}, [CONTENT] if schema else [])
+    fields = fields_of(root | {"$defs": schema.get("$defs", {})})
+    return Form(fields, lambda _, content: ExpectedValue(schema).read_typed(content))
 
 
 def variables_form(client: ServerClient, declared: Iterable[VariableDef]) -> Form:
@@ -102,15 +108,24 @@ def variables_form(client: ServerClient, declared: Iterable[VariableDef]) -> For
     return Form(fields, lambda name, content: converted(content, types[name], struct_defs))
 
 
-def correction_form(client: ServerClient, declared: Iterable[VariableDef], run: WfRunId, names: Iterable[str]) -> Form:
-    """Like `variables_form`, for a run. Those of `names` that have several types are read as `lh` reads them."""
-    form = variables_form(client, declared)
-    schemas = {name: fetch_variable_schema(client.call, run, name) for name in form.fields.keys() & names}
-    unions = {name: each for name, each in schemas.items() if each and has_several_types(each)}
+def correction_form(
+    client: ServerClient, declared: Iterable[VariableDef], version: WfSpec, names: Iterable[str]
+) -> Form:
+    """Like `variables_form`, for runs of a version. Those of `names` that have several types are read as by `lh`."""
+    variables = {variable.name: variable for variable in declared}
+    form = variables_form(client, variables.values())
+    schemas = {name: variable_schema(client.call, version, name) for name in form.fields.keys() & names}
+    unions = [name for name, schema in schemas.items() if schema and has_several_types(schema)]
 
     def value_of(name: str, content: Any) -> VariableValue:
-        value = typed_union(content, unions[name]) if name in unions and content else form.value_of(name, content)
-        return require_known_fields(value, schemas.get(name) or {})
+        if (schema := schemas.get(name)) is None:
+            return form.value_of(name, content)
+        type = declared_type(variables[name])
+        expected = ExpectedValue(schema, type, partial(struct_def_in, _struct_defs(client, [type])))
+        if name in unions and content:
+            content = typed_content(content, schema, schema)
+            content = unwrapped(content) if schema.get(WRAPPED) else content  # the user edits the stored form
+        return expected.read_typed(content)
 
     return Form({**form.fields, **{it: replace(form.fields[it], type="STR", parts=None) for it in unions}}, value_of)
 

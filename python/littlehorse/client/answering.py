@@ -1,0 +1,111 @@
+"""Saves and submits the answers to a form, for every interface. An omitted field keeps its value (06/E-5320)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from littlehorse.client.errors import Conflict
+from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.inbox_calls import complete_in_inbox, with_inbox
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
+from littlehorse.model import (
+    ASSIGNED,
+    CANCELLED,
+    DONE,
+    UNASSIGNED,
+    CompleteUserTaskRunRequest,
+    SaveUserTaskRunProgressRequest,
+    UserTaskRun,
+    UserTaskRunId,
+    VariableType,
+    VariableValue,
+)
+from littlehorse.text.run_ids import run_name
+
+Results = Mapping[str, VariableValue]
+"""Values by the names of fields. In a form without a schema, NULL empties its field."""
+
+_NULL = VariableValue()
+_MASK = VariableValue(str="*****")
+
+
+def fetch_form(call: Call, id: UserTaskRunId) -> InboxTask:
+    """Returns a user task with its form; without its schema for a caller with rights for certain names only."""
+    with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
+        found: InboxTask = call("GetInboxTask", id)
+        return found
+    task = call("GetUserTaskRun", id)
+    return InboxTask(task=task, form=call("GetUserTaskDef", task.user_task_def_id))
+
+
+def merged_results(found: InboxTask, answers: Results) -> dict[str, VariableValue]:
+    """Returns all results of a form: the answers, and the prefilled or saved values of the other fields."""
+    results = {}
+    for field in found.form.fields:
+        saved = found.task.results.get(field.name)
+        is_hidden = found.task.status == DONE and saved == _MASK
+        # The server does not check drafts (06/U-38), and ignores their values of other types.
+        if saved is not None and _has_type(saved, field.type) and not is_hidden:
+            results[field.name] = saved
+    results.update(answers)
+    return {name: value for name, value in results.items() if found.form_schema or value != _NULL}
+
+
+def _has_type(value: VariableValue, declared: VariableType) -> bool:
+    case = value.WhichOneof("value")
+    return case is None or case.removeprefix("utc_").upper() == VariableType.Name(declared)
+
+
+def save_answers(call: Call, found: InboxTask, user: str, answers: Results, ignores_claim: bool = False) -> UserTaskRun:
+    """Adds answers to the draft of a task, and returns the task."""
+    request = SaveUserTaskRunProgressRequest(
+        user_task_run_id=found.task.id,
+        user_id=user,
+        results=merged_results(found, answers),
+        policy="IGNORE_CLAIM" if ignores_claim else "FAIL_IF_CLAIMED_BY_OTHER",
+    )
+    saved: UserTaskRun = with_inbox(call)("SaveUserTaskRunProgress", request)
+    return saved
+
+
+def submit_answers(call: Call, found: InboxTask, user: str, answers: Results) -> UserTaskRun:
+    """Completes a task, and returns it as it is then. An empty `user` stands for the caller.
+
+    The server drops late answers without an error (06/U-29), so callers check the task with `has_answers`.
+    """
+    call = with_inbox(call)
+    results = merged_results(found, answers)
+    request = CompleteUserTaskRunRequest(user_task_run_id=found.task.id, user_id=user, results=results)
+    if any(name in found.task.results and name not in results for name in answers):
+        complete_in_inbox(call, request)  # the contract's RPC would bring back the value of an emptied field
+    else:
+        call("CompleteUserTaskRun", request)
+    current: UserTaskRun | None = find(call, "GetUserTaskRun", found.task.id)
+    if current is None or current.scheduled_time != found.task.scheduled_time:
+        # The run has gone on and deleted the task, as `continue_as_new` does.
+        current = UserTaskRun()
+        current.CopyFrom(found.task)
+        if current.status in (UNASSIGNED, ASSIGNED):
+            current.ClearField("results")
+            current.MergeFrom(UserTaskRun(status=DONE, user_id=user, results=results))
+    return current
+
+
+def has_answers(task: UserTaskRun, answers: Results, trusts_masks: bool = True) -> bool:
+    """Returns whether a task was completed with these answers. With `trusts_masks`, a masked result counts as equal."""
+    masks = [_MASK] if trusts_masks else []
+    are_equal = all(task.results.get(name, _NULL) in (value, *masks) for name, value in answers.items())
+    return task.status == DONE and are_equal
+
+
+def require_accepted(before: UserTaskRun, after: UserTaskRun, user: str, answers: Results) -> None:
+    """Raises Conflict unless a task has these answers of this user, from this submission or from an earlier one."""
+    name = f"{run_name(after.id.wf_run_id)}/{after.id.user_task_guid}"
+    if after.status == CANCELLED:
+        raise Conflict(f"User task {name} was cancelled: the server did not accept the answers")
+    # Without the name of the user, earlier masked answers could be anybody's.
+    trusts_masks = bool(user) or before.status != DONE
+    if user not in ("", after.user_id) or not has_answers(after, answers, trusts_masks):
+        raise Conflict(
+            f"User task {name} had already been completed by {after.user_id}: the server did not accept the answers"
+        )
