@@ -61,7 +61,6 @@ from littlehorse.model import VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.values.passing.contents import message_of
 from littlehorse.worker.calling.activations import CannotExecute, Stages
-from littlehorse.worker.calling.task_log import thread_log
 
 COMPARED_ROWS_MAX = 200
 """Number of rows up to which the heap compares all of them after an activation, so that nothing is tracked."""
@@ -94,25 +93,26 @@ def activate_in_stages(
     is_large = len(state.heap) > COMPARED_ROWS_MAX
     pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
     own_scope = ScopeState()
+    own_scope.logger = logger
     activation = None
     while activation is None or activation.next_stage is not None:
         if pauses:
             yield
             if state.program.is_changed:
                 raise ProgramChanged
-        idle_scope = scope.current
-        scope.current = own_scope
-        thread_log.taker = logger
+        of_thread = scope.__dict__  # each access to an attribute would look the thread up again
+        idle_scope = of_thread["current"]
+        of_thread["current"] = own_scope
         if is_large:
             set_recording(True)
         try:
-            activation = activation or _Activation(state, request, validated, holds)
-            activation.context.run(activation.advance, pauses)
+            if activation is None:
+                activation = _Activation(state, request, validated, holds)
+            activation.context.run(_Activation.advance, activation, pauses)
         finally:
             if is_large:
                 set_recording(False)
-            thread_log.taker = None
-            scope.current = idle_scope
+            of_thread["current"] = idle_scope
     if idle_scope.has_loaded or idle_scope.fault:
         scope.reset()
     if (log := activation.host.log) is not None:
@@ -178,7 +178,8 @@ class _Activation:
                 stage(self)
                 # It may pause at an `await`, where asyncio would let other code run, too. But an open `with` statement
                 # may hold a lock of this thread.
-                if pauses and (main := self._loop.main) and main.state == PENDING and not self._scope.entered:
+                main = self._loop.main
+                if pauses and main is not None and main.state == PENDING and not self._scope.entered:
                     return
         except MissingVariable as missing:
             raise CannotExecute(str(missing)) from None

@@ -12,11 +12,14 @@ from typing import NamedTuple
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.machine.scope import scope
+from littlehorse.worker.calling import task_log
 from littlehorse.worker.calling.masked_texts import MASK
 from littlehorse.worker.calling.task_log import FORMATTER, TaskLog, is_of_library
 
 _MACHINE_LOGGERS = ("littlehorse", "asyncio")
 _PLACEHOLDER = re.compile(r"%(?:\(\w*\))?[-#0 +*.\d]*[a-zA-Z%]")
+
+task_log.find_activation_log = lambda: scope.current.logger
 
 
 class WorkflowLogger(NamedTuple):

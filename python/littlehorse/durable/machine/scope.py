@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from littlehorse.durable.machine.loop import Loop
     from littlehorse.durable.machine.operations import Call, Definition, Operation
     from littlehorse.durable.machine.starts import FailedCall, Start
+    from littlehorse.worker.calling.task_log import RecordTaker
 
 
 class Fault(BaseException):
@@ -94,8 +95,8 @@ class ScopeState:
     __slots__ = (
         "assignments", "began", "begun", "callback", "cancelled", "cancelled_again", "edited", "entered", "event",
         "fault", "generators", "handlers", "has_loaded", "held_handlers", "host", "is_deadline", "is_run_cancelled",
-        "loop", "moved", "new_handlers", "next_event", "now", "outcome", "paths", "paused", "pinned", "postponed",
-        "raised", "ready", "return_line", "stacks", "starts", "tape", "task", "yields",
+        "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "paths", "paused", "pinned",
+        "postponed", "raised", "ready", "return_line", "stacks", "starts", "tape", "task", "yields",
     )  # fmt: skip
 
     host: Host
@@ -104,6 +105,8 @@ class ScopeState:
     def __init__(self) -> None:
         self.fault: Fault | None = None
         self.task: Task | None = None
+        self.logger: RecordTaker | None = None
+        """What gets the records that the workflow logs."""
         self.now = 0.0
         """The server's time at the start of the activation, in seconds since the epoch."""
         self.began = 0.0

@@ -136,7 +136,8 @@ class ActivationCall:
 
     def advance(self, pauses: bool) -> bool:
         """See `ThreadCall`. If its attempt is cancelled, it continues for a while."""
-        self._thread = threading.get_ident()
+        if self._stages is None or not pauses:  # a call that has left its batch does not pause any more
+            self._thread = threading.get_ident()
         if self._stages is None:
             self._stages = self.execute(pauses)
             self._variables = self.host.variables.copy()

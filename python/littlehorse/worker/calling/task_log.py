@@ -6,8 +6,7 @@ import asyncio
 import functools
 import logging
 import sysconfig
-import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from datetime import datetime
 from typing import Any, Protocol
@@ -31,12 +30,11 @@ class RecordTaker(Protocol):
         """Adds a record, unless it belongs to other code."""
 
 
-class _ThreadLog(threading.local):
-    taker: RecordTaker | None = None
+find_activation_log: Callable[[], RecordTaker | None] | None = None
+"""Returns what gets the records of the activation in this thread; None in a process without workflows.
 
-
-thread_log = _ThreadLog()
-"""Has what gets the records of an activation. A workflow stores its context variables, so `current_log` cannot."""
+A workflow stores its context variables, so `current_log` cannot have that log.
+"""
 
 
 class TaskLog:
@@ -139,7 +137,8 @@ def collect_records() -> None:
     @functools.wraps(call_handlers)
     def call_and_collect(self: logging.Logger, record: logging.LogRecord) -> None:
         call_handlers(self, record)
-        if (log := thread_log.taker or current_log.get()) is not None:
+        of_activation = None if find_activation_log is None else find_activation_log()
+        if (log := of_activation or current_log.get()) is not None:
             log.add_record(record)
 
     logging.Logger.callHandlers = call_and_collect  # type: ignore[method-assign]
