@@ -101,13 +101,6 @@ _MASK = VariableValue(str="*****")
 _HOW_TO_READ = "Only tasks get its value: pass it to one that uses it, or that returns it without a mask"
 
 
-def _output_of(run: WfRun) -> VariableValue:
-    for thread in run.thread_runs[:]:  # the iterator of a repeated field is slower than a copy
-        if thread.number == 0:
-            return thread.output
-    return VariableValue()
-
-
 class Run(Generic[R]):
     """A run of a workflow. It caches no data: each method requests the current state from the server."""
 
@@ -207,7 +200,7 @@ class Run(Generic[R]):
             raise failure_of(story, self._exception(), traceback)
         if variable is not None:
             return self.variable(variable, annotation)
-        output = _output_of(run)
+        output = next((thread.output for thread in run.thread_runs[:] if thread.number == 0), VariableValue())
         if output.str == _MASK.str and output == _MASK:  # an output can also have this text
             history = self._connection.fetch_with(partial(fetch_history, wf_run_id=self.wf_run_id))
             if history.has_masked_output:

@@ -92,6 +92,81 @@ class Host(Protocol):
 class ScopeState:
     """The state of one activation. `host` and `loop` exist only during an activation."""
 
+    host: Host
+    loop: Loop
+    fault: Fault | None
+    task: Task | None
+    logger: RecordTaker | None
+    """What gets the records that the workflow logs."""
+    now: float
+    """The server's time at the start of the activation, in seconds since the epoch."""
+    began: float
+    """The value of `time.monotonic()` at that time."""
+
+    ready: deque[tuple[Any, tuple[Any, ...]]]
+    """Callbacks with their arguments."""
+    callback: tuple[Any, tuple[Any, ...]] | None
+    """The callback that is running, with its arguments."""
+    yields: int
+    """Number of the calls of `sleep(0)`."""
+    moved: dict[int, Task | Operation]
+    """The branches whose threads may need a step."""
+    return_line: int
+    """The line at which the workflow function has returned, if it has several `return` statements."""
+
+    raised: dict[Task | None, Exception]
+    """The latest exception that the code of each branch has raised."""
+    cancelled: list[Operation]
+    """Operations that the server must stop."""
+    cancelled_again: list[Operation]
+    """Child runs whose cleanup the server must cancel (03/E-4406)."""
+    postponed: Sequence[int]
+    """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
+    held_handlers: int
+    """Number of the handlers that wait for a rescue (03/E-2320)."""
+    paused: Collection[int]
+    """The branches of the failed handlers that must not run until a rescue (03/E-3020)."""
+    is_deadline: bool
+    """Whether a timeout causes the current cancellation."""
+    new_handlers: dict[int, int] | None
+    """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
+    is_run_cancelled: bool
+    """Whether that cancellation is being delivered."""
+
+    outcome: OperationOutcome | None
+    """The outcome to which the workflow is reacting."""
+    tape: list[str] | None
+    """The lines that `tape.py` has recorded."""
+
+    event: str
+    """NAME/GUID of the event that is being delivered (03/E-1671)."""
+    next_event: str
+    """NAME/GUID of the event that a new handler gets."""
+    handlers: dict[int, str]
+    """The events of the handlers that have begun, by the numbers of their tasks."""
+
+    assignments: dict[str, int]
+    """How often the workflow function has assigned each variable."""
+    pinned: dict[tuple[str, int], Any]
+    """Corrected variables, by their names and the numbers of the assignments that they replace."""
+
+    stacks: list[list[Frame]]
+    """The running frames. Each call of `Frame.resume` that has not returned has a list."""
+    begun: set[int]
+    """Ids of the frames that were called, or resumed after a `yield`, and that no entry of `starts` has yet."""
+    starts: list[Start | FailedCall]
+
+    edited: dict[int, list[Any]]
+    """See `tracking.Reads`."""
+    generators: set[int]
+    """Ids of the generators that were created."""
+    entered: dict[int, Any]
+    """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
+    paths: dict[Any, Any]
+    """What the live variables of each version lead to."""
+    has_loaded: bool
+    """Whether the loading of a version or a run may have left something here, outside any activation."""
+
     __slots__ = (
         "assignments", "began", "begun", "callback", "cancelled", "cancelled_again", "edited", "entered", "event",
         "fault", "generators", "handlers", "has_loaded", "held_handlers", "host", "is_deadline", "is_run_cancelled",
@@ -99,82 +174,41 @@ class ScopeState:
         "postponed", "raised", "ready", "return_line", "stacks", "starts", "tape", "task", "yields",
     )  # fmt: skip
 
-    host: Host
-    loop: Loop
-
     def __init__(self) -> None:
-        self.fault: Fault | None = None
-        self.task: Task | None = None
-        self.logger: RecordTaker | None = None
-        """What gets the records that the workflow logs."""
+        self.fault = None
+        self.task = None
+        self.logger = None
         self.now = 0.0
-        """The server's time at the start of the activation, in seconds since the epoch."""
         self.began = 0.0
-        """The value of `time.monotonic()` at that time."""
-
-        self.ready: deque[tuple[Any, tuple[Any, ...]]] = deque()
-        """Callbacks with their arguments."""
-        self.callback: tuple[Any, tuple[Any, ...]] | None = None
-        """The callback that is running, with its arguments."""
+        self.ready = deque()
+        self.callback = None
         self.yields = 0
-        """Number of the calls of `sleep(0)`."""
-        self.moved: dict[int, Task | Operation] = {}
-        """The branches whose threads may need a step."""
+        self.moved = {}
         self.return_line = 0
-        """The line at which the workflow function has returned, if it has several `return` statements."""
-
-        self.raised: dict[Task | None, Exception] = {}
-        """The latest exception that the code of each branch has raised."""
-        self.cancelled: list[Operation] = []
-        """Operations that the server must stop."""
-        self.cancelled_again: list[Operation] = []
-        """Child runs whose cleanup the server must cancel (03/E-4406)."""
-        self.postponed: Sequence[int] = ()
-        """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
+        self.raised = {}
+        self.cancelled = []
+        self.cancelled_again = []
+        self.postponed = ()
         self.held_handlers = 0
-        """Number of the handlers that wait for a rescue (03/E-2320)."""
-        self.paused: Collection[int] = ()
-        """The branches of the failed handlers that must not run until a rescue (03/E-3020)."""
+        self.paused = ()
         self.is_deadline = False
-        """Whether a timeout causes the current cancellation."""
-        self.new_handlers: dict[int, int] | None = None
-        """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
+        self.new_handlers = None
         self.is_run_cancelled = False
-        """Whether that cancellation is being delivered."""
-
-        self.outcome: OperationOutcome | None = None
-        """The outcome to which the workflow is reacting."""
-        self.tape: list[str] | None = None
-        """The lines that `tape.py` has recorded."""
-
+        self.outcome = None
+        self.tape = None
         self.event = ""
-        """NAME/GUID of the event that is being delivered (03/E-1671)."""
         self.next_event = ""
-        """NAME/GUID of the event that a new handler gets."""
-        self.handlers: dict[int, str] = {}
-        """The events of the handlers that have begun, by the numbers of their tasks."""
-
-        self.assignments: dict[str, int] = {}
-        """How often the workflow function has assigned each variable."""
-        self.pinned: dict[tuple[str, int], Any] = {}
-        """Corrected variables, by their names and the numbers of the assignments that they replace."""
-
-        self.stacks: list[list[Frame]] = []
-        """The running frames. Each call of `Frame.resume` that has not returned has a list."""
-        self.begun: set[int] = set()
-        """Ids of the frames that were called, or resumed after a `yield`, and that no entry of `starts` has yet."""
-        self.starts: list[Start | FailedCall] = []
-
-        self.edited: dict[int, list[Any]] = {}
-        """See `tracking.Reads`."""
-        self.generators: set[int] = set()
-        """Ids of the generators that were created."""
-        self.entered: dict[int, Any] = {}
-        """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
-        self.paths: dict[Any, Any] = {}
-        """What the live variables of each version lead to."""
+        self.handlers = {}
+        self.assignments = {}
+        self.pinned = {}
+        self.stacks = []
+        self.begun = set()
+        self.starts = []
+        self.edited = {}
+        self.generators = set()
+        self.entered = {}
+        self.paths = {}
         self.has_loaded = False
-        """Whether the loading of a version or a run may have left something here, outside any activation."""
 
 
 if TYPE_CHECKING:
