@@ -3,7 +3,7 @@
 # Then, for each release: docker compose -f deploy/compose-workers.yaml up --detach
 # Replace the image, which contains your program and this package, and the module `shop`. Add the LHC_ settings with
 # which they log in to deploy/.env. The server must never get the key ("Stored code" in SECURITY.md).
-# It belongs to the same project as compose.yaml, so that Compose stops the workers before their server.
+# It belongs to the same project as compose.yaml, so that `docker compose stop` stops the workers before their server.
 include: [compose.yaml]
 services:
   deploy: &program

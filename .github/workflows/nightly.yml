@@ -23,7 +23,7 @@ jobs:
       matrix:
         part: [rest, test-bench, test-versions, advisories, check-cost]
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:

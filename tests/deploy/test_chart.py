@@ -128,7 +128,8 @@ def test_the_sample_certificate_names_every_pod(repository: Path, helm: Helm, tm
     expected = {"littlehorse", "littlehorse.default.svc"}
     for manifest in (helm("template", "littlehorse"), (repository / "deploy/kubernetes-three.yaml").read_text()):
         expected.update(re.findall(r"(\S+):2023", workload(manifest)[1]["LHS_SERVERS"]))
-    assert set(names.get_values_for_type(x509.DNSName)) == expected
+    with_wildcard = {re.sub(r"^littlehorse-\d(?=.*\.svc$)", "*", name) for name in expected}
+    assert set(names.get_values_for_type(x509.DNSName)) == with_wildcard
 
 
 def test_workers_have_time_to_deliver_their_results(repository: Path) -> None:

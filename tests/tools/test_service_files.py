@@ -96,6 +96,7 @@ def test_the_unit_restarts_after_a_crash_only(folder: Path) -> None:
 def test_workers_stop_before_their_server(folder: Path) -> None:
     """systemd and Compose stop services in the reverse order of their start."""
     assert "littlehorse.service" in unit(folder, "littlehorse-workers.service")["After"][0].split()
+    assert unit(folder, "littlehorse-workers.service")["OOMPolicy"] == ["continue"]
     project = yaml.safe_load((folder / "compose-workers.yaml").read_text())
     [server] = yaml.safe_load((folder / project["include"][0]).read_text())["services"]
     assert server in project["services"]["workers"]["depends_on"]
@@ -156,7 +157,9 @@ def test_compose(folder: Path) -> None:
     assert (folder / service["build"]["context"] / service["build"]["dockerfile"]).is_file()
     assert serves(service["environment"]) == PORTS
     assert "VOLUME " + service["volumes"][0].partition(":")[2] in (folder / "Containerfile").read_text()
-    assert grace_seconds(service["stop_grace_period"]) > drain_seconds()
+    assert (
+        grace_seconds(service["stop_grace_period"]) > int(service["environment"]["LHS_DRAIN_SECONDS"]) > drain_seconds()
+    )
 
 
 def test_kubernetes(folder: Path) -> None:
