@@ -7,8 +7,12 @@ from pathlib import Path
 import pytest
 
 from littlehorse import create_task_def, create_workflow_spec
+from littlehorse.cli.data_files.moments import _changed_variables
 from littlehorse.client import Client, Limit
 from littlehorse.config import LHConfig
+from littlehorse.model import Variable, VariableValue, WfRun
+from littlehorse.server.backup.archive_diff import RunChange, RunState
+from littlehorse.values.notes.format import with_notes
 from littlehorse.workflow import Workflow, WorkflowThread
 from tests.archive.moments import archived_until
 from tests.faults.backups import lh, run_lh
@@ -86,3 +90,19 @@ def test_definitions_and_runs_are_compared(tmp_path: Path, monkeypatch: pytest.M
     assert same == {"definitions": [], "changes": [], "runs": []}
     reversed_order = lh("diff", "--archive", archive, "--from", text_of(first), "--until", text_of(first - 1))
     assert (reversed_order.returncode, "is later than" in reversed_order.stderr) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "shown"),
+    [
+        (VariableValue(json_obj='{"a": 1, "b": "\\u00e9"}'), VariableValue(json_obj='{"b":"é","a":1}'), ""),
+        (VariableValue(json_obj='{"a":1}'), with_notes(VariableValue(json_obj='{"a":1}'), b'u{"unset":["a"]}'), ""),
+        (VariableValue(json_arr="[1]"), VariableValue(array={"items": [{"int": 1}]}), ""),
+        (VariableValue(json_arr="[1]"), VariableValue(json_arr="[true]"), "true"),
+        (VariableValue(str="x" * 500 + "old"), VariableValue(str="x" * 500 + "new"), "old → "),
+    ],
+)
+def test_variables_are_compared_by_value(before: VariableValue, after: VariableValue, shown: str) -> None:
+    states = (RunState(WfRun(), {"order": Variable(value=value)}, []) for value in (before, after))
+    changes = _changed_variables(RunChange("default", *states))
+    assert [shown in change for change in changes] == [True] * bool(shown)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
@@ -10,11 +11,13 @@ from typing import TYPE_CHECKING, Any
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.data_files.copy_errors import explaining_copy_errors
-from littlehorse.cli.display.output import CommandResult, Sentences, short_text, struct_of
+from littlehorse.cli.display.output import CommandResult, Sentences, struct_of
+from littlehorse.cli.display.value_pairs import from_first_difference
 from littlehorse.cli.errors import CliError
 from littlehorse.model import COMPLETED, ERROR, EXCEPTION, HALTED, STARTING, VariableValue
 from littlehorse.runs.display.spelling import word
 from littlehorse.runs.fallback.names import is_generated, node_title
+from littlehorse.runs.story.python_values import readable
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.timestamps import from_milliseconds, time_text
 from littlehorse.web.dashboard.json_view import value_text
@@ -105,10 +108,19 @@ def _changed_variables(change: RunChange) -> list[str]:
         return []
     words = []
     for name, variable in sorted(change.after.variables.items()):
-        old = change.before.variables[name].value if name in change.before.variables else VariableValue()
-        if old != variable.value and not is_generated(name):
-            words.append(f"{name}: {short_text(value_text(old))} → {short_text(value_text(variable.value))}")
+        old = readable(change.before.variables[name].value if name in change.before.variables else VariableValue())
+        new = readable(variable.value)
+        if not is_generated(name) and _content(old) != _content(new):
+            texts = from_first_difference(value_text(old), value_text(new))
+            words.append(f"{name}: {' → '.join(texts)}")
     return words
+
+
+def _content(value: VariableValue) -> object:
+    """Returns what a value means, whatever its type notes, the spelling of its JSON, and the order of its keys are."""
+    if value.WhichOneof("value") in ("json_obj", "json_arr", "array", "map", "struct"):
+        return json.dumps(json.loads(value_text(value)), sort_keys=True)
+    return [content for _, content in value.ListFields()], value.WhichOneof("value")
 
 
 def _place(state: RunState) -> str:

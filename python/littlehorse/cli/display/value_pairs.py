@@ -17,7 +17,12 @@ _COMPOSITES = ("json_obj", "json_arr", "array", "map", "struct")
 
 def value_pair(one: Mapping[str, Any] | None, other: Mapping[str, Any] | None) -> list[str]:
     """Returns the texts of two values of the dashboard's data; None is a variable that a run does not have."""
-    texts = [one_line(_text(value)) for value in (one, other)]
+    return from_first_difference(_text(one), _text(other))
+
+
+def from_first_difference(one: str, other: str) -> list[str]:
+    """Shortens two texts to one line each, in which their first difference is visible."""
+    texts = [one_line(one), one_line(other)]
     common = next((at for at, pair in enumerate(zip(*texts, strict=False)) if pair[0] != pair[1]), min(map(len, texts)))
     if common > LENGTH_MAX - _CONTEXT_LENGTH and max(map(len, texts)) > LENGTH_MAX:
         texts = [f"…{text[common - _CONTEXT_LENGTH :]}" for text in texts]
