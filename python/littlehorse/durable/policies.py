@@ -156,10 +156,10 @@ def policy_of_loop(loop: object) -> Policy:
 
 
 def renew_strategies(packages: Collection[str], loaded: Callable[[], Mapping[int, object]]) -> None:
-    """Fits the strategies among some loaded objects to the installed release of their library. Raises TypeError."""
+    """Fits the strategies and callbacks among loaded objects to the installed tenacity. Raises TypeError."""
     if RETRY_ENGINE in sys.modules and not RETRY_FACTORIES.keys().isdisjoint(packages):
         for value in loaded().values():
-            if callable(value) and _is_strategy_class(type(value)):
+            if type(value) is LibraryFunction or (callable(value) and _is_strategy_class(type(value))):
                 renew = load_library(RETRY_ENGINE).renew_option
                 assert renew is not None
                 renew(value)

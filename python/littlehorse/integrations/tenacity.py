@@ -59,6 +59,19 @@ def _assigned_by(constructor: FunctionType) -> set[str]:
     return {step.argval for step in dis.get_instructions(constructor) if step.opname == "STORE_ATTR"}
 
 
+def _renew_option(option: object) -> None:
+    """Raises TypeError if this release lacks a parameter of a stored callback, so that the worker declines the run."""
+    if not isinstance(option, LibraryFunction):
+        _renew_strategy(option)
+    elif option.name in HOOKS.functions and (unknown := option.options.keys() - _parameters_of(option.name)):
+        raise TypeError(f"{option.name} has no option {min(unknown)} in this release of tenacity")
+
+
+@functools.cache
+def _parameters_of(name: str) -> frozenset[str]:
+    return frozenset(inspect.signature(getattr(tenacity, name)).parameters)
+
+
 def _renew_strategy(strategy: object) -> None:
     """Calls the installed constructor with the stored arguments, if it keeps them in other attributes (03/E-4504).
 
@@ -132,7 +145,7 @@ HOOKS = Hooks(
     wrapper_policy=_wrapper_policy,
     loop_policy=_loop_policy,
     storable_option=storable_option,
-    renew_option=_renew_strategy,
+    renew_option=_renew_option,
     functions={
         **dict.fromkeys((*_TYPE_CONDITIONS, *_MESSAGE_CONDITIONS), _call_tenacity),
         **dict.fromkeys(_TENACITY_LOGS, _log_with_tenacity),

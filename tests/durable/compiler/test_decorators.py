@@ -25,7 +25,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from littlehorse.durable import CompileError
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import apply_passes
-from littlehorse.durable.policies import renew_strategies
+from littlehorse.durable.policies import LibraryFunction, renew_strategies
 from tests.durable.compiler.decorated import DECORATORS, HEADER, PLACES, PROGRAMS
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
@@ -238,3 +238,11 @@ def test_a_strategy_of_any_release_of_tenacity_waits_as_it_was_written(stored: d
     vars(strategy).update(stored, max=60, exp_base=2, jitter=0)
     renew_strategies(["tenacity"], lambda: {1: strategy})
     assert strategy(mock.Mock(attempt_number=2)) == 6
+
+
+def test_a_callback_of_a_newer_tenacity_is_not_loaded() -> None:
+    """03/E-4504: the worker then declines the run, instead of failing it at its first retry."""
+    options = {"logger": None, "log_level": 30}
+    renew_strategies(["tenacity"], lambda: {1: LibraryFunction("before_sleep_log", options)})
+    with pytest.raises(TypeError, match="before_sleep_log has no option colour"):
+        renew_strategies(["tenacity"], lambda: {1: LibraryFunction("before_sleep_log", options | {"colour": "red"})})
