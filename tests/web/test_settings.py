@@ -62,12 +62,14 @@ def test_a_published_dashboard_calls_the_listener_with_tokens(flags: str, port: 
     settings = web_settings_of(config, listeners_of(config))
     assert settings is not None
     assert settings.server.address == f"0.0.0.0:{port}"
-    assert link_url(config) == ("https://flows.example/" if flags else "http://127.0.0.1:8080/")
+    assert link_url(config, "http://127.0.0.1:8080/") == (
+        "https://flows.example/" if flags else "http://127.0.0.1:8080/"
+    )
 
 
 def test_links_do_not_have_port_0() -> None:
     """A notification channel would be refused for such a link."""
-    assert link_url(resolve_settings(["--dashboard", "127.0.0.1:0"], "lh", {}).config) == "http://127.0.0.1:8080/"
+    assert link_url(resolve_settings(["--dashboard", "127.0.0.1:0"], "lh", {}).config, "http://127.0.0.1:40120/") == ""
 
 
 @pytest.mark.parametrize(
@@ -92,3 +94,17 @@ def test_other_urls_are_refused(text: str) -> None:
     """They are no folder of a site, or one that the dashboard has itself."""
     with pytest.raises(ValueError, match=r"is not a URL|cannot begin with"):
         parse_public_url(text)
+
+
+@pytest.mark.parametrize(
+    ("flags", "served_at", "link"),
+    [
+        ([], "http://127.0.0.1:8080/", "http://127.0.0.1:8080/"),
+        ([], "http://127.0.0.1:40123/", ""),
+        ([], "", ""),
+        (["--dashboard=off"], "", ""),
+        (["--dashboard=off", "--dashboard-url=https://lh.example/"], "", "https://lh.example/"),
+    ],
+)
+def test_messages_link_only_to_a_dashboard_that_exists(flags: list[str], served_at: str, link: str) -> None:
+    assert link_url(resolve_settings(flags, "lh", {}).config, served_at) == link

@@ -8,7 +8,7 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import NoReturn, TextIO
@@ -176,17 +176,18 @@ def _start(server: Server) -> str:
     return starting.result()
 
 
-def _dashboard(server: Server, config: ServerConfig) -> contextlib.AbstractContextManager[object]:
+@contextlib.contextmanager
+def _dashboard(server: Server, config: ServerConfig) -> Iterator[None]:
     """Runs the web process beside a server. Without a login it shows what the principal `anonymous` may see."""
     settings = server.web_settings
-    if settings is not None:
-        return supervising(settings)
-    if config.dashboard != "off":
+    if settings is None and config.dashboard != "off":
         logger.info(
             "There is no dashboard: the server identifies callers only by client certificates, which browsers cannot "
             "present to it"
         )
-    return contextlib.nullcontext()
+    with contextlib.nullcontext() if settings is None else supervising(settings) as supervisor:
+        server.dashboard_address = supervisor.url if supervisor else ""
+        yield
 
 
 def _on_damage(

@@ -113,6 +113,8 @@ class Server:
         self._monitor_thread = threading.Thread(target=self._monitor, name="watch")
         self._jobs: list[JobThread] = []
         self._listeners = _configured_listeners(config)
+        self.dashboard_address = ""
+        """The URL at which its web process listens, while it has one."""
         self._peers = PeerListenConfig.from_config(config)
         self._prepare_directory()
         threads = config.threads or default_threads(engine.available_processors())
@@ -317,7 +319,7 @@ class Server:
             BackupList(self._config.data_dir),
             upload_backup=self._backups.upload,
             wake_jobs=self._wake_jobs,
-            dashboard_url=link_url(self._config),
+            dashboard_url=lambda: link_url(self._config, self.dashboard_address),
             metadata_store=self._replicas.metadata_store,
             open_views=self._replicas.open_views,
         )

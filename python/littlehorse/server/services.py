@@ -26,7 +26,7 @@ class Services(DataServices):
     `back_up` writes a backup to a new directory and returns its bytes; it raises CopyError. `backup_list` has the
     finished ones. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
     `upload_backup` writes a backup to a bucket, to be kept until a time. `wake_jobs` is called after a durable job has
-    been created. `dashboard_url` is the address for links in messages. `metadata_store` is this server's store of the
+    been created. `dashboard_url` gives the address for links, if any. `metadata_store` is this server's store of the
     metadata group.
     """
 
@@ -36,7 +36,7 @@ class Services(DataServices):
     archive: ArchiveService | None = None
     upload_backup: Callable[[str, int], UploadedBackup] | None = None
     wake_jobs: Callable[[], None] = lambda: None
-    dashboard_url: str = "http://127.0.0.1:8080/"
+    dashboard_url: Callable[[], str] = field(default=lambda: "")
     metadata_store: RunStore | None = None
     failure_counts: FailureCounts = field(default_factory=FailureCounts)
     failing_tasks: FailingTasks = field(default_factory=FailingTasks)

@@ -65,7 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         "--dashboard",
         default="",
         metavar="URL",
-        help="address of the dashboard for links (default: that of the server, usually http://127.0.0.1:8080/)",
+        help="address of the dashboard for links (default: that of the server, if it has a fixed address)",
     )
     put.add_argument("--format", choices=FORMATS, help="format of the messages to a URL (default: that of its host)")
     add_signature_argument(put)

@@ -88,7 +88,7 @@ def _paragraph(problem: Problem, base: str, tenant: str, time_zone: str) -> Para
     began = datetime.fromtimestamp(problem.first_ms / 1000, zone_named(time_zone))
     after = f", {problem.after}" if problem.after else ""
     since = f"Since {began:%Y-%m-%d %H:%M} ({time_zone}){after}."
-    url = base + problem.page
-    if problem.page and tenant != "default":  # the dashboard needs no name for that one
+    url = base + problem.page if base else ""
+    if url and problem.page and tenant != "default":  # the dashboard needs no name for that one
         url += ("&" if "?" in problem.page else "?") + urlencode({"tenant": tenant})
     return Paragraph(tuple(filter(None, (problem.title, problem.text, since))), url, problem)

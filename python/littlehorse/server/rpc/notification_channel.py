@@ -43,7 +43,7 @@ def put(services: Services, call: Call, request: PutNotificationChannelRequest) 
     def evaluate() -> MetadataChange[NotificationChannel]:
         stored = services.definitions.get(Kind.NOTIFICATION_CHANNEL, call.tenant, request.name)
         before = None if stored is None else NotificationChannel.from_json(stored)
-        channel = _changed(before, request, services.dashboard_url)
+        channel = _changed(before, request, services.dashboard_url())
         if channel.is_webhook:
             signed = before if before is not None and before.secret else None
             channel.signature = choose_signature(services, call, request.signature, signed)

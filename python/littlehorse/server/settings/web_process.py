@@ -63,9 +63,10 @@ def check_web_settings(config: ServerConfig, listeners: Sequence[Listener]) -> N
         raise ValueError("--inbound-webhooks needs the dashboard, and a listener that needs no certificate of clients")
 
 
-def link_url(config: ServerConfig) -> str:
-    """Returns the address of the dashboard for links in messages."""
-    scheme = "http" if config.dashboard_tls_cert is None else "https"
-    is_known = config.dashboard and config.dashboard != OFF and not config.dashboard.endswith(":0")
-    address = config.dashboard if is_known else DEFAULT_ADDRESS
-    return config.dashboard_url or f"{scheme}://{address}/"
+def link_url(config: ServerConfig, served_at: str) -> str:
+    """Returns the address for links in messages, given that of the server's own dashboard, if it has any.
+
+    It is empty if the dashboard has got some free port, because channels keep their address across restarts.
+    """
+    wanted_port = (config.dashboard or DEFAULT_ADDRESS).rpartition(":")[2]
+    return config.dashboard_url or (served_at if served_at.endswith(f":{wanted_port}/") else "")
