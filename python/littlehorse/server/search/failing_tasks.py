@@ -1,4 +1,4 @@
-"""Finds the tasks whose attempts keep failing while their runs still retry them (04/E-4800 to E-4802).
+"""Finds the tasks whose attempts keep failing while their runs go on (04/E-4800 to E-4802, E-5470).
 
 The verdict follows from the stored TaskRuns alone, which this module names calls. So it survives a restart during a
 long backoff, and costs a successful task nothing. Only a sample of the calls is read, however many there are.
@@ -10,14 +10,16 @@ import itertools
 import threading
 import time
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 
 from littlehorse.connection.admin.task_queue_pb2 import FailingTask, ListFailingTasksResponse
 from littlehorse.definitions.retry_policy import is_in_backoff
 from littlehorse.model import (
     INTERNAL_ERROR,
+    RUNNING,
     TASK_EXCEPTION,
     TASK_FAILED,
     TASK_PENDING,
@@ -27,6 +29,7 @@ from littlehorse.model import (
     TASK_TIMEOUT,
     TaskAttempt,
     TaskRun,
+    TaskRunId,
     TaskStatus,
 )
 from littlehorse.runs.fallback.messages import cause_of
@@ -48,6 +51,20 @@ RETRYING_PER_FINISHED = 3
 """Retrying calls that a series needs for each finished call, so that the rare failures of a busy task do not count."""
 CALL_FAILURES_MIN = 10
 """Failed attempts with which one call counts although all others succeed: nine minutes of the default backoff."""
+LATEST_CALLS = 60
+"""Number of the latest calls in which a partial outage is looked for."""
+RECENT_CALLS = 7
+"""Number of the latest calls in which a total outage is looked for. All but one of them must fail."""
+PARTIAL_CALLS_MIN = 10
+FINISHED_PER_FAILING = 1.5
+"""A partial outage needs so many failing calls, and 40% of the latest calls. If a task fails one time in ten by
+chance, 60 calls reach that share about once in a billion times."""
+STUCK_CALLS_MIN = 5
+"""So many calls with `SERIES_FAILURES_MIN` failures each are no chance, however many other calls succeed."""
+RECOVERED_CALLS = 20
+"""Number of the successes in a row after which earlier caught failures no longer count."""
+CAUGHT_MS_MAX = 24 * 60 * 60 * 1000
+"""Age at which a caught failure no longer counts. Its run may have given up the call, and stay open for months."""
 COUNTED_CALLS_MAX = 10_000
 """Counting reads an index entry for each call, possibly from another server."""
 EXAMINATION_SECONDS = 1.0
@@ -62,6 +79,7 @@ _RUNS_NAMED = 5
 
 _OPEN = (TASK_PENDING, TASK_SCHEDULED, TASK_RUNNING)
 _FINISHED = (TASK_SUCCESS, TASK_EXCEPTION)
+_FAILED = (TASK_FAILED, TASK_TIMEOUT)
 
 TaskName = tuple[str, str]
 """The tenant and the name of a TaskDef."""
@@ -69,13 +87,15 @@ TaskName = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class _RetryingCall:
-    """An open TaskRun with failed attempts."""
+    """A TaskRun with failed attempts. It is open, or its run has caught the error and is open."""
 
     run: str
+    guid: str
     workflow: str
     failures: int
     first_ms: int
     error: str
+    is_caught: bool
 
 
 class FailingTasks:
@@ -113,7 +133,7 @@ class FailingTasks:
             self._verdicts = {name: it for name, it in self._verdicts.items() if began - it[0] < _VERDICT_SECONDS}
             in_turn = sorted(names, key=lambda name: self._verdicts.get(name, (0.0, None))[0])
         for examined, (tenant, task) in enumerate(in_turn, 1):
-            verdict = _TaskSample(RunIndex(services, tenant, views), task, services.clock_ms()).verdict()
+            verdict = _TaskSample(services, RunIndex(services, tenant, views), task).verdict()
             with self._lock:
                 self._verdicts[tenant, task] = time.monotonic(), verdict
             if examined >= EXAMINED_TASKS_MIN and time.monotonic() - began > EXAMINATION_SECONDS:
@@ -125,33 +145,88 @@ class FailingTasks:
 class _TaskSample:
     """The calls of one task that one examination reads."""
 
-    def __init__(self, index: RunIndex, task: str, now_ms: int) -> None:
+    def __init__(self, services: DataServices, index: RunIndex, task: str) -> None:
+        self._engine = services.engine
         self._index = index
         self._task = task
-        self._persistent_ms = now_ms - PERSISTENCE_MS
+        self._persistent_ms = services.clock_ms() - PERSISTENCE_MS
         """A failure has lasted long enough if it began by this time."""
         self._calls: dict[str, dict[str, _RetryingCall]] = {}
         """The retrying calls of the runs that were read, by run and guid."""
+        self._open_runs: set[str] = set()
+        self._ended_calls: dict[FoundEntry, TaskRun] = {}
 
     def verdict(self) -> FailingTask | None:
         """Returns the description of the task if it keeps failing."""
         # Calls that time out, or have no backoff, are mostly queued or running. A healthy task has no old open call.
         old = TimeRange(latest_ms=self._persistent_ms)
         oldest = [entry for status in _OPEN for entry in self._entries([status], old)]
-        if not oldest:
-            return None
-        newest = self._entries([TASK_PENDING], old, newest_first=True)
+        newest = self._entries([TASK_PENDING], old, newest_first=True) if oldest else []
         suspects = sorted(filter(self._call, oldest + newest), key=lambda entry: entry.position)
-        if not suspects:
+        if suspects and self._keep_failing(suspects):
+            return self._describe(self._retrying(suspects))
+        earliest_ms = self._persistent_ms - CAUGHT_MS_MAX
+        before = TimeRange(earliest_ms=earliest_ms, latest_ms=self._persistent_ms)
+        if not (suspects or self._entries(_FAILED, before, most=1)):
             return None
-        calls = self._retrying(suspects)
-        is_failing = (
-            any(call.failures >= CALL_FAILURES_MIN and call.first_ms <= self._persistent_ms for call in calls)
+        # The latest calls of a busy task are all young, so an outage has lasted if earlier calls show it too.
+        present = self._failing_among_latest(TimeRange(earliest_ms=earliest_ms))
+        earlier = self._failing_among_latest(before) if present else []
+        if not any(call.first_ms <= self._persistent_ms for call in earlier):
+            return None
+        return self._describe(list({(call.run, call.guid): call for call in earlier + present}.values()))
+
+    def _keep_failing(self, suspects: Sequence[FoundEntry]) -> bool:
+        """Judges the calls that the server still retries."""
+        lasting = [call for call in self._retrying(suspects) if call.first_ms <= self._persistent_ms]
+        return (
+            any(call.failures >= CALL_FAILURES_MIN for call in lasting)
+            or sum(call.failures >= SERIES_FAILURES_MIN for call in lasting) >= STUCK_CALLS_MIN
             or self._has_failing_series(suspects[0], backwards=False)
             # The oldest call may have failed by chance, long before an outage.
             or self._has_failing_series(suspects[-1], backwards=True)
         )
-        return self._describe(calls) if is_failing else None
+
+    def _failing_among_latest(self, times: TimeRange) -> list[_RetryingCall]:
+        """Returns the failing ones of the latest calls in a period, the oldest first, if they amount to an outage."""
+        latest = partial(self._entries, times=times, newest_first=True, most=LATEST_CALLS)
+        failed, finished = set(latest(_FAILED)), set(latest(_FINISHED))
+        series = sorted([*failed, *finished, *latest([TASK_PENDING])], key=lambda entry: entry.position)[-LATEST_CALLS:]
+        if all(entry in finished for entry in series[-RECOVERED_CALLS:]):
+            return []
+        # A task with few calls must not wait until its failures outweigh the successes before the outage.
+        return self._failing_in(series, failed, finished) or self._failing_in(series[-RECENT_CALLS:], failed, finished)
+
+    def _failing_in(
+        self, series: Sequence[FoundEntry], failed: set[FoundEntry], finished: set[FoundEntry]
+    ) -> list[_RetryingCall]:
+        successes = [entry for entry in series if entry in finished]
+        others = [entry for entry in series if entry not in finished]
+        if len(others) * FINISHED_PER_FAILING < len(successes):  # no record has been read so far
+            return []
+        last_success_ms = {_ids_of(entry)[0]: entry.position.time_ms for entry in successes}
+        found = (self._caught(entry, last_success_ms) if entry in failed else self._call(entry) for entry in others)
+        failing = [call for call in found if call is not None]
+        has_enough_failures = sum(call.failures for call in failing) >= SERIES_FAILURES_MIN
+        is_total = has_enough_failures and len(failing) >= RETRYING_PER_FINISHED * len(successes)
+        is_partial = len(failing) >= PARTIAL_CALLS_MIN and len(failing) * FINISHED_PER_FAILING >= len(successes)
+        return failing if is_total or is_partial else []
+
+    def _caught(self, entry: FoundEntry, last_success_ms: Mapping[str, int]) -> _RetryingCall | None:
+        """Returns a call that has failed for good, if its run is open and has made no successful call since."""
+        run, guid = _ids_of(entry)
+        self._read_run(entry.shard, run)
+        if run not in self._open_runs:
+            return None
+        if entry not in self._ended_calls:
+            request = TaskRunId(wf_run_id=run_id_of(run), task_guid=guid).SerializeToString()
+            found = self._engine.read_run(
+                entry.shard, self._index.tenant, "GetTaskRun", request, _SCRAPE_SECONDS * 1000
+            )
+            self._ended_calls[entry] = TaskRun.FromString(found or b"")
+        task_run = self._ended_calls[entry]
+        ended_ms = max((attempt.end_time.ToMilliseconds() for attempt in task_run.attempts), default=0)
+        return None if last_success_ms.get(run, 0) >= ended_ms else _as_retrying(run, task_run)
 
     def _has_failing_series(self, first: FoundEntry, *, backwards: bool) -> bool:
         """Judges the calls that were made from this call on, or up to it."""
@@ -169,9 +244,12 @@ class _TaskSample:
         [(cause, _)] = Counter(cause_of(call.error) for call in calls).most_common(1)
         typical = [call for call in calls if cause_of(call.error) == cause]
         count, has_more = self._count()
+        caught = sum(call.is_caught for call in calls)
+        has_more |= 0 < caught < len(self._entries(_FAILED, TimeRange(), most=caught + 1))
         return FailingTask(
             task=self._task,
-            calls=count,
+            calls=count + caught,
+            caught_calls=caught,
             has_more=has_more,
             error=typical[-1].error,
             first_ms=min(call.first_ms for call in typical),
@@ -210,12 +288,23 @@ class _TaskSample:
 
     def _call(self, entry: FoundEntry) -> _RetryingCall | None:
         """Returns the call of an index entry if it is retrying. Rows are masked, like all that clients read."""
-        run, _, guid = entry.position.id.decode().partition("/")
+        run, guid = _ids_of(entry)
+        self._read_run(entry.shard, run)
+        return self._calls[run].get(guid)
+
+    def _read_run(self, shard: int, run: str) -> None:
         if run not in self._calls:
-            row = self._index.run_row(entry.shard, run_id_of(run))
+            row = self._index.run_row(shard, run_id_of(run))
+            if row is not None and row.wf_run.status == RUNNING:
+                self._open_runs.add(run)
             task_runs = () if row is None else row.task_runs
             self._calls[run] = {it.id.task_guid: call for it in task_runs if (call := _as_retrying(run, it))}
-        return self._calls[run].get(guid)
+
+
+def _ids_of(entry: FoundEntry) -> tuple[str, str]:
+    """Returns the run and the guid of a call."""
+    run, _, guid = entry.position.id.decode().partition("/")
+    return run, guid
 
 
 def _as_retrying(run: str, task_run: TaskRun) -> _RetryingCall | None:
@@ -225,7 +314,15 @@ def _as_retrying(run: str, task_run: TaskRun) -> _RetryingCall | None:
         return None
     without_message = "The attempt timed out" if failed[-1].status == TASK_TIMEOUT else "The attempt failed"
     error = reason_of(failed[-1].error.message) or without_message
-    return _RetryingCall(run, task_run.source.wf_spec_id.name, len(failed), failed[0].end_time.ToMilliseconds(), error)
+    return _RetryingCall(
+        run,
+        task_run.id.task_guid,
+        task_run.source.wf_spec_id.name,
+        len(failed),
+        failed[0].end_time.ToMilliseconds(),
+        error,
+        is_caught=task_run.status in _FAILED,
+    )
 
 
 def _has_failed(attempt: TaskAttempt) -> bool:

@@ -87,6 +87,7 @@ def failing(client: ServerClient) -> list[dict[str, object]]:
             "title": queue_title(task.task),
             "calls": task.calls,
             "hasMore": task.has_more,
+            "hasRetries": task.calls > task.caught_calls,
             "text": task.error,
             "first": task.first_ms,
             "attempts": task.failed_attempts,

@@ -36,7 +36,7 @@ export interface Queue {
 
 /** A task whose attempts keep failing, with some of the runs that retry it. */
 export interface FailingTask {
-  name: string; title: string; calls: number; hasMore: boolean; text: string; first: number; attempts: number;
+  name: string; title: string; calls: number; hasMore: boolean; hasRetries: boolean; text: string; first: number; attempts: number;
   workflows: string[]; runs: { id: string; about: Named[] }[];
 }
 

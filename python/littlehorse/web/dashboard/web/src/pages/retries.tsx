@@ -34,7 +34,7 @@ export function retryingCalls({ calls, hasMore }: FailingTask): string {
 export function FailingTasks({ of }: { of: FailingTask[] }) {
   if (!of.length) return null;
   return (
-    <Section title="Tasks that keep failing" aside={<span class="soft">their runs are still retrying</span>}>
+    <Section title="Tasks that keep failing" aside={<span class="soft">their runs are still open</span>}>
       <ul class="cards">{of.map((task) => <FailingTaskCard key={task.name} task={task} />)}</ul>
     </Section>
   );
@@ -53,11 +53,11 @@ function FailingTaskCard({ task }: { task: FailingTask }) {
         <p class="error"><bdi>{task.text}</bdi></p>
         <p class="soft">Began <Moment at={task.first} />, <Ago at={task.first} /> · {task.attempts > 1 && "up to "}{count(task.attempts, "failed attempt")} per call</p>
         <p class="examples">
-          {task.runs.length > 1 ? "Runs such as" : "Run"} {task.runs.map(({ id, about }, index) => (
+          {task.runs.length > 1 ? "Runs such as" : task.runs.length > 0 && "Run"} {task.runs.map(({ id, about }, index) => (
             <span key={id}>{index > 0 && ", "}<a href={to("run", { id })}><bdi>{runTitle(id, about)}</bdi></a></span>
           ))}
         </p>
-        <div class="actions"><RetryTaskNow task={task.name} /></div>
+        {task.hasRetries ? <div class="actions"><RetryTaskNow task={task.name} /></div> : <p class="soft">The workflows have caught the error, and decide when to try again.</p>}
       </div>
     </li>
   );
