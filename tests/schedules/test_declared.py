@@ -152,6 +152,7 @@ def test_jobs_are_deleted_after_their_retention(lh_server: Server, client: Clien
         client.run_task("sweep", retries=7)  # this registers another version
         lh_server.skip(hours=23)
         assert len(list(client.runs("task-sweep"))) == 2
+        lh_server.skip(hours=2)
         deploy(task(sweep))
         with Client() as later:
             later.run_task("sweep", key="kept")

@@ -43,9 +43,9 @@ ALL_PERMISSIONS = acls(("ACL_ALL_RESOURCES", "ALL_ACTIONS"))
 class Callers:
     """One connection for all callers. The token of a call identifies the caller; it is the name of a principal."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None = None) -> None:
         self.address = address
-        self._channel = grpc.insecure_channel(address)
+        self._channel = grpc.secure_channel(address, credentials) if credentials else grpc.insecure_channel(address)
         self._stub = LittleHorseStub(self._channel)
 
     def __enter__(self) -> Callers:

@@ -29,6 +29,11 @@ class Program:
     outputs: tuple[Field, ...]
     copies: tuple["Program", ...]
     declares: bool
+    errors: tuple[str, ...] = ("Declined",)
+    """The name of the exception of payments, and then its former names, which stay as aliases."""
+    retention_days: int = 3
+    has_spare_task: bool = False
+    is_mock: bool = False
 
     def edited(self, edit: str, new_name: str, random: Random) -> "Program":
         side = random.choice(["inputs", "outputs"])
@@ -49,14 +54,24 @@ class Program:
 
     def source(self) -> str:
         lines = [f'application("{self.name}")']
+        if self.has_spare_task:
+            lines += ["@task", f"async def spare_{self.name}() -> None: ..."]
         for copy in self.copies:
-            names = f"{copy.name}_in, {copy.name}_out, do_{copy.name}"
+            names = f"{copy.name}_in, {copy.name}_out, do_{copy.name}" + f", {copy.errors[0]}" * (
+                copy.name == "payments"
+            )
             lines += [*copy._head("external_"), "    ..."] if self.declares else [f"from {copy.name} import {names}"]
         if self.name == "orders":
-            lines += ["@workflow", "async def checkout() -> list[str]:", '    await receive("go", bool)']
+            lines += [
+                f"@workflow(retention={self.retention_days * 86_400})",
+                "async def checkout() -> list[str]:",
+                '    await receive("go", bool)',
+            ]
         else:
             lines += self._head("")
-        lines.append("    wrong: list[str] = []")
+        lines.append(f"    wrong: list[str] = {['mock'] * self.is_mock}")
+        if self.name == "payments":
+            lines += ['    if given.order == "unpaid":', f"        raise {self.errors[0]}()"]
         for copy in self.copies:
             lines += copy._call()
         seen = ", ".join(f'"{field.meaning}=" + given.{field.name}' for field in self.inputs)
@@ -64,7 +79,10 @@ class Program:
         return "\n".join([*lines, f"    return {'wrong' if self.name == 'orders' else result}", ""])
 
     def _head(self, prefix: str) -> list[str]:
+        error, *aliases = self.errors
+        classes = [f"class {error}(Exception): ...", *(f"{alias} = {error}" for alias in aliases if not prefix)]
         return [
+            *(classes if self.name == "payments" else ()),
             *_record(f"{self.name}_in", ["order: str"], self.inputs),
             *_record(f"{self.name}_out", ["wrong: list[str]", "seen: list[str]"], self.outputs),
             f"@{prefix}{KINDS[self.name]}",
@@ -79,6 +97,17 @@ class Program:
             f'    {got} = await do_{self.name}({self.name}_in("o-1", {_values(self.inputs)}))',
             f"    wrong += {got}.wrong",
             *(f'    if {condition}:\n        wrong.append("{field.meaning}")' for field, condition in conditions),
+            *(self._declined_call() if self.name == "payments" else ()),
+        ]
+
+    def _declined_call(self) -> list[str]:
+        return [
+            "    try:",
+            '        await do_payments(payments_in("unpaid"))',
+            f"    except {self.errors[0]}:",
+            "        pass",
+            "    except Exception:",
+            '        wrong.append("exception")',
         ]
 
 

@@ -203,7 +203,7 @@ def test_a_caller_keeps_the_major_version_that_it_can_read(company: Company, cli
     assert "starts screen, which is not deployed" in orders.refusal()
     company.release(payments=payments).deploy()
     orders.roll_out()
-    renamed = company.release(payments=payments.replace(FIELD, ALIASED).replace("97, True", "0, False"))
+    renamed = company.release(payments=payments.replace("flagged", "is_fraud").replace("97, True", "0, False"))
     assert "keeps starting major version 0 of screen" in renamed.deploy()
     renamed.work()
     assert "starts screen in version 0.0" in orders.deploy()

@@ -147,6 +147,7 @@ def test_teams_need_only_the_rights_of_their_applications(
             company.lh(f"applications grant {team} --deployer {team}-ci --worker {team}-worker")
             deployers[team] = identity(authority, f"{team}-ci", addresses[number % servers])
             assert release.deploy(**deployers[team]).startswith("KIND"), "it has no warnings"
+            company.lh(f"applications close {team}")
             worker = release.work(**identity(authority, f"{team}-worker", addresses[(number + 1) % servers]))
             assert "WARNING" not in worker.text
         for id, cents, result in (
@@ -166,6 +167,10 @@ def test_teams_need_only_the_rights_of_their_applications(
         assert "of checkout in the application orders, used by its future runs: task charge: result.number" in refusal
         check_what_is_forbidden(company, payments)
         company.lh("tasks retry-now charge", **payments)
+        company.release(payments=PAYMENTS).roll_out(
+            **payments | {"LHC_CODE_KEY": "", "LHC_WORKFLOW_RELEASE": "1"}
+        ).stop()
+        assert "payments is closed" in company.release(payments=PAYMENTS).refusal(), "the admin has another key"
         changed = PAYMENTS.replace("def settle", "def reconcile").replace("settlement", "nightly")
         assert company.release(payments=changed).deploy("--prune", **payments).count("was deleted") == 2
         company.lh("applications transfer task reconcile --to orders", **payments)

@@ -99,3 +99,21 @@ def test_a_world_catches_a_declared_exception(
     monkeypatch.syspath_prepend(tmp_path)
     world.allow(importlib.import_module(f"raising_{kind}"))
     assert world.start(importlib.import_module(f"catching_{kind}").checkout).result() == "stolen"
+
+
+@pytest.mark.parametrize("way", ["imported", "declared", "through a workflow"])
+def test_an_old_worker_raises_the_renamed_exception(company: Company, client: Client, way: str) -> None:
+    """04/E-5450: only the owner's new release has the alias, and none of its workers runs yet."""
+    payments, kind = PAYMENTS, "task"
+    if way == "through a workflow":
+        payments = (
+            PAYMENTS.replace("def pay", "def charge") + "@workflow\nasync def pay() -> None:\n    await charge()\n"
+        )
+        kind = "workflow"
+    company.release(payments=payments).roll_out()
+    renamed = payments.replace("Declined", "Refused") + "Declined = Refused"
+    company.release(payments=renamed).deploy()
+    head = IMPORTED if way == "imported" else f"{CLASSES}\n@external_{kind}\nasync def pay() -> None: ..."
+    copy = {"payments": renamed} if way == "imported" else {}
+    company.release(orders=(head + CHECKOUT).replace("Declined", "Refused"), **copy).roll_out()
+    assert client.start("checkout").result(timeout=DEADLINE_SECONDS) == "stolen"

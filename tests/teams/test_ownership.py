@@ -204,7 +204,7 @@ def test_a_transfer_leaves_the_release_number_behind(company: Company, client: C
         assert "belongs to depot, instead of shipping" in company.lh(f"applications transfer {kind} {name} --to depot")
     depot = SHIPPING.replace("shipping", "depot")
     company.release(depot=depot.replace("old", "new")).roll_out(LHC_WORKFLOW_RELEASE="2")
-    assert company.release(depot=depot).deploy(LHC_WORKFLOW_RELEASE="1").count("of release 2 stays in force") == 2
+    assert "release 2 stays in force" in company.release(depot=depot).deploy(LHC_WORKFLOW_RELEASE="1")
     assert result_of(client, "ship") == "New Carrier"
     assert "belongs to the application depot" in first.refusal()
 

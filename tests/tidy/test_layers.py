@@ -119,7 +119,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "server_jobs engine_settings web_supervisor attempt_drain",
         "rpc",
         "notifications jobs traces",
-        "delivery",
+        "delivery worker_groups",
         "services",
         "backup",
         "search",

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from littlehorse.values.schemas.comparison import Kind, differences
+from littlehorse.values.converter.json_schema import WRAPPED, Schema
+from littlehorse.values.schemas import resolved
+from littlehorse.values.schemas.comparison import Difference, Kind, differences, paired_fields
 
 
 def call_problems(expected: Mapping[str, Any], new: Mapping[str, Any], reads_result: bool = True) -> Iterator[str]:
@@ -17,6 +19,45 @@ def call_problems(expected: Mapping[str, Any], new: Mapping[str, Any], reads_res
         yield each.sentence("result", "the new code", "the run")
 
 
-def breaks_callers(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
-    """Returns whether a version with `new` schemas needs another major version than one with `old` ones."""
-    return bool(old and new) and any(call_problems(old, new))
+def breaks_callers(old: Mapping[str, Any], new: Mapping[str, Any], adapts_result: bool = False) -> bool:
+    """Returns whether a version with `new` schemas needs another major version than one with `old` ones.
+
+    With `adapts_result`, all callers are Python workflows, which do without new fields and get renamed ones under the
+    names that they know (02/E-5440).
+    """
+    if not (old and new):
+        return False
+    if not adapts_result:
+        return any(call_problems(old, new))
+    return any(call_problems(old, new, reads_result=False)) or bool(unadapted(new["result"], old["result"]))
+
+
+def unadapted(written: Schema, read: Schema) -> list[Difference]:
+    """Returns the differences in the result of a child that a Python parent cannot take."""
+    found = (difference for difference in differences(written, read) if difference.kind is not Kind.DROPPED)
+    return [
+        difference
+        for difference in found
+        if difference.kind is not Kind.RENAMED or not _is_renamed_by_server(difference.path, written, read)
+    ]
+
+
+def _is_renamed_by_server(path: tuple[str, ...], written: Schema, read: Schema) -> bool:
+    """Returns whether only records, lists and dicts lead to a field (`schema/renaming.rs` in the machine)."""
+    writer, reader = written, read
+    for step in path:
+        writer, reader = _only_member(writer, written), _only_member(reader, read)
+        if "properties" in writer and (paired := paired_fields(writer, reader).get(step)):
+            writer, reader = writer["properties"][step], reader["properties"][paired]
+        elif step == "*" and "prefixItems" not in writer | reader:
+            writer, reader = (side.get("items") or side.get("additionalProperties") or {} for side in (writer, reader))
+        else:
+            return False
+    return True
+
+
+def _only_member(schema: Schema, root: Schema) -> Schema:
+    """Returns the only alternative other than null; an empty schema if there are several."""
+    whole = resolved(schema, root)
+    members = [member for member in whole.get("anyOf", [whole]) if member.get("type") != "null"]
+    return resolved(members[0], root) if len(members) == 1 and not schema.get(WRAPPED) else {}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import MutableMapping
+from collections.abc import Mapping, MutableMapping
 
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model.service_pb2 import PutWfSpecRequest
@@ -36,6 +36,12 @@ def is_outdated(release: int | None, stored: WfSpec) -> bool:
 def is_transferred(stored: WfSpec, application: str) -> bool:
     """Returns whether another application has deployed a version, so that its release does not count (02/E-4202)."""
     return str(schemas_of(stored).get("application", application)) != application
+
+
+def release_of_task(schemas: Mapping[str, object], application: str) -> int | None:
+    """Returns the highest release that has deployed a task; None if there is none, or it is that of a former owner."""
+    release = schemas.get("release")
+    return release if isinstance(release, int) and schemas.get("application", application) == application else None
 
 
 def set_release(spec: WfSpec | PutWfSpecRequest, release: int | None) -> None:

@@ -8,6 +8,7 @@ rpc/                    handlers of cold RPCs
 notifications/, jobs/   work of the leader of the metadata group
 traces/                 sends spans to a collector
 delivery/               sends the messages of webhooks and notification channels
+worker_groups.py        the registered workers of a task, and stray workers
 services.py             what handlers and jobs work with
 backup/                 backups, archive, restore
 search/                 reads of all shards

@@ -23,6 +23,12 @@ class Call:
     # Whether the request came as a `google.protobuf.Struct`, as those of older programs do.
     uses_struct: bool = False
     profile: CallerProfile = field(default_factory=CallerProfile)
+    # If only the on-call role allows the call: the workflows whose runs it may concern (08/E-5420).
+    own_workflows: frozenset[str] | None = None
+
+    def may_see(self, workflow: str) -> bool:
+        """Returns whether the response may describe the runs of a workflow."""
+        return self.own_workflows is None or workflow in self.own_workflows
 
     @property
     def principals(self) -> Sequence[str]:

@@ -63,6 +63,8 @@ class Kind(IntEnum):
     WF_SPEC_CODE = 24
     TASK_DEF_SCHEMA = 25
     OWNERSHIP = 26
+    APPLICATION = 27
+    RELEASE = 28
 
     @property
     def version_numbers(self) -> int:

@@ -65,7 +65,7 @@ def may_deploy_application(services: DataServices, call: Call, application: str)
 
 def sees_only_interfaces(call: Call) -> bool:
     """Returns whether a caller reads about all workflows only as the deployer of some application (E-4221)."""
-    return bool(call.profile.principals) and not call.profile.may_read_runs
+    return bool(call.profile.principals) and not call.profile.may_read_runs and call.own_workflows is None
 
 
 def principals_of(services: DataServices, call: Call) -> list[StoredDefinition]:

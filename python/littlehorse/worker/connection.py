@@ -14,6 +14,7 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig, has_own_channels
+from littlehorse.connection.admin.key_proofs import call_options
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, ScheduledTask
 from littlehorse.worker.attempt import RunningAttempt
@@ -143,7 +144,7 @@ class LHConnection:
         closer = asyncio.create_task(self._close_after_stop(transport))
         recovery = asyncio.create_task(self._notice_recovery(transport))
         try:
-            await transport.serve(dispatcher.connect())
+            await transport.serve(dispatcher.connect(), call_options(self._config))
             if not self._is_stopping:
                 self._log.debug("the stream to %s ended", self.server)
         except grpc.RpcError as error:

@@ -13,6 +13,7 @@ import grpc
 
 import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.key_proofs import call_options
 from littlehorse.logs import Log
 from littlehorse.model.object_id_pb2 import TaskDefId
 from littlehorse.model.service_pb2 import RegisterTaskWorkerRequest, RegisterTaskWorkerResponse, ScheduledTask
@@ -276,7 +277,9 @@ class LHTaskWorker:
     async def _register(self, server: str | None, request: RegisterTaskWorkerRequest) -> RegisterTaskWorkerResponse:
         """Sends one heartbeat; `server` None = the server of the configuration."""
         client = self._config.stub(server, name=HEARTBEAT_CHANNEL, async_channel=True)
-        return await client.RegisterTaskWorker(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
+        return await client.RegisterTaskWorker(
+            request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS, **call_options(self._config)
+        )
 
     def _connect(self, reply: RegisterTaskWorkerResponse, task: LHTask) -> None:
         """Closes connections to servers that are no longer listed, and opens the missing ones."""

@@ -366,6 +366,8 @@ impl Engine {
         let read = match rpc {
             "GetWfRunHistory" => Message::decode(request).map(Read::History),
             "GetTaskRun" => Message::decode(request).map(Read::TaskRun),
+            "GetTaskWorkerGroup" => Message::decode(request).map(Read::TaskWorkerGroup),
+            "GetWfRun" => Message::decode(request).map(Read::WfRun),
             "ListNodeRuns" => Message::decode(request).map(Read::NodeRuns),
             _ => return Err(PyValueError::new_err(format!("{rpc} is no read of a run"))),
         };

@@ -59,6 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--force", action="store_true", help="deploy even if that harms open runs")
     parser.add_argument("--prune", action="store_true", help="delete what the application owns beyond this source")
+    parser.add_argument("--reset-release", action="store_true", help="deploy even if a higher release is in force")
     parser.add_argument(
         "--migrate", action="store_true", help="then move open runs to the new versions, where possible"
     )
@@ -74,6 +75,8 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
             raise CliError("--check and --migrate need a Python file or module.", 2)
         if arguments.prune:
             raise CliError(_PRUNE_NEEDS_APPLICATION, 2)
+        if arguments.reset_release:
+            raise CliError("--reset-release needs a Python file or module.", 2)
         return _deploy_json(connection, source)
     from littlehorse.cli.program import import_program
 
@@ -84,8 +87,16 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     with output_to_stderr() if arguments.output == "json" else nullcontext():
         module = import_program(drive + location)
         if arguments.check:
-            return _check(connection, source, module, name, arguments.prune)
-        result = deploy_module(connection, source, module, name, is_forced=arguments.force, prunes=arguments.prune)
+            return _check(connection, source, module, name, arguments.prune, arguments.reset_release)
+        result = deploy_module(
+            connection,
+            source,
+            module,
+            name,
+            is_forced=arguments.force,
+            prunes=arguments.prune,
+            resets_release=arguments.reset_release,
+        )
     return _with_migrations(connection, result) if arguments.migrate else result
 
 
@@ -106,9 +117,12 @@ def _findings(
         return decorated.check(CommandConfig(connection.settings), served, is_required=is_required, prunes=prunes)
 
 
-def _check(connection: Connection, source: str, module: ModuleType, only: str, prunes: bool) -> CommandResult:
+def _check(
+    connection: Connection, source: str, module: ModuleType, only: str, prunes: bool, resets_release: bool
+) -> CommandResult:
     """Reports what a deployment would do to open runs."""
     built, decorated = _definitions(source, module, only)
+    decorated.resets_release = resets_release
     _compile_builder(source, module, built, decorated)
     findings = _findings(connection, decorated, module, True, prunes)
     findings.notes += (f"Workflow {each.name} was not checked, because the builder stores no schemas" for each in built)
@@ -176,6 +190,7 @@ def deploy_module(
     is_forced: bool = True,
     is_dev: bool = False,
     prunes: bool = False,
+    resets_release: bool = False,
 ) -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
 
@@ -187,6 +202,7 @@ def deploy_module(
     workflows, decorated = _definitions(source, module, only, is_dev)
     with _refusals(source, module):
         columns = _masked_columns()
+    decorated.resets_release = resets_release
     # Scripts may parse the contract's words for the workflows of the builder.
     with spelled(is_current=is_current() or not workflows):
         result = _register(connection, source, module, workflows, decorated, is_forced=is_forced, prunes=prunes)
@@ -244,6 +260,8 @@ def _register(
     redefinition.drop_retyped_events([*decorated.emitted_events, *_emitted_events(workflows)])
     with _refusals(source, module):
         plan = decorated.register(config, decorated.tasks if is_dev else findings.replaced_tasks)
+    if plan.releases.is_superseded:
+        return CommandResult(registered, [], "Nothing was deployed.")
     table.rows += [
         [word("task", "task-def"), name, ""] for name, task in sorted(decorated.tasks.items()) if not task.is_external
     ]

@@ -22,8 +22,10 @@ _DEFINITIONS = (
     Noun("applications", "which team's code owns each definition", (
         Verb("list", "applications list", "list the applications"),
         Verb("get", "applications get", "show what an application owns, and which workflows call it", "payments"),
-        Verb("grant", "applications grant", "give principals the rights to deploy or serve an application",
+        Verb("grant", "applications grant", "let principals deploy, serve or be on call for an application",
              "payments --deployer payments-ci --worker payments-worker"),
+        Verb("close", "applications close", "refuse deployments and workers without its key or a grant", "payments"),
+        Verb("open", "applications open", "accept deployments and workers without its key again", "payments"),
         Verb("transfer", "applications transfer", "give a definition to another application",
              "task refund --to support"),
     )),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.connection.admin.owners import APPLICATION_PREFIX
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX, ON_CALL_PREFIX
 from littlehorse.definitions.spec_extensions import CODE_RIGHT
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
@@ -71,6 +71,11 @@ def worker_acl(application: str) -> ServerACL:
     return ServerACL(resources=[ACL_TASK], allowed_actions=[READ, RUN], name=APPLICATION_PREFIX + application)
 
 
+def on_call_acl(application: str) -> ServerACL:
+    """Returns the right to read, cancel and rescue the runs of an application."""
+    return ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[READ, RUN], name=ON_CALL_PREFIX + application)
+
+
 def right_name(resource: str, action: str) -> str:
     """Returns a right, e.g. `workflow:run`, for the names that its resource and its action have in the contract."""
     actions = {number: name for name, number in ACTIONS.items()}
@@ -81,6 +86,8 @@ def right_name(resource: str, action: str) -> str:
 def _in_words(acl: ServerACL) -> str:
     if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
         return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
+    if acl == on_call_acl(application := acl.name.removeprefix(ON_CALL_PREFIX)):
+        return f"read, cancel and rescue the runs of the application {application}"
     application = acl.name.removeprefix(APPLICATION_PREFIX)
     if acl in (deployer_acl(application), worker_acl(application)):
         return f"{'serve' if acl == worker_acl(application) else 'deploy'} the application {application}"

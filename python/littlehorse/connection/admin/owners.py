@@ -8,6 +8,7 @@ import grpc
 
 from littlehorse.connection.admin.definition_owners_pb2 import (
     ListOwnersRequest,
+    ListOwnersResponse,
     ListWorkflowCallsRequest,
     WorkflowCalls,
 )
@@ -20,6 +21,9 @@ APPLICATION_PREFIX = "application/"
 
 ListWfRuns and SearchWfRun accept such a name in place of a workflow.
 """
+
+ON_CALL_PREFIX = "on-call/"
+"""Beginning of the name in an ACL that grants the on-call role for an application (08/E-5420)."""
 
 _JOBS_PREFIX = "task-"
 _CODE_SUFFIX = "-python-step"
@@ -52,20 +56,32 @@ def taken_text(kind: str, name: str, owner: str) -> str:
     )
 
 
+def stray_advice(application: str) -> str:
+    """Says what to do about workers that have not shown the key of their application."""
+    return (
+        "If such a worker is yours, give it LHC_CODE_KEY and littlehorse 0.4 or later. To refuse such workers, run "
+        f"`lh applications close {application}`."
+    )
+
+
 class Owners:
     """The owners in a tenant. Unless it `is_required`, it may be withheld, and then empty. Raises grpc.RpcError."""
 
     def __init__(self, call: Call, is_required: bool = False) -> None:
         self.are_supported = True
         """Whether all servers know applications."""
-        self.by_definition: dict[tuple[str, str], str] = {}
+        listed = ListOwnersResponse()
         try:
-            listed = call("ListOwners", ListOwnersRequest()).definitions
-            self.by_definition = {(owned.kind, owned.name): owned.application for owned in listed}
+            listed = call("ListOwners", ListOwnersRequest())
         except grpc.RpcError as error:
             if is_required or error.code() not in (PERMISSION_DENIED, UNIMPLEMENTED):
                 raise
             self.are_supported = error.code() is PERMISSION_DENIED
+        self.by_definition = {(owned.kind, owned.name): owned.application for owned in listed.definitions}
+        self.closed = {application.name for application in listed.applications if application.is_closed}
+        self.releases = {release.name: release.number for release in listed.releases}
+        """The highest release of each application that has any."""
+        self.renames_results = listed.renames_results
 
     @property
     def applications(self) -> list[str]:

@@ -17,13 +17,15 @@ from functools import cached_property
 from inspect import Parameter
 from typing import TYPE_CHECKING
 
+from littlehorse.connection.admin.owners import Owners
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find
+from littlehorse.definitions.compatibility import unadapted
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.definitions import AnyDefinition, AnyTask, AnyWorkflow
 from littlehorse.durable.deploying.check import borders
 from littlehorse.durable.deploying.check.borders import Schemas
-from littlehorse.durable.deploying.check.exceptions import Caught, exception_changes, raised_by
+from littlehorse.durable.deploying.check.exceptions import Caught, exception_changes, former_names, raised_by
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
 from littlehorse.durable.options import RESULT
@@ -53,6 +55,8 @@ class Binding:
     """What it expects of each task."""
     major_versions: dict[str, int] = field(default_factory=dict)
     """By the names of the children."""
+    exception_aliases: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    """For each task, the caught classes by the former names of its exceptions."""
     problems: list[Problem] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -144,6 +148,10 @@ class Callees:
         """The caller's latest version, which the deployments of the owners have taken into account."""
         return Version(self._find_workflow(self._caller.name) or WfSpec())
 
+    @cached_property
+    def _server_renames_results(self) -> bool:
+        return Owners(self._call).renames_results
+
     def _bind_task(self, task: AnyTask) -> None:
         id = TaskDefId(name=task.name)
         task_def = find(self._call, "GetTaskDef", id)
@@ -177,6 +185,8 @@ class Callees:
         if task.is_external and self._caught:
             recorded["caught"] = list(self._caught)
         self._compare_exceptions(task, deployed)
+        if aliases := former_names(self._caught, deployed.get("exceptions", {})):
+            self._binding.exception_aliases[task.name] = aliases
         self._binding.tasks[task.name] = recorded
         self._deployed_tasks[task.name] = deployed
 
@@ -246,8 +256,10 @@ class Callees:
             return
         expected = self._expected["children"][child.name]
         of_result = result_differences(deployed, expected)
+        if any(difference.kind is Kind.RENAMED for difference in of_result) and self._server_renames_results:
+            of_result = unadapted(deployed["result"], expected["result"])
         yield from borders.lost_defaults(expected, deployed)
-        # No worker stands between a parent and its child, so nothing would rename a field.
+        # No worker stands between a parent and its child, so nothing would rename a field of an input.
         yield from _texts(differences(expected["inputs"], deployed["inputs"]), of_result, harmless=(Kind.UNTYPED,))
         yield from (problem.text for problem in borders.passed_on_problems(child.name, expected, deployed, defaulted))
 

@@ -75,6 +75,8 @@ class Deployment:
         self.tasks: dict[str, AnyTask] = {}
         """The user's tasks by name, with its declarations of external tasks."""
         self.source = SourceModule()
+        self.resets_release = False
+        """Whether its release replaces a higher one (02/E-5402)."""
         self._steps: dict[str, Callable[..., object]] = {}
         self._workflows: dict[str, Registration] = {}  # children before their parents
         listed = list(filter(self.includes, listed))
@@ -204,9 +206,12 @@ class Deployment:
         findings = Findings()
         try:
             plan = Plan(self, config, prunes)
+            findings.changes += plan.releases.describe()
+            if plan.releases.is_superseded:
+                return findings
             plan.check(findings)
             if self.is_local or not findings.conflicts:
-                DeploymentCheck(self, config, plan, findings, served).run()
+                DeploymentCheck(self, config, plan, findings, served).run(is_strict=is_required)
         except grpc.RpcError as error:  # counting needs rights of its own, and all shards
             is_refused = bool(self.applications) and error.code() is not grpc.StatusCode.UNAVAILABLE
             if is_required or prunes or is_refused or is_connection_failure(error.details() or ""):
@@ -277,30 +282,38 @@ class Deployment:
         """
         self._describe_exceptions()
         plan = Plan(self, config)
-        for workflow in self._workflows.values():
-            workflow.check(config)
-            self._record_raised(workflow)
-            self._record_needed(workflow)
-        plan.is_current = not any(workflow.is_outdated(config) for workflow in self._workflows.values())
-        had_key = bool(Trust.of(config, "").report().key_ids) if self._workflows else True
-        call = calls_on(config.channel(), CALL_SECONDS)
-        plan.claim()
-        for task in (task for task in self.tasks.values() if not task.is_external):
-            if put_with_schemas(task, config, CALL_SECONDS, self.release, task.name in replaced):
-                update_jobs(task, config)
-            else:
-                plan.is_current = False
-        for workflow in self._workflows.values():
-            workflow.form_versions = register_events_and_forms(call, workflow.compiled)
-            plan.bind(workflow)
-            workflow.register(config)
-        for workflow in reversed(self._workflows.values()):
-            if workflow.warn_if_untrusted(config, not had_key and is_far_from_workers(config)):
-                break
+        if not plan.releases.is_superseded:
+            for workflow in self._workflows.values():
+                workflow.check(config)
+                self._record_raised(workflow)
+                self._record_needed(workflow)
+            plan.claim()
+        if not plan.releases.is_superseded:  # another deployment may have made its claim in between
+            self._register_functions(config, plan, replaced)
+            plan.releases.compare()
+        for text in plan.releases.describe():
+            _log.warning("%s", text)
         plan.store_limits()
         if stores_schedules:
             plan.store_schedules()
         return plan
+
+    def _register_functions(self, config: LHConfig, plan: Plan, replaced: Collection[str]) -> None:
+        """Registers the tasks and workflows for which no higher release is in force."""
+        had_key = bool(Trust.of(config, "").report().key_ids) if self._workflows else True
+        call = calls_on(config.channel(), CALL_SECONDS)
+        for task in self.tasks.values():
+            if not task.is_external and ("task", task.name) not in plan.releases.higher:
+                put_with_schemas(task, config, CALL_SECONDS, self.release, task.name in replaced)
+                update_jobs(task, config)
+        for workflow in self._workflows.values():
+            if ("workflow", workflow.name) not in plan.releases.higher:
+                workflow.form_versions = register_events_and_forms(call, workflow.compiled)
+                plan.bind(workflow)
+                workflow.register(config)
+        for workflow in reversed(self._workflows.values()):
+            if workflow.warn_if_untrusted(config, not had_key and is_far_from_workers(config)):
+                break
 
 
 def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: bool = False) -> None:

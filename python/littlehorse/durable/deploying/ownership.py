@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+import grpc
+
 from littlehorse.connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
 from littlehorse.connection.admin.owners import Owners, companions, taken_text
-from littlehorse.connection.reads import Call, all_results, find
+from littlehorse.connection.reads import Call, all_results, find, ignoring
 from littlehorse.definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying.limits import remove_subjects, stored_limits
 from littlehorse.model import (
@@ -23,8 +25,9 @@ _DELETION_ORDER = ("schedule", "limit", "workflow", "task")
 class Claims:
     """The `definitions` of a deployment, each with its application or none. All methods raise grpc.RpcError."""
 
-    def __init__(self, call: Call, owners: Owners, definitions: Sequence[Ownership]) -> None:
+    def __init__(self, call: Call, owners: Owners, definitions: Sequence[Ownership], key_proofs: Sequence[str]) -> None:
         self._call = call
+        self._key_proofs = key_proofs
         self._owners = owners
         self._definitions = definitions
         self._applications = sorted({definition.application for definition in definitions} - {""})
@@ -46,15 +49,28 @@ class Claims:
         for definition, _ in self._taken():
             self._call("TransferDefinition", definition)
             self._owners.by_definition[definition.kind, definition.name] = definition.application
+        for definition in self._definitions:  # a claim would refuse what Python has not written
+            is_function = definition.kind in ("task", "workflow")
+            if is_function and definition.application and not self._owners.of(definition.kind, definition.name):
+                find(self._call, "TransferDefinition", definition)
 
     def store(self, *, is_dry: bool = False) -> list[Ownership]:
         """Claims the names, which also checks the rights. Returns the definitions that had no owner (02/E-4200)."""
         adopted: list[Ownership] = []
         for application in self._applications:
             own = [definition for definition in self._definitions if definition.application == application]
-            request = ClaimDefinitionsRequest(application=application, definitions=own, is_dry=is_dry)
-            adopted += self._call("ClaimDefinitions", request).adopted
+            request = ClaimDefinitionsRequest(
+                application=application, definitions=own, is_dry=is_dry, key_proofs=self._key_proofs
+            )
+            adopted += self._claim(request)
         return adopted
+
+    def _claim(self, request: ClaimDefinitionsRequest) -> list[Ownership]:
+        if request.key_proofs:
+            with ignoring(grpc.StatusCode.INVALID_ARGUMENT):  # a server before 0.4 refuses the field
+                return list(self._call("ClaimDefinitions", request).adopted)
+            request.ClearField("key_proofs")
+        return list(self._call("ClaimDefinitions", request).adopted)
 
     def left_over(self) -> list[Ownership]:
         """Returns what the applications own beyond the deployment."""

@@ -13,6 +13,7 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import Limit, Schedule
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.admin.definition_owners_pb2 import Ownership
+from littlehorse.connection.admin.key_proofs import key_proofs
 from littlehorse.connection.admin.owners import Owners, origin_of
 from littlehorse.connection.reads import find
 from littlehorse.definitions.limit_numbers import subjects_of
@@ -24,6 +25,7 @@ from littlehorse.durable.deploying.declarers import kind_of
 from littlehorse.durable.deploying.limits import remove_subjects
 from littlehorse.durable.deploying.ownership import Claims, delete_definitions, release
 from littlehorse.durable.deploying.registration import DeploymentError, Registration
+from littlehorse.durable.deploying.releases import Releases
 from littlehorse.durable.deploying.schedules import stored_schedules
 from littlehorse.model import TaskDef, TaskDefId
 
@@ -45,12 +47,16 @@ class Plan:
         self._limits = deployment.limits
         self._call = calls_on(config.channel(), CALL_SECONDS)
         self.owners = Owners(self._call)
-        self._claims = Claims(self._call, self.owners, list(self._ownerships()))
+        self._claims = Claims(self._call, self.owners, list(self._ownerships()), key_proofs(config.code_keys))
         self.pruned = self._claims.left_over() if prunes else []
-        self.is_current = True
-        """False once a newer release is known to be in force. Its schedules and limits then stay."""
+        self.releases = Releases(deployment, config)
         self.changes: list[str] = []
         """A sentence for each definition that was adopted, ended or deleted."""
+
+    @property
+    def is_current(self) -> bool:
+        """False once a newer release is known to be in force. Its schedules and limits then stay."""
+        return not self.releases.higher
 
     def _ownerships(self) -> Iterator[Ownership]:
         for definition in self._deployment.definitions:
@@ -175,6 +181,7 @@ class Plan:
         if self._deployment.is_local:
             self._claims.take_over()
         self.changes += [_adoption(owned, "has adopted") for owned in self._claims.store()]
+        self.releases.record()
 
     def bind(self, workflow: Registration) -> None:
         """Binds a workflow to the functions of other applications, including those that were just registered."""
@@ -222,6 +229,7 @@ class Plan:
 
     def prune(self) -> None:
         """Deletes what the applications own beyond the deployment, unless a newer release is in force."""
+        self.releases.compare()
         pruned = self._claims.left_over() if self.is_current else []
         delete_definitions(self._call, self.owners, pruned)
         self.changes += [f"The {owned.kind} {owned.name} was deleted." for owned in pruned]

@@ -13,7 +13,7 @@ from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find,
 from littlehorse.definitions.retention import set_failed_retention
 from littlehorse.definitions.spec_extensions import activation_header, class_name, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import schemas_of, set_schemas
-from littlehorse.definitions.workflow_release import is_outdated, is_transferred, set_release
+from littlehorse.definitions.workflow_release import set_release
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.activation.masks import shown_values
 from littlehorse.durable.activation.program import Program
@@ -59,6 +59,8 @@ class Registration(Workflow):
         self.form_versions: dict[str, int] = {}
         """The versions of its UserTaskDefs, by their names."""
         self.binding = Binding()
+        self.keeps_callers = False
+        """Whether the check has found that its callers can take added and renamed fields of its result."""
 
     def compile(self) -> PutWfSpecRequest:
         """Returns the request with what only a deployment knows."""
@@ -93,6 +95,8 @@ class Registration(Workflow):
             schemas["exceptions"] = self.exceptions
         if self.caught:
             schemas["caught"] = self.caught
+        if self.binding.exception_aliases:
+            schemas["exception_aliases"] = self.binding.exception_aliases
         for name in self.binding.major_versions:
             schemas["children"][name]["external"] = True
         if self.release is not None and self.definition.application:
@@ -180,7 +184,8 @@ class Registration(Workflow):
             put = partial(
                 put_with_code, bundle=code.bundle.with_provenance(code.provenance), config=config, timeout=CALL_SECONDS
             )
-            register_workflow(self, config, CALL_SECONDS, partial(put, application=self.definition.application))
+            put = partial(put, application=self.definition.application, keeps_callers=self.keeps_callers)
+            register_workflow(self, config, CALL_SECONDS, put)
         except grpc.RpcError as error:
             if refusal_reason(error).code == "FROZEN_VARIABLE":
                 advice = "Give the parameter a new name, or upgrade the servers"
@@ -215,13 +220,6 @@ class Registration(Workflow):
                         f"because {reason}. {workers.advice}"
                     )
                     return True
-        return False
-
-    def is_outdated(self, config: LHConfig) -> bool:
-        """Returns whether the version of a newer release is known to be in force."""
-        with ignoring(PERMISSION_DENIED):
-            if self.release is not None and (stored := self._stored(config)):
-                return is_outdated(self.release, stored) and not is_transferred(stored, self.definition.application)
         return False
 
     def _stored(self, config: LHConfig) -> WfSpec | None:

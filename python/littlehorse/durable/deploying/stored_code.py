@@ -6,6 +6,7 @@ import os
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.key_proofs import key_proofs
 from littlehorse.connection.admin.workflow_code_pb2 import (
     CodeSignature,
     ListWfSpecCodeRequest,
@@ -23,11 +24,21 @@ ListedVersion = ListWfSpecCodeResponse.Version
 
 
 def put_with_code(
-    request: PutWfSpecRequest, bundle: Bundle, config: LHConfig, timeout: float | None, application: str = ""
+    request: PutWfSpecRequest,
+    bundle: Bundle,
+    config: LHConfig,
+    timeout: float | None,
+    application: str = "",
+    keeps_callers: bool = False,
 ) -> WfSpec:
     """Registers a resumable WfSpec with its signed code. Raises grpc.RpcError."""
     put = PutWfSpecWithCodeRequest(
-        name=request.name, wf_spec=request, code={"bundle": bundle.to_bytes()}, application=application
+        name=request.name,
+        wf_spec=request,
+        code={"bundle": bundle.to_bytes()},
+        application=application,
+        key_proofs=key_proofs(config.code_keys),
+        keeps_callers=keeps_callers,
     )
     if (signature := Trust.of(config, request.name).sign_code(bundle.header)) is not None:
         put.code.signatures.append(signature)
@@ -39,7 +50,9 @@ def put_without_code(request: PutWfSpecRequest, config: LHConfig, timeout: float
     """Registers the WfSpec of an agent or of the builder. Raises grpc.RpcError."""
     if not application:
         return config.stub().PutWfSpec(request, timeout=timeout)
-    put = PutWfSpecWithCodeRequest(name=request.name, wf_spec=request, application=application)
+    put = PutWfSpecWithCodeRequest(
+        name=request.name, wf_spec=request, application=application, key_proofs=key_proofs(config.code_keys)
+    )
     stored: WfSpec = rpc_on(config.channel(), "PutWfSpecWithCode")(put, timeout=timeout)
     return stored
 
@@ -80,6 +93,11 @@ class ExpectedWorkers:
         if not self.have_code_key:
             return f"Give deployments and workers the same {CODE_KEY}, run {sign}, and restart the workers"
         return f"With the {CODE_KEY} of the workers, run {sign}"
+
+    @property
+    def accept_own_signature(self) -> bool:
+        """Whether they accept the key with which this process signs."""
+        return any(key_id in self._workers.key_ids for key_id in self._trust.report().key_ids[:1])
 
     def find(self, id: WfSpecId) -> ListedVersion | None:
         """Returns a version that has code."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Mapping
 from typing import Any
 
@@ -11,18 +10,18 @@ import grpc
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import rpc_on
+from littlehorse.connection.admin.key_proofs import key_proofs
 from littlehorse.connection.admin.task_schema_pb2 import PutTaskDefWithSchemaRequest, TaskDefSchema
 from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.definitions import AnyTask
-from littlehorse.durable.deploying.check.exceptions import raised_by
+from littlehorse.durable.deploying.check.exceptions import current_names, raised_by
 from littlehorse.durable.deploying.job_workflow import stored_options
 from littlehorse.model import TaskDefId
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
 
-_log = logging.getLogger("littlehorse.workflow")
 _UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
 FOR_ALL_WORKERS = "+"
 """End of an id that no worker has, so that the server hands the schemas to all of them."""
@@ -35,23 +34,20 @@ def function_path(task: AnyTask) -> str:
 
 def put_with_schemas(
     task: AnyTask, config: LHConfig, timeout: float, release: int | None, may_replace: bool = False
-) -> bool:
+) -> None:
     """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`.
 
-    Returns False, and changes nothing, if a newer release of the program has registered it (02/E-1398). With
-    `may_replace`, it replaces a TaskDef that has another signature (02/E-2440).
+    With `may_replace`, it replaces a TaskDef that has another signature (02/E-2440).
     """
     stored = stored_schemas(task.name, config, timeout)
-    in_force = release_in_force(task, stored)
-    if release is not None and in_force > release:
-        _log.warning("Task %s: that of release %s stays in force, because %s is older", task.name, in_force, release)
-        return False
     known: dict[str, object] = {"function": function_path(task)}
     if release is not None:
         known["release"] = release
     if task.application:
         known["application"] = task.application
-        known["exceptions"] = raised_by(task)
+        known["exceptions"] = raised = raised_by(task)
+        if aliases := current_names(raised):
+            known["exception_aliases"] = {task.name: aliases}
     known |= stored_options(task.job_options, with_defaults=bool(task.application))
     try:
         _put(task, _with_earlier(task.schemas(), stored) | known, config, timeout, replaces=False)
@@ -59,7 +55,6 @@ def put_with_schemas(
         if not may_replace:
             raise
         _put(task, task.schemas() | known, config, timeout, replaces=True)
-    return True
 
 
 def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: float, replaces: bool) -> None:
@@ -68,19 +63,18 @@ def _put(task: AnyTask, schemas: Mapping[str, Any], config: LHConfig, timeout: f
     def call(rpc: str, request: Any) -> Any:
         if rpc == "PutTaskDef":
             put = PutTaskDefWithSchemaRequest(
-                name=request.name, task_def=request, schema=schema, replaces=replaces, application=task.application
+                name=request.name,
+                task_def=request,
+                schema=schema,
+                replaces=replaces,
+                application=task.application,
+                key_proofs=key_proofs(config.code_keys),
             )
             with ignoring(UNIMPLEMENTED):
                 return rpc_on(config.channel(), "PutTaskDefWithSchema")(put, timeout=timeout)
         return getattr(config.stub(), rpc)(request, timeout=timeout)
 
     put_task_def(call, task.implementation, task.name)
-
-
-def release_in_force(task: AnyTask, stored: Mapping[str, Any]) -> int:
-    """Returns the release that has deployed a task; -1 if there is none, or it is that of a former owner."""
-    is_transferred = stored.get("application", task.application) != task.application
-    return -1 if is_transferred else int(stored.get("release", -1))
 
 
 def function_id(stored: Mapping[str, Any]) -> str:

@@ -35,9 +35,10 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
     for version in latest.versions:
         if version.id != WfSpecId(name=workflow) or version.header != own.bundle.header:
             await _prepare_earlier_forms(config, own)
+        refusal = trust.refusal(version.header, version.code)
         if version.header != own.bundle.header:
-            await _report_difference(config, own, version.id, request)
-        if refusal := trust.refusal(version.header, version.code):
+            await _report_difference(config, own, version.id, request, is_trusted=not refusal)
+        if refusal:
             _log.warning(
                 "Workflow %s: workers with changed code will not continue the runs of version %s.%s, because %s",
                 workflow,
@@ -60,15 +61,32 @@ async def _prepare_earlier_forms(config: LHConfig, own: OwnCode) -> None:
     await asyncio.to_thread(own.form_of, stored, stored.code_digest)
 
 
-async def _report_difference(config: LHConfig, own: OwnCode, id: WfSpecId, request: PutWorkerTrustRequest) -> None:
-    """Repeats the report if this worker will decline the latest version, so that `lh deploy` shows why (03/E-3313)."""
+async def _report_difference(
+    config: LHConfig, own: OwnCode, id: WfSpecId, request: PutWorkerTrustRequest, is_trusted: bool
+) -> None:
+    """Says how the latest version differs from this program (03/E-5460).
+
+    If this worker will decline that version, it repeats the report, so that `lh deploy` shows why (03/E-3313).
+    """
     channel = config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
     timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS
     try:
         code = await rpc_on(channel, "GetWfSpecCode")(id, timeout=timeout)
-        if names := irreplaceable_globals(Bundle.from_bytes(code.bundle), own):
+        stored = Bundle.from_bytes(code.bundle)
+        if names := irreplaceable_globals(stored, own):
             _log.error("Workflow %s: this worker begins no run, because %s", id.name, describe_difference(names, own))
             request.trust.difference = ", ".join(sorted(names))
             await rpc_on(channel, "PutWorkerTrust")(request, timeout=timeout)
+        elif await asyncio.to_thread(_has_other_code, own, stored):
+            _log.warning(
+                "Workflow %s: this worker's code differs from the latest version %s.%s. %s If you have edited the "
+                "workflow, run `lh deploy`",
+                *(id.name, id.major_version, id.revision),
+                "New runs execute the deployed code." if is_trusted else "New runs wait for another worker.",
+            )
     except (grpc.RpcError, ValueError) as error:  # the first run of the version compares it again
         _log.debug("Workflow %s: its latest version was not compared: %s", id.name, error)
+
+
+def _has_other_code(own: OwnCode, stored: Bundle) -> bool:
+    return own.form_of(stored, stored.code_digest).bundle.code_digest != stored.code_digest

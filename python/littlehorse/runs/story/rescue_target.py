@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from littlehorse.connection.admin.admin_pb2 import OutdatedRun, RescueOptions, RescuePlan, SuppliedResult, WfRunHistory
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find, ignoring
@@ -102,10 +102,15 @@ def _advice_to_force(history: WfRunHistory) -> str:
 
 
 def with_options(
-    request: RescueThreadRunRequest, *, force: bool, migrate: bool, is_dry: bool = False
+    request: RescueThreadRunRequest,
+    *,
+    force: bool,
+    migrate: bool,
+    is_dry: bool = False,
+    own_workflows: Iterable[str] = (),
 ) -> RescueThreadRunRequest:
     """Returns a request with the choices that the contract lacks. Older servers ignore them."""
-    options = RescueOptions(is_forced=force, uses_latest=migrate, is_dry=is_dry)
+    options = RescueOptions(is_forced=force, uses_latest=migrate, is_dry=is_dry, own_workflows=" ".join(own_workflows))
     return RescueThreadRunRequest.FromString(request.SerializeToString() + options.SerializeToString())
 
 

@@ -137,6 +137,8 @@ class RepairJob:
     cleanup: bool = False
     task: TaskSelection | None = None
     preview: Preview | None = None
+    # If an on-call engineer has created it: the workflows whose runs it may rescue (08/E-5422).
+    own_workflows: list[str] = field(default_factory=list)
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
@@ -161,6 +163,7 @@ class RepairJob:
             "force",
             "pending",
             "rescues",
+            "own_workflows",
             "is_ended_early",
             "migrates",
             "cleanup",

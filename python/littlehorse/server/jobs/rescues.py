@@ -62,12 +62,15 @@ class Rescue:
         children = () if self.repair.skips else self.plan.further
         yield from map(self._rescue, further_requests(children, lambda id: plan_of(reads, id)))
         for run in self.plan.outdated if self.repair.migrates else ():
-            if not run.is_resumable:
+            is_own = not self.repair.own_workflows or run.wf_spec_id.name in self.repair.own_workflows
+            if is_own and not run.is_resumable:
                 yield Command(tenant=self.tenant, apply_migration_plan=plan_request(run))
 
     def _rescue(self, request: RescueThreadRunRequest) -> Command:
         status = self.run.status if request.wf_run_id == self.run.id else ERROR
-        request = with_options(request, force=self.repair.force, migrate=self.repair.migrates)
+        request = with_options(
+            request, force=self.repair.force, migrate=self.repair.migrates, own_workflows=self.repair.own_workflows
+        )
         return conditional_command(self.tenant, request.wf_run_id, status, rescue_thread_run=request)
 
 

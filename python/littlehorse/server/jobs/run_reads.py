@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory
-from littlehorse.model import ListNodeRunsRequest, NodeRun, NodeRunList, TaskRun, TaskRunId, WfRunId
+from littlehorse.model import ListNodeRunsRequest, NodeRun, NodeRunList, TaskRun, TaskRunId, WfRun, WfRunId
 from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
 
@@ -16,6 +16,10 @@ class RunReads:
     def __init__(self, services: Services, tenant: str) -> None:
         self._services = services
         self._tenant = tenant
+
+    def wf_run(self, id: WfRunId) -> WfRun:
+        """Returns a WfRun."""
+        return WfRun.FromString(self._read(id, "GetWfRun", id.SerializeToString()))
 
     def history(self, id: WfRunId) -> WfRunHistory:
         """Returns the history of a run, with the plans of its rescue."""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.server.definitions import Kind
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.monitoring.metric_samples import Sample
@@ -90,6 +91,7 @@ class WorkMetrics:
     def _task_samples(self) -> Iterator[Sample]:
         """Yields the gauges of tasks. If there are too many TaskDefs, those with tasks get their own series first."""
         rows = sorted(self._engine.task_loads(_TIMEOUT_MS), key=lambda row: (not (row[1] or row[3]), row[0]))
+        rows = [row for row in rows if not row[0][1].startswith(APPLICATION_PREFIX)]  # the groups of stray workers
         defined = list(self._defined(Kind.TASK_DEF))
         names = _first_names([*(row[0] for row in rows), *defined])
         loads = {name: _TaskLoad() for name in names}

@@ -12,6 +12,8 @@ from urllib.parse import urlencode
 from littlehorse.connection.admin.admin_pb2 import Limit, WfRunRow
 from littlehorse.connection.admin.cluster_advice import advice, summary
 from littlehorse.connection.admin.cluster_view import ClusterView
+from littlehorse.connection.admin.definition_owners_pb2 import Application
+from littlehorse.connection.admin.owners import stray_advice
 from littlehorse.connection.admin.scheduled_time import local_text
 from littlehorse.connection.admin.schedules import OUTCOMES, is_problem
 from littlehorse.connection.admin.task_queue_pb2 import FailingTask
@@ -42,6 +44,7 @@ from littlehorse.server.search.schedules import stored_schedules
 from littlehorse.server.search.task_run_search import find_task_runs
 from littlehorse.server.search.wf_run_rows import list_runs
 from littlehorse.server.services import Services
+from littlehorse.server.worker_groups import stray_workers
 from littlehorse.text.run_ids import run_name
 
 DAY_MS = 24 * 60 * 60 * 1000
@@ -135,11 +138,14 @@ def _failures(services: Services, tenant: str) -> Iterator[Problem]:
 def _failing_task(failing: FailingTask, now_ms: int) -> Problem:
     """Describes a task that keeps failing. Its key begins with an empty workflow, because several may call it."""
     calls = f"{'at least ' if failing.has_more else ''}{failing.calls:,} {'call' if failing.calls == 1 else 'calls'}"
+    has_retries = failing.calls > failing.caught_calls
+    reaction = "are retrying it" if has_retries else "have caught the error"
     lines = [
         failing.error[:_TEXT_LENGTH_MAX],
-        f"Runs of {', '.join(failing.workflows)} are retrying it, such as {failing.runs[0]}.",
-        f"Once the cause is fixed: lh tasks retry-now {failing.task}",
+        f"Runs of {', '.join(failing.workflows)} {reaction}, such as {failing.runs[0]}.",
     ]
+    if has_retries:
+        lines.append(f"Once the cause is fixed: lh tasks retry-now {failing.task}")
     return Problem(
         Topic.FAILURES,
         f"\nattempts of {failing.task}",
@@ -181,6 +187,29 @@ def deployment_before(services: Services, tenant: str, problem: Problem) -> str:
             moment = "right" if passed < 1000 else duration_text(passed)
             return f"{moment} after {version}" if passed < DEPLOYMENT_EFFECT_MS else ""
     return ""
+
+
+def _queues(services: Services, tenant: str) -> Iterator[Problem]:
+    yield from _unserved_queues(services, tenant)
+    yield from _stray_workers(services, tenant)
+
+
+def _stray_workers(services: Services, tenant: str) -> Iterator[Problem]:
+    """Yields the open applications that a worker serves without their key (08/E-5412)."""
+    now = services.clock_ms()
+    for stored in services.definitions.all(Kind.APPLICATION, tenant):
+        name = stored.name
+        is_closed = Application.FromString(stored.value).is_closed
+        if not is_closed and (workers := stray_workers(services, tenant, name)):
+            yield Problem(
+                Topic.QUEUES,
+                f"stray workers\n{name}",
+                f"A worker serves {name} without its key",
+                f"{', '.join(workers)[:_TEXT_LENGTH_MAX]}\n{stray_advice(name)}",
+                _page("tasks", {}),
+                now,
+                now,
+            )
 
 
 def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
@@ -307,7 +336,7 @@ def _servers(services: Services, _tenant: str) -> Iterator[Problem]:
 
 _FINDERS: dict[Topic, Callable[[Services, str], Iterator[Problem]]] = {
     Topic.FAILURES: _failures,
-    Topic.QUEUES: _unserved_queues,
+    Topic.QUEUES: _queues,
     Topic.WAITS: _long_waits,
     Topic.SCHEDULES: _schedules,
     Topic.SERVERS: _servers,

@@ -122,6 +122,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
     )
     if len(repair.to_json()) > BYTES_MAX:
         raise invalid("The filters are too long.")
+    repair.own_workflows = sorted(call.own_workflows or ())
     refuse_if_stopped(services.stopped_shards(), "The repair was not created")
     _check_search(services, call, repair)
 
@@ -189,6 +190,7 @@ def get(services: Services, call: Call, request: GetRepairRequest) -> Repair:
 def list_all(services: Services, call: Call, request: ListRepairsRequest) -> ListRepairsResponse:
     """Returns all repairs, the latest first; with `brief`, without the results of single runs."""
     repairs = [RepairJob.from_json(stored) for stored in services.definitions.all(Kind.REPAIR, call.tenant)]
+    repairs = [repair for repair in repairs if _is_visible(call, repair)]
     if request.brief:
         repairs = [replace(it, results=[]) for it in repairs]
     return ListRepairsResponse(repairs=map(_to_message, sorted(repairs, key=lambda it: -it.created_ms)))
@@ -294,7 +296,7 @@ def _to_message(repair: RepairJob) -> Repair:
     for match in search.variable_filters:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
-    del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"]
+    del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
     fields |= {name: fields[name] or None for name in ("pending", "is_ended_early", "force", "migrates", "cleanup")}
     if repair.task is not None:
         del fields["task"]["where"]
@@ -303,4 +305,13 @@ def _to_message(repair: RepairJob) -> Repair:
 
 def _existing(services: Services, call: Call, id: str) -> StoredDefinition:
     stored = services.definitions.get(Kind.REPAIR, call.tenant, id)
+    if stored is not None and not _is_visible(call, RepairJob.from_json(stored)):
+        stored = None
     return required(stored, not_found(f"Couldn't find the repair {id[:100]!r}."))
+
+
+def _is_visible(call: Call, repair: RepairJob) -> bool:
+    """An on-call engineer sees only the repairs that are confined to workflows of their own applications."""
+    if call.own_workflows is None:
+        return True
+    return bool(repair.own_workflows) and call.own_workflows.issuperset(repair.own_workflows)

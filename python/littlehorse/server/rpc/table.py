@@ -35,15 +35,18 @@ from littlehorse.server.rpc import (
     limit,
     metrics,
     notification_channel,
+    on_call,
     principal,
     quota,
     repair,
     saved_view,
 )
 from littlehorse.server.rpc.definitions import (
+    applications,
     external_event_def,
     migration_plan,
     ownership,
+    releases,
     struct_def,
     task_def,
     task_def_schema,
@@ -155,6 +158,8 @@ ADMIN_TABLE = {
     "Backup": RpcEntry(admin.BackupRequest, backup.take),
     "ChangeRepair": RpcEntry(admin.ChangeRepairRequest, repair.change, is_strict=True),
     "ClaimDefinitions": RpcEntry(owners.ClaimDefinitionsRequest, ownership.claim, is_strict=True),
+    "ClaimReleases": RpcEntry(owners.ClaimReleasesRequest, releases.claim),
+    "CloseApplication": RpcEntry(owners.CloseApplicationRequest, applications.close, is_strict=True),
     "ClusterStatus": RpcEntry(admin.ClusterStatusRequest, cluster.status),
     "CopyForMember": RpcEntry(admin.CopyForMemberRequest, cluster.copy_for_member),
     "CountWfRuns": RpcEntry(admin.CountWfRunsRequest, wf_run.count),
@@ -266,6 +271,8 @@ class ColdRpcs:
             self._unknown_fields.check(rpc, message)
         call = Call(tenant, principal, uses_struct, admin.CallerProfile.FromString(profile))
         try:
+            if call.profile.is_confined:
+                call = on_call.confine(self._services, call, rpc, message)
             response = entry.handler(self._services, call, message)
             if uses_struct and has_struct_form(type(response)):
                 response = to_struct(response)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import islice
 
 from littlehorse.connection.admin.admin_pb2 import FailedHandler, ListFailedHandlersResponse
@@ -16,12 +16,17 @@ LISTED_MAX = 1000
 
 
 def find_failed_handlers(
-    services: DataServices, tenant: str, earliest_ms: int, *, is_exact: bool
+    services: DataServices, tenant: str, earliest_ms: int, *, is_exact: bool, workflows: Collection[str] | None = None
 ) -> ListFailedHandlersResponse:
     """Returns the handlers that wait for a rescue, and those that have ended since `earliest_ms`."""
+
+    def first_of(handlers: Iterator[FailedHandler]) -> list[FailedHandler]:
+        wanted = (handler for handler in handlers if workflows is None or handler.wf_spec in workflows)
+        return list(islice(wanted, LISTED_MAX + 1))
+
     with open_index(services, tenant, is_exact=is_exact) as index:
-        held = list(islice(waiting_handlers(index), LISTED_MAX + 1))
-        ended = list(islice(_newest(index, "false", TimeRange(earliest_ms=earliest_ms)), LISTED_MAX + 1))
+        held = first_of(waiting_handlers(index))
+        ended = first_of(_newest(index, "false", TimeRange(earliest_ms=earliest_ms)))
     has_more = max(len(held), len(ended)) > LISTED_MAX
     return ListFailedHandlersResponse(handlers=held[:LISTED_MAX] + ended[:LISTED_MAX], has_more=has_more)
 

@@ -237,10 +237,12 @@ class FailureCounts:
         without: Collection[int] = (),
         *,
         only_late: bool = False,
+        workflows: Collection[str] | None = None,
     ) -> FailureTotals:
         """Counts the WfRuns that failed on `first_day` (days since the epoch) or later, except in shards `without`.
 
         With `only_late`, those that also started on these days are neither examined nor counted.
+        With `workflows`, only their runs are.
         """
         since_ms, parse = first_day * DAY_MS, services.keys.parse_counts_key
         with self._lock, open_stores(services, is_exact=False, without=without) as views:
@@ -249,6 +251,8 @@ class FailureCounts:
             if wf_spec is None:
                 present = {(tenant, shard, key) for shard, key, *_ in found}
                 self._days = {key: day for key, day in self._days.items() if key in present or key[0] != tenant}
+            if workflows is not None:
+                found = [row for row in found if parse(row[1])[0] in workflows]
             if only_late:
                 found = [row for row in found if parse(row[1])[3] < first_day]
             days = [(self._day((tenant, row[0], row[1]), since_ms), *row) for row in found]

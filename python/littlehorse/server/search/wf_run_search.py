@@ -90,8 +90,16 @@ class RunSelection:
 def searched_workflows(services: DataServices, call: Call, request: SearchWfRunRequest) -> set[str] | None:
     """Returns the workflows whose runs a client's search, list or count may contain; None = all.
 
-    An application stands for its workflows and those of its jobs (07/E-4240).
+    An on-call engineer finds only the runs of their own applications (08/E-5421).
     """
+    named = _named_workflows(services, call, request)
+    if call.own_workflows is None:
+        return named
+    return set(call.own_workflows) if named is None else named & call.own_workflows
+
+
+def _named_workflows(services: DataServices, call: Call, request: SearchWfRunRequest) -> set[str] | None:
+    """An application stands for its workflows and those of its jobs (07/E-4240)."""
     if not request.wf_spec_name.startswith(APPLICATION_PREFIX):
         return {request.wf_spec_name} if request.wf_spec_name else None
     application = request.wf_spec_name.removeprefix(APPLICATION_PREFIX)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import TYPE_CHECKING
 
+from littlehorse.connection.admin.key_proofs import CallOptions
 from littlehorse.connection.admin.worker_views_pb2 import TaskDelivery
 from littlehorse.model.service_pb2 import PollTaskRequest
 from littlehorse.worker.slots import PollStream
@@ -20,13 +21,13 @@ OnDeliveries = Callable[[PollStream, Sequence[TaskDelivery]], None]
 class ContractStream(PollStream):
     """One call of PollTask. `poll` is the request of all its polls."""
 
-    def __init__(self, client: LittleHorseAsyncStub, poll: PollTaskRequest) -> None:
+    def __init__(self, client: LittleHorseAsyncStub, poll: PollTaskRequest, options: CallOptions) -> None:
         super().__init__()
         self._poll = poll
         self._unsent = 0
         self._has_news = asyncio.Event()
         self._is_aborted = False
-        self._call = client.PollTask(self._requests())
+        self._call = client.PollTask(self._requests(), **options)
 
     async def _requests(self) -> AsyncIterator[PollTaskRequest]:
         while not self.is_withdrawn:

@@ -17,6 +17,7 @@ import littlehorse.worker.settings as settings
 from littlehorse._core import SessionClient
 from littlehorse.client_interceptors import OAuthCredentialsProvider, token_header
 from littlehorse.config import LHConfig
+from littlehorse.connection.admin.key_proofs import proof_metadata
 from littlehorse.worker.transport import SessionError, extension_settings, leave_to_grpc
 
 
@@ -45,6 +46,7 @@ class ExtensionPipe:
             threading.Thread(target=self._open_with_token, args=(tokens,), name="lh-token", daemon=True).start()
 
     def _open(self, metadata: list[tuple[str, str]]) -> None:
+        metadata += proof_metadata(self._config)
         self._client.open(round(settings.SESSION_HEARTBEAT_SECONDS * 1000), time.monotonic(), metadata)
 
     def _open_with_token(self, tokens: OAuthCredentialsProvider) -> None:

@@ -16,6 +16,7 @@ import grpc
 import littlehorse.worker.settings as settings
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.admin_pb2 import WorkerSessionRequest
+from littlehorse.connection.admin.key_proofs import proof_metadata
 from littlehorse.logs import Log
 from littlehorse.worker.transport import SessionError, can_use_extension
 
@@ -64,7 +65,7 @@ class GrpcPipe:
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._received: deque[bytes | grpc.RpcError] = deque()
         self._channel = config.exclusive_channel(server)
-        self._call = self._channel.stream_stream(_PATH)(self._with_heartbeats())
+        self._call = self._channel.stream_stream(_PATH)(self._with_heartbeats(), metadata=proof_metadata(config))
         threading.Thread(target=self._read, name="lh-session", daemon=True).start()
 
     def _with_heartbeats(self) -> Iterator[bytes]:

@@ -10,6 +10,7 @@ import grpc
 from google.protobuf.empty_pb2 import Empty
 
 import littlehorse.worker.settings as settings
+from littlehorse.connection.admin.key_proofs import CallOptions
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
@@ -100,7 +101,7 @@ class Transport:
         self.stream: PollStream | None = None
         """The open stream."""
 
-    async def serve(self, client: LittleHorseAsyncStub) -> None:
+    async def serve(self, client: LittleHorseAsyncStub, options: CallOptions) -> None:
         """Polls for each free slot. Returns when the stream ends, and raises grpc.RpcError when it breaks."""
         has_session = False
         if self._session is not None:
@@ -116,7 +117,7 @@ class Transport:
             if self._session is not None and has_session:
                 await self._serve_in_session(self._session)
             elif not self._is_stopping:
-                stream = ContractStream(client, self._poll)
+                stream = ContractStream(client, self._poll, options)
                 self._use(stream)
                 await stream.serve(self._on_deliveries)
         finally:

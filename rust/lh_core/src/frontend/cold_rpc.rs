@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
+use lh_machine::admin::CallerProfile;
 use prost::Message;
 use tokio::sync::oneshot;
 use tonic::Status;
 
 use crate::frontend::{
     Caller, Frontend,
+    call_memory::MemoryReservation,
     cold_handler::ColdRequest,
     connection::frames::{EncodedFrames, FrameReader},
     limits,
@@ -24,7 +26,19 @@ pub async fn handle(
     caller: Caller,
     reader: FrameReader<Incoming>,
 ) -> Result<EncodedFrames, Status> {
-    let (request, reservation) = reader.read_unary().await?;
+    let request = reader.read_unary().await?;
+    let profile = caller.profile();
+    call(&frontend, route, caller, profile, request).await
+}
+
+/// Does the same for a request that has been read.
+pub async fn call(
+    frontend: &Frontend,
+    route: &'static Route,
+    caller: Caller,
+    profile: CallerProfile,
+    (request, reservation): (Bytes, MemoryReservation),
+) -> Result<EncodedFrames, Status> {
     // A small request is copied, because it may wait long, and a slice would keep the whole receive buffer in memory.
     let request = if request.len() < limits::CALL_BYTES { Bytes::copy_from_slice(&request) } else { request };
     let (reply, response) = oneshot::channel();
@@ -33,7 +47,7 @@ pub async fn handle(
         uses_struct: route.uses_struct,
         request,
         principal: caller.principal_id().to_owned(),
-        profile: caller.profile().encode_to_vec(),
+        profile: profile.encode_to_vec(),
         tenant: caller.tenant,
         reply,
         reservation,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header, uri::Authority};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts, uri::Authority};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use lh_machine::pb;
@@ -31,7 +31,9 @@ use crate::{
             audit::CallAudit,
             authorization::{self, NameFilter},
             identity::{AuthOutcome, ConnectionInfo},
+            on_call,
             quotas::ChangeKind,
+            stray_workers,
         },
         cold_handler::AuthenticatedIdentity,
         cold_rpc,
@@ -133,6 +135,10 @@ impl Pipeline {
         request: Request<Incoming>,
     ) -> ResponseFuture {
         match self.frontend.authorize(route, id.clone(), request.headers()) {
+            Ok(call) if call.is_on_call => {
+                let (frontend, response_sender) = (self.frontend.clone(), self.response_sender.clone());
+                Frontend::dispatch_on_call(frontend, call, request.into_body(), response_sender, &self.connection)
+            }
             Ok(call) => Frontend::dispatch(&self.frontend, call, request, &self.response_sender, &self.connection),
             Err(refusal) => self.reject_with_audit(route, id, refusal, request),
         }
@@ -220,6 +226,8 @@ struct AuthorizedCall {
     reservation: MemoryReservation,
     /// Names that the request may refer to; `None` = all.
     name_filter: Option<NameFilter>,
+    /// Whether the on-call role decides on the request. Without a `name_filter`, no other right allows it.
+    is_on_call: bool,
 }
 
 /// The response to one call, ready or pending. Pending work is boxed where it is created, because HTTP/2 moves the
@@ -364,7 +372,10 @@ impl Frontend {
         headers: &HeaderMap,
     ) -> Result<AuthorizedCall, Status> {
         let caller = self.parts.identities.caller(id, headers)?;
-        let name_filter = authorization::authorize(route, &caller.principal, &caller.tenant).map_err(|refusal| {
+        let authorized = authorization::authorize(route, &caller.principal, &caller.tenant);
+        let is_on_call = on_call::applies(route, &caller, &authorized);
+        let authorized = if is_on_call { authorized.or(Ok(None)) } else { authorized };
+        let name_filter = authorized.map_err(|refusal| {
             let has_omitted_groups = caller.claims.as_ref().is_some_and(|claims| claims.has_omitted_groups);
             if has_omitted_groups { status::with_omitted_groups(&refusal) } else { refusal }
         })?;
@@ -376,7 +387,7 @@ impl Frontend {
         if route.starts_run() && self.rejects_new_runs() {
             return Err(status::from_shard_error(&ShardError::Exhausted(NewRunGate::CLOSED_MESSAGE.to_owned())));
         }
-        Ok(AuthorizedCall { route, caller, reservation, name_filter })
+        Ok(AuthorizedCall { route, caller, reservation, name_filter, is_on_call })
     }
 
     /// Returns the addresses of all servers for a worker that uses this listener. The worker closes connections to
@@ -396,9 +407,43 @@ impl Frontend {
         let is_audited = call.route.class == RouteClass::AdminWrite
             || matches!(call.route.handler, Handler::Poll | Handler::Session)
             || call.route.names_acting_user()
+            || call.is_on_call
             || call.name_filter.is_some();
         is_audited
             .then(|| Arc::new(CallAudit::new(audit.clone(), call.route, call.caller.audit_caller(connection.address))))
+    }
+
+    /// Handles a call on which the on-call role decides.
+    fn dispatch_on_call(
+        frontend: Arc<Self>,
+        call: AuthorizedCall,
+        body: Incoming,
+        response_sender: ResponseSender,
+        connection: &ConnectionInfo,
+    ) -> ResponseFuture {
+        let call_audit = frontend.call_audit(&call, connection);
+        let AuthorizedCall { route, caller, reservation, name_filter, .. } = call;
+        let reader = FrameReader::new(body, reservation).with_audit(call_audit.clone());
+        let response = ResponseFuture::unary(async move {
+            let response = on_call::handle(&frontend, route, caller, name_filter, reader).await?;
+            response_sender.send(response, route.is_write())
+        });
+        response.with_audit(call_audit)
+    }
+
+    /// Adds to a caller what only the handlers of certain RPCs need from the head of the request.
+    fn complete_caller(&self, caller: &mut Caller, route: &Route, head: &Parts, connection: &ConnectionInfo) {
+        if matches!(route.handler, Handler::Poll | Handler::Session | Handler::Hot(HotRpc::RegisterTaskWorker)) {
+            caller.key_digests = stray_workers::key_digests(&head.headers);
+        }
+        if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) {
+            caller.worker_hosts = self.worker_hosts(&connection.listener, head.uri.authority());
+        }
+        if let Some(tracer) = &self.tracer
+            && (route.starts_run() || route.handler == Handler::Hot(HotRpc::RerunWfRun))
+        {
+            (caller.trace, caller.unsampled_trace) = tracer.sampler.sample(&head.headers);
+        }
     }
 
     fn dispatch(
@@ -409,15 +454,8 @@ impl Frontend {
         connection: &ConnectionInfo,
     ) -> ResponseFuture {
         let (call_audit, (head, body)) = (frontend.call_audit(&call, connection), request.into_parts());
-        let AuthorizedCall { route, mut caller, reservation, name_filter } = call;
-        if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) {
-            caller.worker_hosts = frontend.worker_hosts(&connection.listener, head.uri.authority());
-        }
-        if let Some(tracer) = &frontend.tracer
-            && (route.starts_run() || route.handler == Handler::Hot(HotRpc::RerunWfRun))
-        {
-            (caller.trace, caller.unsampled_trace) = tracer.sampler.sample(&head.headers);
-        }
+        let AuthorizedCall { route, mut caller, reservation, name_filter, .. } = call;
+        frontend.complete_caller(&mut caller, route, &head, connection);
         if route.names_acting_user() {
             caller.authenticated_user = connection.authenticated_user(caller.identity.as_ref(), call_audit.clone());
         }

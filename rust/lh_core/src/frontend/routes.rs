@@ -320,7 +320,7 @@ pub const ROUTES: [Route; 108] = [
 
 /// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
 /// need all rights.
-pub const ADMIN_ROUTES: [Route; 87] = [
+pub const ADMIN_ROUTES: [Route; 89] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("AwaitWfRun", READ, Hot(AwaitWfRun), grant(AclWorkflow, Read)),
     row("Backup", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -328,8 +328,10 @@ pub const ADMIN_ROUTES: [Route; 87] = [
     row("ChangeInboxTask", ADMIN_WRITE, Hot(ChangeInboxTask), grant(AclUserTask, Run)),
     row("ChangeRepair", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),
     row("ChangeSchedule", ADMIN_WRITE, Hot(ChangeSchedule), grant(AclWorkflow, Run)),
-    // The handler requires the right to deploy the application, or to change each definition.
+    // These two handlers require the right to deploy the application, or to change each definition.
     row("ClaimDefinitions", ADMIN_WRITE, Cold, NO_GRANT),
+    row("ClaimReleases", ADMIN_WRITE, Cold, NO_GRANT),
+    row("CloseApplication", ADMIN_WRITE, Cold, grant(AclAllResources, AclAction::AllActions)),
     row("ClusterStatus", READ, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
     row("CompleteTaskInputs", DATA_WRITE, Hot(CompleteTaskInputs), grant(AclTask, Run)),
     row("CopyForMember", ADMIN_WRITE, ColdLongRunning, grant(AclAllResources, AclAction::AllActions)),
@@ -418,6 +420,8 @@ pub const ADMIN_ROUTES: [Route; 87] = [
 /// RPCs in Python that no released program calls at [`STRUCT_ADMIN_PATH`].
 const TYPED_ONLY: &[&str] = &[
     "ClaimDefinitions",
+    "ClaimReleases",
+    "CloseApplication",
     "GetInboxTask",
     "GetTaskDefSchema",
     "GetWfSpecCode",

@@ -361,6 +361,7 @@ fn affects_all_servers(command: &Command) -> bool {
         MetaKind::Tenant,
         MetaKind::Principal,
         MetaKind::Ownership,
+        MetaKind::Application,
         MetaKind::Quota,
         MetaKind::Server,
         MetaKind::SlotTable,

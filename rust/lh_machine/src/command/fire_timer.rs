@@ -59,8 +59,8 @@ impl CommandBehavior for internal::FireTimer {
             && !is_still_retained(&run, self.due_ms, stamp)
         {
             let version = MachineVersion::from_stamp(stamp);
-            if version.spares_needed_children() && retention::is_needed(state, &run, version) {
-                retention::extend(&mut run, &mut state.context(stamp, effects));
+            if let Some(due_ms) = retention::next_review_ms(state, &run, stamp.now_ms, version) {
+                retention::extend(&mut run, due_ms, &mut state.context(stamp, effects));
                 state.put_run(run);
             } else {
                 delete_wf_run::delete(state, stamp, run, from, effects);

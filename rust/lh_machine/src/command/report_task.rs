@@ -144,6 +144,13 @@ impl CommandBehavior for internal::DescribeFailure {
                 && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
         };
         let run_key = key::run(tenant, wf_run_id);
+        if let Some(run) = state.run(&run_key).filter(|_| version.applies_exception_aliases())
+            && let Some(name) = run.task(at).map(task::task_def_name)
+        {
+            for schemas in [state.definitions.task_schemas(tenant, name), run.spec.schemas()].into_iter().flatten() {
+                schemas.add_exception_aliases(name, &mut cause.classes);
+            }
+        }
         let awaited = state.run(&run_key).and_then(|run| late_words::find(run, id, self.attempt_number));
         if let Some((index, _)) = awaited
             && let Some(mut run) = state.take_run(&run_key)

@@ -1,6 +1,7 @@
 //! Executes RescueThreadRun: a thread that ended in ERROR retries its node, or
 //! continues after it (spec 03 section 8.1).
 
+mod confinement;
 mod forced;
 pub(crate) mod replayed;
 pub(crate) mod targets;
@@ -36,14 +37,18 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
     fn records(&self, state: &State, tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
         let id = self.wf_run_id.as_ref();
         match id.and_then(|id| state.run(&key::run(tenant, id))) {
-            Some(run) if run.spec.is_resumable && (!self.skip_current_node || self.is_forced || self.uses_latest) => {
-                family_records(state, tenant, id)
-            }
+            Some(run) if confinement::reaches_children(self, run) => family_records(state, tenant, id),
             _ => ancestor_records(tenant, id),
         }
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
+        if !self.own_workflows.is_empty() {
+            if !MachineVersion::from_stamp(stamp).confines_rescues() {
+                return Self { own_workflows: String::new(), ..self.clone() }.apply(state, stamp, tenant, effects);
+            }
+            confinement::check(self, state, tenant)?;
+        }
         if MachineVersion::from_stamp(stamp).replays_fixes()
             && let Some(reply) = replayed::begin_rescue(self, state, stamp, tenant, effects)?
         {

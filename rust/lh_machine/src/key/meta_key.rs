@@ -58,6 +58,10 @@ pub enum MetaKind {
     TaskDefSchema = 25,
     /// The application that owns a definition: tenant, `KIND/NAME`.
     Ownership = 26,
+    /// The keys of an application, and whether it is closed: tenant, name.
+    Application = 27,
+    /// The highest release of an application or a definition: tenant, `KIND/NAME`.
+    Release = 28,
 }
 
 impl MetaKind {
@@ -69,6 +73,7 @@ impl MetaKind {
             TaskDef, WfSpec, StructDef, ExternalEventDef, WorkflowEventDef, UserTaskDef, Tenant, Principal, Quota, Server,
             BulkJob, MigrationPlan, Repair, Webhook, Acknowledgement, RepairResults, Placement, Limit,
             NotificationChannel, SlotTable, SavedView, Archive, WfSpecSource, WfSpecCode, TaskDefSchema, Ownership,
+            Application, Release,
         ];
         kinds.into_iter().find(|kind| *kind as u8 == byte)
     }

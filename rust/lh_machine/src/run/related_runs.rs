@@ -176,13 +176,16 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
         None if !is_terminal(status) => return,
         _ => {}
     }
-    let output = run.thread(0).and_then(|thread| thread.output.clone());
+    let mut output = run.thread(0).and_then(|thread| thread.output.clone());
     let has_masked_output = run.threads.get(&0).is_some_and(|thread| thread.has_masked_output);
     let failure = run.threads.get(&0).and_then(|thread| thread.failure.clone());
     if mutants::is_on(Mutant::ChildEndUntold) && parent.is_some_and(|parent| parent.stored.is_unchanged()) {
         return;
     }
     let Some(parent) = related_runs.parent_mut(&run.tenant, id) else { return };
+    if let Some(output) = output.as_mut().filter(|_| version.renames_child_results()) {
+        crate::schema::renaming::apply(output, &run.spec, &parent.spec);
+    }
     let is_rescued = !is_terminal(status) && parent.spec.is_resumable && version.voids_failures_for_good();
     let void_wait = ended_wait(parent, &id.id).filter(|_| is_rescued);
     let child = parent.children.entry(id.id.clone()).or_default();

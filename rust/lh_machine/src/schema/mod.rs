@@ -16,6 +16,7 @@ pub mod masked_fields;
 mod offsets;
 pub(crate) mod owner_options;
 mod reader;
+pub(crate) mod renaming;
 mod rule;
 mod wire;
 
@@ -37,6 +38,8 @@ pub struct Schemas {
     result: Option<Schema>,
     variables: BTreeMap<String, Schema>,
     task_results: BTreeMap<String, TaskResult>,
+    /// What it expects of its children, by their workflows.
+    child_results: BTreeMap<String, Schema>,
     events: BTreeMap<String, Schema>,
     forms: BTreeMap<String, Schema>,
     /// For the Structs in the result: the names that their fields have in JSON, by StructDef and field.
@@ -46,6 +49,8 @@ pub struct Schemas {
     owner_options: Option<OwnerOptions>,
     /// By the names of the tasks of other applications.
     delegated_options: BTreeMap<String, DelegatedOptions>,
+    /// For each task: the classes that its owner raises or the version catches, by their former names.
+    exception_aliases: Json,
 }
 
 #[derive(Debug)]
@@ -79,9 +84,14 @@ impl Schemas {
             result: json.get("result").map(compile).transpose()?,
             variables: named("variables")?,
             task_results,
+            // Earlier releases have stored these without compiling them, so a fault must not invalidate the version.
+            child_results: members("children")
+                .filter_map(|(name, child)| Some((name.clone(), compile(&child["result"]).ok()?)))
+                .collect(),
             events: named("events")?,
             forms: named("forms")?,
             attributes: json["attributes"].clone(),
+            exception_aliases: json["exception_aliases"].clone(),
             masked_fields: MaskedFields::parse(&json),
             owner_options: OwnerOptions::parse(&json),
             delegated_options: members("tasks")
@@ -91,6 +101,17 @@ impl Schemas {
                 .map(|(name, task)| (name.clone(), MaskedFields::parse(task)))
                 .collect(),
         })
+    }
+
+    /// Adds to the classes of a task's exception their new names, which an old worker does not know (04/E-5450).
+    pub(crate) fn add_exception_aliases(&self, task_def: &str, classes: &mut Vec<String>) {
+        let aliases = &self.exception_aliases[task_def];
+        let lists: Vec<&Vec<Json>> = classes.iter().filter_map(|class| aliases[class.as_str()].as_array()).collect();
+        for name in lists.into_iter().flatten().filter_map(Json::as_str) {
+            if !classes.iter().any(|class| class == name) {
+                classes.push(name.to_owned());
+            }
+        }
     }
 
     /// Compiles the schemas of a WfSpec; `None` if it has none. Only a resumable one can, so that no earlier machine

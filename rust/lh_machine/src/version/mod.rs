@@ -15,6 +15,7 @@ mod interfaces;
 mod joins;
 mod order;
 mod outages;
+mod releases;
 mod replays;
 mod retries;
 mod searches;

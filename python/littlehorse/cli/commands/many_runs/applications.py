@@ -1,4 +1,4 @@
-"""`lh applications`: shows what applications own, transfers definitions, and grants the rights for an application."""
+"""`lh applications`: shows what applications own, transfers definitions, grants rights, and closes applications."""
 
 from __future__ import annotations
 
@@ -7,16 +7,17 @@ from typing import get_args
 
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.commands.identity import principal_blocks
-from littlehorse.cli.display.output import CommandResult, Table, struct_of
+from littlehorse.cli.display.output import CommandResult, Sentences, Table, struct_of
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.acls import deployer_acl, worker_acl
+from littlehorse.cli.input.acls import deployer_acl, on_call_acl, worker_acl
 from littlehorse.cli.lookup import find
 from littlehorse.cli.owners import callers_by_definition, owners_with
 from littlehorse.cli.parser import add_command
-from littlehorse.connection.admin.definition_owners_pb2 import Ownership
-from littlehorse.connection.admin.owners import OwnedKind
+from littlehorse.connection.admin.definition_owners_pb2 import CloseApplicationRequest, Ownership
+from littlehorse.connection.admin.owners import APPLICATION_PREFIX, OwnedKind, stray_advice
+from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
 from littlehorse.durable.applications import require_valid_name
-from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, ServerACL
+from littlehorse.model import Principal, PrincipalId, PutPrincipalRequest, ServerACL, TaskDefId
 
 _KINDS = get_args(OwnedKind)
 
@@ -29,10 +30,18 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     shown.add_argument("application", metavar="APPLICATION", help="name of the application")
     granted = add_command(verbs, "grant", grant, "give principals the rights for an application", output)
     granted.add_argument("application", metavar="APPLICATION", help="name of the application, which may be new")
-    for flag, verb in (("--deployer", "deploy"), ("--worker", "serve")):
+    for flag, verb in (
+        ("--deployer", "deploy"),
+        ("--worker", "serve"),
+        ("--on-call", "read, cancel and rescue the runs of"),
+    ):
         text = f"let this principal {verb} the application; repeatable"
         granted.add_argument(flag, action="append", default=[], metavar="PRINCIPAL", help=text)
     granted.add_argument("--tenant", help="tenant of the application (default: that of this command)")
+    closed = add_command(verbs, "close", close, "refuse deployments and workers without its key or a grant", output)
+    opened = add_command(verbs, "open", reopen, "accept deployments and workers without its key again", output)
+    for command in (closed, opened):
+        command.add_argument("application", metavar="APPLICATION", help="name of the application")
     moved = add_command(verbs, "transfer", transfer, "give a definition to another application", output)
     moved.add_argument("kind", choices=_KINDS, metavar="KIND", help=", ".join(_KINDS))
     moved.add_argument("name", metavar="NAME", help="name of the definition")
@@ -65,7 +74,38 @@ def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
             content.append(
                 {"kind": kind, "name": name, "callers": [caller._asdict() for caller in callers[kind, name]]}
             )
-    return CommandResult(struct_of({"name": arguments.application, "definitions": content}), [table])
+    name = arguments.application
+    is_closed, release = name in owners.closed, owners.releases.get(name)
+    strays = [] if is_closed else _stray_workers(connection, name)
+    lines = [f"{name} is {'closed' if is_closed else 'open'} to programs without its key."]
+    lines += [f"Its highest release is {release}."] if release else []
+    lines += [f"Workers without its key: {', '.join(strays)}", stray_advice(name)] if strays else []
+    state = {"name": name, "isClosed": is_closed, "release": release, "strayWorkers": strays}
+    return CommandResult(struct_of({**state, "definitions": content}), [table, Sentences(lines)])
+
+
+def _stray_workers(connection: Connection, application: str) -> list[str]:
+    """Returns the workers that have recently served an application without its key, if the caller may see workers."""
+    with ignoring(PERMISSION_DENIED):
+        group = find(connection, "GetTaskWorkerGroup", TaskDefId(name=APPLICATION_PREFIX + application))
+        return sorted(group.task_workers) if group else []
+    return []
+
+
+def close(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls CloseApplication, and names the workers that this excludes (08/E-5410)."""
+    name = arguments.application
+    closed = connection.call_admin("CloseApplication", CloseApplicationRequest(name=name))
+    lines = [f"{name} is closed: deployments and workers need its key or a grant."]
+    if strays := _stray_workers(connection, name):
+        lines.append(f"These workers get no more tasks: {', '.join(strays)}")
+    return CommandResult(closed, [Sentences(lines)])
+
+
+def reopen(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
+    """Calls CloseApplication to open an application."""
+    opened = connection.call_admin("CloseApplication", CloseApplicationRequest(name=arguments.application, opens=True))
+    return CommandResult(opened, [Sentences([f"{opened.name} is open to programs without its key."])])
 
 
 def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -79,12 +119,13 @@ def transfer(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 
 def grant(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls PutPrincipal for each deployer and worker (08/E-4220)."""
+    """Calls PutPrincipal for each deployer, worker and on-call engineer (08/E-4220, E-5420)."""
     _require_name(arguments.application)
     grants = [(id, deployer_acl(arguments.application)) for id in arguments.deployer]
     grants += [(id, worker_acl(arguments.application)) for id in arguments.worker]
+    grants += [(id, on_call_acl(arguments.application)) for id in arguments.on_call]
     if not grants:
-        raise CliError("Name at least one principal with --deployer or --worker.", exit_code=2)
+        raise CliError("Name at least one principal with --deployer, --worker or --on-call.", exit_code=2)
     tenant = arguments.tenant or connection.settings.tenant or "default"
     stored = {id: _add_acl(connection, id, acl, tenant) for id, acl in grants}
     return CommandResult(stored, [block for principal in stored.values() for block in principal_blocks(principal)])

@@ -17,12 +17,12 @@ from littlehorse.definitions.calls import SPELLING
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import external_children, schemas_of
-from littlehorse.definitions.workflow_release import is_outdated, is_transferred, release_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check import borders
 from littlehorse.durable.deploying.check.arguments import may_pass
 from littlehorse.durable.deploying.check.borders import Defaulted, Schemas
 from littlehorse.durable.deploying.check.callers import latest_callers
+from littlehorse.durable.deploying.check.child_results import ChildResults, callers_across_programs
 from littlehorse.durable.deploying.check.defaults import Path, keeps_default
 from littlehorse.durable.deploying.check.exceptions import Raised, exception_changes, raised_by
 from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
@@ -103,28 +103,39 @@ class DeploymentCheck:
         self._spelled = {workflow.name for workflow in deployment.workflows if workflow.call_rules.is_spelled}
         self._unsent = {name: _without_known_default(request) for name, request in self._requests.items()}
         self._latest: dict[str, WfSpec | None] = {}
-        self._outdated: set[str] = set()
+        self._outdated = {name for kind, name in plan.releases.higher if kind == "workflow"}
+        self._outdated_tasks = {name for kind, name in plan.releases.higher if kind == "task"}
+        self._is_breaking: dict[str, bool] = {}
+        """For each workflow that other programs call, whether its new schemas need a major version."""
+        self._child_results = ChildResults(self._call, self._workflows)
         self._renewing: list[Version] = []
         self._foreign_tasks: dict[str, Schemas] = {}
         functions = [definition.function for definition in (*deployment.tasks.values(), *deployment.workflows)]
         functions += [callee.function for callee in deployment.callees if not deployment.includes(callee)]
         self._names = ProgramNames(deployment.bundles.values(), functions, deployment.package)
         self._stored = TaskDefCheck(
-            config, findings, {*self._requests, *plan.pruned_names("workflow")}, deployment.release
+            config, findings, {*self._requests, *plan.pruned_names("workflow")}, self._outdated_tasks
         )
         self._code = CodeCheck(config, self._findings, deployment.own_codes, self._names)
         self._removals = RemovalCheck(deployment, config, plan, self._code)
 
-    def run(self) -> None:
-        """Adds to the findings. Raises grpc.RpcError if the versions in use cannot be read."""
+    def run(self, is_strict: bool) -> None:
+        """Adds to the findings. If it `is_strict`, a missing code key is a harm, and not only a warning afterwards.
+
+        Raises grpc.RpcError if the versions in use cannot be read.
+        """
         in_use, sees_all_runs = self._versions_in_use()
+        if sees_all_runs and self._plan.owners.renames_results and self._choose_versions(in_use.versions):
+            in_use, sees_all_runs = self._versions_in_use()  # that choice decides which children stay in use
         for name in sorted(self._tasks):
             self._stored.check(self._definitions[name], in_use.versions, sees_all_runs)
-            if self._stored.stays_in_force(self._definitions[name]):
+            if name in self._outdated_tasks:
                 del self._tasks[name]
         for name in self._requests:
             if latest := self._replaced(name):
                 self._findings.harms += self._stored_event_harms(latest)
+                if is_strict and needs_worker(self._requests[name]):
+                    self._code.check_signature(latest)
         for name in self._outdated:
             del self._workflows[name]
         self._renewing = list(filter(borders.renews, in_use.versions))
@@ -149,6 +160,32 @@ class DeploymentCheck:
         for row in in_use.following:
             self._findings.harms += self._schedule_harms(row.schedule)
         self._findings.notes = list(dict.fromkeys(self._findings.notes))
+
+    def _choose_versions(self, in_use: list[Version]) -> bool:
+        """Decides which workflows with callers in other programs get a major version. Returns whether there are any."""
+        for workflow in self._deployment.registrations:
+            latest = self._replaced(workflow.name)
+            new = self._workflows[workflow.name]
+            if not (latest and new and (callers := callers_across_programs(latest, in_use))):
+                continue
+            workflow.keeps_callers = self._child_results.can_follow(latest, callers, self._defaulted_by_callees)
+            is_breaking = breaks_callers(schemas_of(latest), new, workflow.keeps_callers)
+            if not (is_breaking or workflow.keeps_callers):
+                is_breaking = self._child_results.breaks_earlier_revision(latest)
+            self._is_breaking[workflow.name] = is_breaking
+        return bool(self._is_breaking)
+
+    def _defaulted_by_callees(self, version: Version) -> Defaulted:
+        """Returns the fields that a version would not give to any function, whoever deploys that."""
+        called = version.schemas.get("tasks", {})
+        foreign = {
+            name: schemas for name in called.keys() - self._tasks.keys() if (schemas := self._read_schemas(name))
+        }
+        of_children = self._child_results.started_by(version)
+        defaulted = borders.defaulted_fields(version.schemas.get("children", {}), of_children)
+        for event, _, found in self._sent(version):
+            defaulted |= borders.defaulted_in(found, f"the receiver of the event {event}")
+        return defaulted | self._defaulted_fields(version, called, foreign)
 
     def _check_shared_events(self, in_use: list[Version]) -> None:
         new = [receiver for receiver in new_receivers(self._deployment) if receiver.workflow not in self._outdated]
@@ -199,11 +236,7 @@ class DeploymentCheck:
         """Returns the latest version of one of the workflows; None if it has none, or that version stays in force."""
         if name not in self._latest:
             latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
-            is_older = latest and is_outdated(release_of(self._requests[name]), latest)
-            if is_older and not is_transferred(latest, self._workflows[name].get("application", "")):
-                self._outdated.add(name)
-                latest = None
-            self._latest[name] = latest
+            self._latest[name] = None if name in self._outdated else latest
         return self._latest[name]
 
     def _is_replaced(self, request: GetLatestWfSpecRequest) -> bool:
@@ -214,7 +247,8 @@ class DeploymentCheck:
         if not request.HasField("major_version"):
             return True
         new = self._requests[request.name]
-        is_revision = _required(new) == _required(latest) and not breaks_callers(schemas_of(latest), schemas_of(new))
+        is_breaking = self._is_breaking.get(request.name, breaks_callers(schemas_of(latest), schemas_of(new)))
+        is_revision = _required(new) == _required(latest) and not is_breaking
         return is_revision and request.major_version == latest.id.major_version
 
     def _schedule_harms(self, schedule: ScheduledWfRun) -> Iterator[Harm]:
@@ -278,6 +312,7 @@ class DeploymentCheck:
             yield from borders.sent_problems(event, receiver, found)
         for name in sorted(expected.keys() & self._tasks.keys()):
             yield from self._task_problems(version, name, defaulted)
+        yield from self._child_results.lost_fields(version, self._newly_defaulted(version, compared))
         if not version.schemas:
             yield from self._task_problems_without_schemas(version)
         with_schemas = {name: schemas for name, schemas in self._workflows.items() if schemas}
@@ -379,13 +414,27 @@ class DeploymentCheck:
             return {}
         return dict(json.loads(stored.json)) if stored and stored.json else {}
 
-    def _foreign_task_problems(self, called: Mapping[str, Schemas], foreign: dict[str, Schemas]) -> Iterator[Problem]:
-        """Yields the fields that tasks of other programs already return, and that only changed tasks now read."""
+    def _newly_defaulted(self, version: Version, called: Mapping[str, Schemas]) -> Defaulted:
+        """Returns the fields that a version does not pass, and that only this deployment adds to their readers."""
+        children = version.schemas.get("children", {})
+        replaced = {child.name: self._replaced(child.name) for child in version.children() if self._is_replaced(child)}
         changed = {
+            name: self._workflows[name]
+            for name, latest in replaced.items()
+            if latest and self._workflows[name] and schemas_of(latest).get("inputs") != self._workflows[name]["inputs"]
+        }
+        return borders.defaulted_fields(called, self._changed_tasks()) | borders.defaulted_fields(children, changed)
+
+    def _changed_tasks(self) -> dict[str, Schemas]:
+        return {
             name: schemas
             for name, schemas in self._tasks.items()
             if schemas["id"] != function_id(self._stored.schemas.get(name, {}))
         }
+
+    def _foreign_task_problems(self, called: Mapping[str, Schemas], foreign: dict[str, Schemas]) -> Iterator[Problem]:
+        """Yields the fields that tasks of other programs already return, and that only changed tasks now read."""
+        changed = self._changed_tasks()
         for name, stored in foreign.items():
             yield from borders.passed_on_problems(name, called[name], stored, borders.defaulted_fields(called, changed))
 

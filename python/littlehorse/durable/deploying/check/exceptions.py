@@ -8,12 +8,13 @@ without modules (03/E-1311), and so does this check.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.check.names import last_names, reached_classes, without_module
+from littlehorse.text.class_names import loaded_class, other_class_names
 from littlehorse.values.raised.writer import attributes_of
 
 
@@ -23,6 +24,8 @@ class RaisedClass(TypedDict):
     names: list[str]
     """Its name, those of its bases, and all their aliases, without modules."""
     attributes: list[str]
+    aliases: NotRequired[list[list[str]]]
+    """The full names of each of those classes that has several."""
 
 
 Raised = Mapping[str, RaisedClass]
@@ -43,7 +46,35 @@ def raised_by(definition: AnyDefinition, callees: Iterable[AnyDefinition] = ()) 
 
 def _described(cls: type) -> RaisedClass:
     names = {name for base in cls.__mro__ if base.__module__ != "builtins" for name in last_names(base)}
-    return RaisedClass(names=sorted(names), attributes=sorted(attributes_of(cls)))
+    described = RaisedClass(names=sorted(names), attributes=sorted(attributes_of(cls)))
+    own = [base for base in cls.__mro__ if base.__module__ != "builtins"]
+    if aliases := [[class_name(base), *others] for base in own if (others := other_class_names(base))]:
+        described["aliases"] = aliases
+    return described
+
+
+def current_names(raised: Raised) -> dict[str, list[str]]:
+    """Returns the other names of each class by each of its aliases, which an earlier release raises (04/E-5450)."""
+    renamed = (names for cls in raised.values() for names in cls.get("aliases", ()))
+    return {alias: [name for name in names if name != alias] for names in renamed for alias in names[1:]}
+
+
+def former_names(caught: Caught, raised: Raised) -> dict[str, list[str]]:
+    """Returns the caught classes by the other names under which a worker of their owner may raise them (04/E-5450).
+
+    Either side may have the alias, and the worker may be of a release that has none.
+    """
+    classes = [[name] for name in raised] + [names for cls in raised.values() for names in cls.get("aliases", ())]
+    found: dict[str, set[str]] = {}
+    for catcher in caught:
+        cls = loaded_class(catcher)
+        own_words = last_names(cls) if cls else {without_module(catcher)}
+        for names in classes:
+            words = set(map(without_module, names))
+            module = names[0].rpartition(".")[0]
+            for word in (words | own_words) - {without_module(catcher)} if words & own_words else ():
+                found.setdefault(f"{module}.{word}", set()).add(catcher)
+    return {name: sorted(found[name]) for name in sorted(found)}
 
 
 def exception_changes(caught: Caught, old: Raised, new: Raised, exists: Callable[[str], bool]) -> Iterator[Problem]:

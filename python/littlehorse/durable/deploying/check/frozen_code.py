@@ -9,15 +9,17 @@ import grpc
 
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
-from littlehorse.connection.reads import find
-from littlehorse.definitions.spec_extensions import activation_header, needs_worker
+from littlehorse.connection.client_settings import CODE_KEY
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check._live_data import edits_of_live_data
-from littlehorse.durable.deploying.check.findings import Findings, Problem
+from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
 from littlehorse.durable.deploying.check.names import ProgramNames
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.model import WfSpec
 from littlehorse.runs.versions import Version
 
 _log = logging.getLogger("littlehorse.workflow")
@@ -76,6 +78,20 @@ class CodeCheck:
             cause = error.details() if isinstance(error, grpc.RpcError) else error
             where = f"version {version.number} of {version.workflow}"
             self._findings.notes.append(f"The code of {where} cannot be read, so its check is partial: {cause}")
+
+    def check_signature(self, latest: WfSpec) -> None:
+        """Adds a harm if the workers have a key, and the successor of a version would not be signed with it."""
+        name = latest.id.name
+        own = self._own_codes.get(name)
+        if own is None or not is_resumable(latest) or activation_header(latest) == own.bundle.header:
+            return
+        with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):  # a principal that may only read cannot deploy either
+            workers = ExpectedWorkers(self._config, name, CALL_SECONDS)
+            if workers.have_code_key and not workers.accept_own_signature:
+                cause = f"signs with another {CODE_KEY}" if self._config.code_keys else f"has no {CODE_KEY}"
+                text = f"its workers would not execute the new version, because this deployment {cause}"
+                problem = Problem("its code", text, "Deploy with their key, or give them the new key first")
+                self._findings.harms.append(Harm(name, "", 0, "", problem))
 
     def _trust_problems(self, version: Version, own: Bundle | None) -> Iterator[Problem]:
         """Yields why workers with the deployed code would not continue the runs of a version (03/E-2454)."""

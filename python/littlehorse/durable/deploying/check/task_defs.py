@@ -13,7 +13,7 @@ from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.check.borders import Schemas
 from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.task_schemas import function_path, release_in_force, stored_schemas
+from littlehorse.durable.deploying.task_schemas import function_path, stored_schemas
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
 from littlehorse.runs.fallback.names import is_job_workflow
 from littlehorse.runs.versions import Version
@@ -21,14 +21,17 @@ from littlehorse.worker.task_registration import fixed_differences
 
 
 class TaskDefCheck:
-    """Adds to `findings`. `workflows` has the names of those in the deployment, and `release` is its number."""
+    """Adds to `findings`. `workflows` has the names of those in the deployment, and `outdated` those of the tasks
+    for which a higher release is in force."""
 
-    def __init__(self, config: LHConfig, findings: Findings, workflows: Collection[str], release: int | None) -> None:
+    def __init__(
+        self, config: LHConfig, findings: Findings, workflows: Collection[str], outdated: Collection[str]
+    ) -> None:
         self._config = config
         self._call = calls_on(config.channel(), CALL_SECONDS)
         self._findings = findings
         self._workflows = set(workflows)
-        self._release = release
+        self._outdated = outdated
         self.task_defs: dict[str, TaskDef] = {}
         self.schemas: dict[str, Schemas] = {}
         """Those that are stored with the TaskDefs."""
@@ -41,7 +44,7 @@ class TaskDefCheck:
                 return
             self.task_defs[task.name] = task_def
             self.schemas[task.name] = stored_schemas(task.name, self._config, CALL_SECONDS)
-            if self.stays_in_force(task):
+            if task.name in self._outdated:
                 return
             if changes := fixed_differences(task_def, task.implementation):
                 self._check_replacement(task.name, changes, in_use, sees_all_runs)
@@ -49,10 +52,6 @@ class TaskDefCheck:
         except grpc.RpcError as error:  # without the right, registering the task fails, too
             if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
                 raise
-
-    def stays_in_force(self, task: AnyTask) -> bool:
-        """Returns whether a newer release of the program has registered a task that was checked."""
-        return self._release is not None and release_in_force(task, self.schemas.get(task.name, {})) > self._release
 
     def _note_namesake(self, task: AnyTask) -> None:
         path = function_path(task)

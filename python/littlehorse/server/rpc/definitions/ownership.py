@@ -16,6 +16,7 @@ from littlehorse.connection.admin.definition_owners_pb2 import (
     ListOwnersRequest,
     ListOwnersResponse,
     Ownership,
+    Release,
 )
 from littlehorse.connection.admin.owners import OwnedKind, companions, taken_text
 from littlehorse.definitions.limit_numbers import is_pause, subjects_of
@@ -25,7 +26,9 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, check_name
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.permissions import has_grant, may_deploy_application
-from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.rpc.definitions import applications
+from littlehorse.server.rpc.definitions.adoption import Adoption
+from littlehorse.server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse.server.search.schedules import stored_schedules
 from littlehorse.server.services import Services
 
@@ -65,7 +68,7 @@ def require_owner(services: Services, call: Call, deployed: Ownership, change: M
         raise RpcError(Code.FAILED_PRECONDITION, taken_text(deployed.kind, deployed.name, owner))
 
 
-class _Names:
+class DefinitionNames:
     """Tells which definitions exist, and whether the caller may change them without the rights of an application."""
 
     def __init__(self, services: Services, call: Call) -> None:
@@ -77,11 +80,13 @@ class _Names:
         return {row.schedule.id.id for row in stored_schedules(self._services, self._call.tenant, "", is_exact=True)}
 
     def exists(self, kind: str, name: str) -> bool:
+        """Returns whether a definition is stored."""
         if kind == "schedule":
             return name in self._schedules
         return self._services.definitions.latest(_STORED_AS[kind], self._call.tenant, name) is not None
 
     def may_change(self, kind: str, name: str) -> bool:
+        """Returns whether the caller has the right to change a definition."""
         services, call = self._services, self._call
         if kind == "task":
             return has_grant(services, call, "PutTaskDef", PutTaskDefRequest(name=name))
@@ -123,7 +128,7 @@ def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> C
     is_deployer = may_deploy_application(services, call, application)
     if len(request.definitions) > CLAIMS_MAX:
         raise invalid(f"One deployment can have {CLAIMS_MAX:,} definitions.")
-    names = _Names(services, call)
+    names = DefinitionNames(services, call)
     if not is_deployer:
         # A new limit has no subject yet. PutLimit requires the right for it.
         needed = [it for it in request.definitions if it.kind != "limit" or names.exists(it.kind, it.name)]
@@ -132,6 +137,9 @@ def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> C
                 raise _denied(f"deploy the {definition.kind} {definition.name}", _to_grant(application))
     check_name(application, "new application")
     _check(services, request.definitions)
+    applications.require_admission(services, call, application, request.key_proofs)
+    workflows = {definition.name for definition in request.definitions if definition.kind == "workflow"}
+    adoption = Adoption(services, call, application, workflows)
 
     def require_unused(kind: str, name: str, change: MetadataChange[ClaimDefinitionsResponse]) -> None:
         require_owner(services, call, Ownership(kind=kind, name=name, application=application), change)
@@ -149,9 +157,12 @@ def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> C
                 require_unused(*covered, change)
             owned = Ownership(kind=kind, name=name, application=application)
             if names.exists(kind, name):
+                adoption.check(kind, name)
                 change.response.adopted.append(owned)
             if not request.is_dry:
                 change.put(_key(services, call, kind, name), owned.SerializeToString(), seen=None)
+        if not request.is_dry:
+            applications.record_keys(services, call, application, request.key_proofs, change)
         return change
 
     return services.definitions.change_unread(evaluate)
@@ -160,7 +171,7 @@ def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> C
 def transfer(services: Services, call: Call, request: Ownership) -> Ownership:
     """Gives a definition to another application, or to none, and returns it with its former owner (02/E-4202)."""
     kind, name = request.kind, request.name
-    names = _Names(services, call)
+    names = DefinitionNames(services, call)
 
     def evaluate() -> MetadataChange[Ownership]:
         change = MetadataChange(Ownership(kind=kind, name=name))
@@ -178,13 +189,29 @@ def transfer(services: Services, call: Call, request: Ownership) -> Ownership:
         if owner != request.application:
             value = request.SerializeToString() if request.application else None
             change.writes.append((_key(services, call, kind, name), value))
+            _forget_if_last(services, call, owner, change)
         return change
 
     return services.definitions.change_unread(evaluate)
 
 
+def _forget_if_last(services: Services, call: Call, application: str, change: MetadataChange[Ownership]) -> None:
+    """Ends an application that loses its last definition, so that its keys and its release bind no successor."""
+    stored = (Ownership.FromString(entry.value) for entry in services.definitions.all(Kind.OWNERSHIP, call.tenant))
+    if application and sum(owned.application == application for owned in stored) == 1:
+        for kind, name in ((Kind.APPLICATION, application), (Kind.RELEASE, f"application/{application}")):
+            if (entry := services.definitions.get(kind, call.tenant, name)) is not None:
+                change.delete(entry)
+
+
 def list_all(services: Services, call: Call, _request: ListOwnersRequest) -> ListOwnersResponse:
-    """Returns the definitions that have an owner."""
+    """Returns the definitions that have an owner, and what the server remembers of their applications."""
     _check(services, ())
     stored = services.definitions.all(Kind.OWNERSHIP, call.tenant)
-    return ListOwnersResponse(definitions=[Ownership.FromString(entry.value) for entry in stored])
+    releases = (Release.FromString(entry.value) for entry in services.definitions.all(Kind.RELEASE, call.tenant))
+    return ListOwnersResponse(
+        definitions=[Ownership.FromString(entry.value) for entry in stored],
+        applications=applications.list_all(services, call),
+        renames_results=not earlier_members(services, applications.RELEASES_SINCE),
+        releases=[release for release in releases if release.kind == "application"],
+    )

@@ -8,6 +8,8 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import Code, invalid
 from littlehorse.server.rpc.definitions import task_def
+from littlehorse.server.rpc.definitions.applications import require_admission
+from littlehorse.server.rpc.definitions.releases import TaskRelease, release_in, with_release
 from littlehorse.server.rpc.definitions.store_definition import check, require_upgraded_members
 from littlehorse.server.services import Services
 
@@ -16,17 +18,25 @@ SCHEMAS_SINCE = 12
 
 
 def put(services: Services, call: Call, request: PutTaskDefWithSchemaRequest) -> TaskDef:
-    """Stores a TaskDef like PutTaskDef, and its schemas in the same write."""
+    """Stores a TaskDef like PutTaskDef, and its schemas in the same write, unless a higher release is in force."""
     if request.name != request.task_def.name:
         raise invalid("task_def must have the name of the request.")
     # Clients get the same status as from a server of an earlier release.
     require_upgraded_members(
         services, SCHEMAS_SINCE, f"TaskDef '{request.name}' cannot have a schema", Code.UNIMPLEMENTED
     )
-    value = check(services, call, "TaskDefSchema", request.schema)
+    require_admission(services, call, request.application, request.key_proofs)
+    given = check(services, call, "TaskDefSchema", request.schema)
+    release = release_in(given, request.application)
 
     def add_schema(change: MetadataChange[TaskDef]) -> None:
-        stored = services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, request.name)
+        in_force = TaskRelease(services, call, request.name, request.application)
+        if release is not None and (in_force.highest or 0) > release:
+            change.writes.clear()
+            change.response = task_def.get(services, call, TaskDefId(name=request.name))
+            return
+        value = with_release(given, in_force.highest) if release is None and in_force.highest else given
+        stored = in_force.stored
         if stored is None or stored.value != value:
             change.put(services.definitions.key(Kind.TASK_DEF_SCHEMA, call.tenant, request.name), value, stored)
             owner = services.definitions.get(Kind.TASK_DEF, call.tenant, request.name)

@@ -18,7 +18,7 @@ from littlehorse.definitions.retention import failed_retention_of
 from littlehorse.definitions.retry_policy import has_expiry, has_extended_policy
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, has_extensions, is_resumable
 from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.definitions.workflow_release import is_transferred, release_of, set_release
+from littlehorse.definitions.workflow_release import is_outdated, release_of, set_release
 from littlehorse.model import (
     DeleteWfSpecRequest,
     GetLatestWfSpecRequest,
@@ -32,9 +32,16 @@ from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import missing, not_found
 from littlehorse.server.internal.check_pb2 import CheckedWfSpec
+from littlehorse.server.rpc.definitions.applications import RELEASES_SINCE
 from littlehorse.server.rpc.definitions.deployment import deploy
 from littlehorse.server.rpc.definitions.ownership import owner_of, require_owner
-from littlehorse.server.rpc.definitions.store_definition import check, delete_definition, require_upgraded_members
+from littlehorse.server.rpc.definitions.releases import ReleaseEntry
+from littlehorse.server.rpc.definitions.store_definition import (
+    check,
+    delete_definition,
+    earlier_members,
+    require_upgraded_members,
+)
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.paging import by_name, limit_of, start_of
 from littlehorse.server.services import Services
@@ -62,10 +69,60 @@ def put(
     request: PutWfSpecRequest,
     extend: Callable[[MetadataChange[WfSpec]], None] = lambda _: None,
     application: str = "",
+    keeps_callers: bool = False,
 ) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
-    (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change."""
+    (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change. For `keeps_callers`, see
+    02/E-5440."""
     release = release_of(request)
+    _require_support(services, request)
+    keeps_callers = keeps_callers and not earlier_members(services, RELEASES_SINCE)
+
+    def check_as(release: int | None) -> CheckedWfSpec:
+        set_release(request, release)
+        return CheckedWfSpec.FromString(check(services, call, "PutWfSpec", request))
+
+    def evaluate(latest: WfSpec | None) -> MetadataChange[WfSpec]:
+        # A new release without changes gets no new version, unless the stored one has a number that no longer counts.
+        if latest is not None and release_of(latest) != release and not is_outdated(release, latest):
+            checked = check_as(release_of(latest))
+            if checked.unchanged:
+                return MetadataChange(checked.wf_spec)
+        checked = check_as(release)
+        change = MetadataChange(checked.wf_spec)
+        if not checked.unchanged:
+            number = checked.wf_spec.id
+            if number.revision and _breaks_callers(services, call, checked.wf_spec, keeps_callers):
+                number.major_version, number.revision = number.major_version + 1, 0
+            key = services.definitions.key(
+                Kind.WF_SPEC, call.tenant, number.name, number.major_version, number.revision
+            )
+            change.put(key, checked.wf_spec.SerializeToString(deterministic=True), seen=None)
+            for entry in checked.seen:
+                change.expects.setdefault(entry.key, entry.version)
+        return change
+
+    def extended() -> MetadataChange[WfSpec]:
+        entry = ReleaseEntry(services, call, "workflow", request.name, application)
+        latest = resolve(services, call, request.name, None, None)
+        if latest is not None and release is not None and (entry.highest or 0) > release:
+            set_release(latest, entry.highest)  # tells the client which release is in force
+            return MetadataChange(latest)
+        extend(change := evaluate(latest))
+        if change.writes:
+            deployed = Ownership(kind="workflow", name=request.name, application=application)
+            require_owner(services, call, deployed, change)
+        if owner_of(services, call, "workflow", request.name) in ("", application):
+            entry.record(entry.highest if release is None else release, change)
+        return change
+
+    stored = deploy(services, extended)
+    services.child_workflows.expire(call.tenant, request.name)
+    return stored
+
+
+def _require_support(services: Services, request: PutWfSpecRequest) -> None:
+    """Raises RpcError if a server of the cluster lacks a feature that a workflow uses."""
     if has_extensions(request):
         since = ACTIVATIONS_SINCE if is_resumable(request) else EXTENSIONS_SINCE
         require_upgraded_members(services, since, f"WfSpec '{request.name}' cannot run")
@@ -77,58 +134,18 @@ def put(
     if failed_retention_of(request):
         require_upgraded_members(services, FAILED_RETENTION_SINCE, f"WfSpec '{request.name}' cannot keep failed runs")
 
-    def check_as(release: int | None) -> CheckedWfSpec:
-        set_release(request, release)
-        return CheckedWfSpec.FromString(check(services, call, "PutWfSpec", request))
 
-    def evaluate() -> MetadataChange[WfSpec]:
-        latest = resolve(services, call, request.name, None, None)
-        in_force = None if latest is None else release_of(latest)
-        if latest is not None and in_force != release:
-            if (
-                in_force is not None
-                and release is not None
-                and in_force > release
-                and not is_transferred(latest, application)
-            ):
-                return MetadataChange(latest)
-            if (checked := check_as(in_force)).unchanged:  # a new release without changes gets no new version
-                return MetadataChange(checked.wf_spec)
-        checked = check_as(release)
-        change = MetadataChange(checked.wf_spec)
-        if not checked.unchanged:
-            number = checked.wf_spec.id
-            if number.revision and _breaks_callers(services, call, checked.wf_spec):
-                number.major_version, number.revision = number.major_version + 1, 0
-            key = services.definitions.key(
-                Kind.WF_SPEC, call.tenant, number.name, number.major_version, number.revision
-            )
-            change.put(key, checked.wf_spec.SerializeToString(deterministic=True), seen=None)
-            for entry in checked.seen:
-                change.expects.setdefault(entry.key, entry.version)
-        return change
-
-    def extended() -> MetadataChange[WfSpec]:
-        extend(change := evaluate())
-        if change.writes:
-            deployed = Ownership(kind="workflow", name=request.name, application=application)
-            require_owner(services, call, deployed, change)
-        return change
-
-    stored = deploy(services, extended)
-    services.child_workflows.expire(call.tenant, request.name)
-    return stored
-
-
-def _breaks_callers(services: Services, call: Call, new: WfSpec) -> bool:
+def _breaks_callers(services: Services, call: Call, new: WfSpec, keeps_callers: bool) -> bool:
     """Returns whether the parents of an earlier revision could not use a Python workflow (02/E-1310)."""
     if not (schemas := schemas_of(new)):
         return False
     from littlehorse.definitions.compatibility import breaks_callers  # slow to import
 
     stored = services.definitions.versions(Kind.WF_SPEC, call.tenant, new.id.name)
+    if keeps_callers:  # the deployment has compared the callers of the earlier revisions themselves
+        stored = stored[-1:]
     revisions = (WfSpec.FromString(it.value) for it in stored if it.numbers[0] == new.id.major_version)
-    return any(breaks_callers(schemas_of(each), schemas) for each in revisions)
+    return any(breaks_callers(schemas_of(each), schemas, adapts_result=keeps_callers) for each in revisions)
 
 
 def get(services: Services, call: Call, request: WfSpecId) -> WfSpec:

@@ -19,13 +19,13 @@ from littlehorse.connection.admin.workflow_code_pb2 import (
     WfSpecCode,
 )
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
-from littlehorse.definitions.workflow_release import is_outdated, release_of
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange, StoredDefinition, required
 from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.permissions import ANONYMOUS, may_deploy_application, may_deploy_code
 from littlehorse.server.rpc.definitions import wf_spec
+from littlehorse.server.rpc.definitions.applications import require_admission
 from littlehorse.server.rpc.definitions.ownership import owner_of
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
 from littlehorse.server.services import Services
@@ -44,6 +44,7 @@ DIFFERENCE_CHARACTERS_MAX = 1_000
 
 def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> WfSpec:
     """Stores a version like PutWfSpec, and its code in the same write."""
+    require_admission(services, call, request.application, request.key_proofs)
     has_no_code = not request.HasField("code") and not is_resumable(request.wf_spec)
     if request.application and has_no_code and request.name == request.wf_spec.name:
         return wf_spec.put(services, call, request.wf_spec, application=request.application)
@@ -51,11 +52,8 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
     # Clients get the same status as from a server of an earlier release.
     refusal = f"WfSpec '{request.name}' cannot run"
     require_upgraded_members(services, wf_spec.ACTIVATIONS_SINCE, refusal, Code.UNIMPLEMENTED)
-    release = release_of(request.wf_spec)
 
     def add_code(change: MetadataChange[WfSpec]) -> None:
-        if is_outdated(release, change.response):
-            return
         id, is_new = change.response.id, bool(change.writes)
         stored = _find(services, call, Kind.WF_SPEC_CODE, id)
         if not is_new:
@@ -70,7 +68,7 @@ def put(services: Services, call: Call, request: PutWfSpecWithCodeRequest) -> Wf
             key = services.definitions.key(Kind.WF_SPEC_CODE, call.tenant, id.name, id.major_version, id.revision)
             change.put(key, value, stored)
 
-    return wf_spec.put(services, call, request.wf_spec, add_code, request.application)
+    return wf_spec.put(services, call, request.wf_spec, add_code, request.application, request.keeps_callers)
 
 
 def _is_trusted(services: Services, call: Call, workflow: str) -> bool:

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from littlehorse.connection.admin.task_queue_pb2 import (
+    FailingTask,
     ListFailingTasksRequest,
     ListFailingTasksResponse,
     RetryNowResponse,
@@ -22,6 +23,7 @@ from littlehorse.model import TASK_PENDING, PutTaskDefRequest, ResumeWfRunReques
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import invalid, not_found
 from littlehorse.server.internal.command_pb2 import Command, EndBackoff
+from littlehorse.server.jobs.run_reads import RunReads
 from littlehorse.server.permissions import granting_principal, has_grant, may_deploy_application
 from littlehorse.server.rpc.definitions.ownership import owner_of
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
@@ -31,7 +33,7 @@ from littlehorse.server.search.run_index import TEXT_END, Index, RunIndex, decod
 from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
-from littlehorse.text.run_ids import run_name
+from littlehorse.text.run_ids import run_id_of, run_name
 
 EXAMINED_PER_CALL = 1_000
 """TaskRuns or child runs that one call examines. It then ends well within the deadline of a client."""
@@ -41,7 +43,24 @@ _ENDS_BACKOFFS_SINCE = 20
 
 def list_failing(services: Services, call: Call, _request: ListFailingTasksRequest) -> ListFailingTasksResponse:
     """Returns the tasks whose attempts keep failing. It causes no work for the shards."""
-    return services.failing_tasks.of_tenant(services, call.tenant, services.unreadable_shards())
+    found = services.failing_tasks.of_tenant(services, call.tenant, services.unreadable_shards())
+    visible = (_visible_part(services, call, task) for task in found.tasks)
+    return ListFailingTasksResponse(tasks=filter(None, visible), is_partial=found.is_partial)
+
+
+def _visible_part(services: Services, call: Call, task: FailingTask) -> FailingTask | None:
+    """Hides the runs of other applications from an on-call engineer, and the error, which may quote their values."""
+    own = list(filter(call.may_see, task.workflows))
+    if len(own) == len(task.workflows):
+        return task
+    if not own and owner_of(services, call, "task", task.task) not in call.profile.on_call_applications:
+        return None
+    reads = RunReads(services, call.tenant)
+    part = FailingTask()
+    part.CopyFrom(task)
+    part.runs[:] = [run for run in task.runs if call.may_see(reads.wf_run(run_id_of(run)).wf_spec_id.name)]
+    part.error = "The error is hidden, because it may belong to a run of another application"
+    return part
 
 
 def retry_task(services: Services, call: Call, request: RetryTaskNowRequest) -> RetryNowResponse:

@@ -43,6 +43,7 @@ def rows(services: Services, call: Call, request: ListSchedulesRequest) -> ListS
     Changes of the last second may be missing, unless the request is `exact`.
     """
     found = list(stored_schedules(services, call.tenant, request.wf_spec, is_exact=request.exact))
+    found = [row for row in found if call.may_see(row.schedule.wf_spec_id.name)]
     found.sort(key=lambda row: (row.next_ms or math.inf, row.schedule.id.id))
     if sees_only_interfaces(call):
         for row in found:

@@ -23,6 +23,7 @@ from littlehorse.model import LHStatus, SearchWfRunRequest
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import missing_permission
 from littlehorse.server.permissions import sees_only_interfaces
+from littlehorse.server.rpc.on_call import with_own_workflows
 from littlehorse.server.search.acknowledgements import Acknowledgement, acknowledged, acknowledgement_of
 from littlehorse.server.search.failed_handlers import find_failed_handlers
 from littlehorse.server.search.failure_counts import Cause, CauseCount, FailureTotals
@@ -49,13 +50,15 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
     these days are also counted by step and cause, and an exception that was raised again stands at the step that it
     came from.
     """
+    if request.by_cause and sees_only_interfaces(call) and call.profile.on_call_applications:
+        call = with_own_workflows(services, call)  # the frontend has admitted the caller as a deployer
     if request.by_cause and sees_only_interfaces(call):
         text = "Missing permissions: READ over ACL_WORKFLOW is needed for the causes of failures"
         raise missing_permission(text, "ACL_WORKFLOW", "READ")
     first_day = request.earliest_ms // DAY_MS
     sums: dict[tuple[str, int, int, int], _RunTotal] = {}
     for found in counts_of(services, call.tenant, request.wf_spec or None):
-        if found.day < first_day:
+        if found.day < first_day or not call.may_see(found.wf_spec):
             continue
         key = (found.wf_spec, found.major_version, found.revision, first_day if request.all_days else found.day)
         total = sums.setdefault(key, _RunTotal())
@@ -66,7 +69,12 @@ def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountW
     response = CountWfRunsResponse()
     if request.by_cause:
         failures = services.failure_counts.by_cause(
-            services, call.tenant, request.wf_spec or None, first_day, only_late=request.only_late
+            services,
+            call.tenant,
+            request.wf_spec or None,
+            first_day,
+            only_late=request.only_late,
+            workflows=call.own_workflows,
         )
         known = acknowledged(services, call.tenant)
         for cause, count in failures.causes.items():
@@ -145,4 +153,4 @@ def _to_count(wf_spec: str, major_version: int, revision: int, day: int, total: 
 
 def failed_handlers(services: Services, call: Call, request: ListFailedHandlersRequest) -> ListFailedHandlersResponse:
     """Handles ListFailedHandlers (03/E-2323)."""
-    return find_failed_handlers(services, call.tenant, request.earliest_ms, is_exact=True)
+    return find_failed_handlers(services, call.tenant, request.earliest_ms, is_exact=True, workflows=call.own_workflows)

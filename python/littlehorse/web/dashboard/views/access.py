@@ -6,6 +6,7 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.connection.admin.owners import ON_CALL_PREFIX
 from littlehorse.connection.reads import if_permitted
 from littlehorse.model import (
     ACLAction,
@@ -102,6 +103,8 @@ def _right(acl: ServerACL) -> str:
     actions = [ACLAction.Name(action) for action in acl.allowed_actions]
     if (names, actions) == (["ACL_USER_TASK"], ["RUN"]) and acl.name.startswith("inbox/"):  # 08/A-11
         return f"work in the inbox of {acl.name.removeprefix('inbox/') or 'their own groups'}"
+    if (names, actions) == (["ACL_WORKFLOW"], ["READ", "RUN"]) and acl.name.startswith(ON_CALL_PREFIX):
+        return f"see, cancel and rescue the runs of the application {acl.name.removeprefix(ON_CALL_PREFIX)}"
     of_names = f" named {acl.name}" if acl.name else f" whose names begin with {acl.prefix}" if acl.prefix else ""
     if "ACL_ALL_RESOURCES" in names and "ALL_ACTIONS" in actions and not of_names:
         return "everything"

@@ -17,7 +17,7 @@ use lh_machine::{
 use super::authorization::{TASK_RUN, acls_in, grants};
 
 /// Beginning of the name in an ACL that stands for all definitions of an application. No definition has a slash.
-const APPLICATION_NAME: &str = "application/";
+pub(super) const APPLICATION_NAME: &str = "application/";
 
 /// RPCs that the deployer of any application may call for all names. They show the interfaces of other applications and
 /// the numbers of their runs, but neither values nor Python code, or they register the events and forms that
@@ -48,7 +48,7 @@ pub fn schedule_name(id: &str) -> String {
     format!("/schedule/{id}")
 }
 
-fn application_of(acl: &ServerAcl) -> Option<&str> {
+pub(super) fn application_of(acl: &ServerAcl) -> Option<&str> {
     match &acl.resource_filter {
         Some(ResourceFilter::Name(name)) => name.strip_prefix(APPLICATION_NAME),
         _ => None,
@@ -89,6 +89,21 @@ impl DefinitionOwners {
         let mut applications = self.by_application.iter();
         let (key, _) = applications.find(|(key, owned)| key.0 == tenant && owned.contains(&schedule))?;
         Some(&key.1)
+    }
+
+    /// Returns whether an application owns a TaskDef, or the workflow whose code that executes.
+    pub(super) fn owns_task(&self, tenant: &str, application: &str, task_def: &str) -> bool {
+        let Some(owned) = self.by_application.get(&(tenant.to_owned(), application.to_owned())) else { return false };
+        let has = |kind: &str, name: &str| owned.contains(&(kind.to_owned(), name.to_owned()));
+        let workflow = task_def.strip_suffix(COMPUTING_TASK).and_then(|rest| rest.strip_suffix('-'));
+        has("task", task_def) || workflow.is_some_and(|name| has("workflow", name))
+    }
+
+    /// Returns the workflows of an application, including those for the jobs of its tasks.
+    pub(super) fn workflows(&self, tenant: &str, application: &str) -> Vec<String> {
+        let owned = self.by_application.get(&(tenant.to_owned(), application.to_owned())).into_iter().flatten();
+        let names = owned.filter(|(kind, _)| kind != "schedule").flat_map(|(kind, name)| covered_names(kind, name));
+        names.filter(|(resource, _)| *resource == AclWorkflow).map(|(_, name)| name).collect()
     }
 
     /// Returns the principal with further ACLs for the definitions that its applications own in a tenant.

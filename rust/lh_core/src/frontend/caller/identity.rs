@@ -10,7 +10,7 @@ use std::{
 
 use http::{HeaderMap, HeaderValue, header::AUTHORIZATION};
 use imbl::{OrdMap, OrdSet};
-use lh_machine::pb;
+use lh_machine::{admin::Application, pb};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -177,6 +177,8 @@ pub struct Caller {
     pub authenticated_user: Option<AuthenticatedUser>,
     /// Limits the TaskDefs whose TaskRuns requests may refer to by id; `None` = all are allowed.
     pub task_run_filter: Option<Box<NameFilter>>,
+    /// Identifies the code keys of a worker; only for the RPCs with which it registers and polls.
+    pub key_digests: Box<[Vec<u8>]>,
 }
 
 impl Caller {
@@ -234,12 +236,14 @@ pub struct IdentitySnapshot {
     pub quotas: Quotas,
     /// The definitions of applications, which ACLs may refer to.
     pub owners: DefinitionOwners,
+    /// The applications that have a key or are closed, by tenant and name.
+    pub applications: OrdMap<(String, String), Application>,
 }
 
 impl IdentitySnapshot {
     /// Returns the Principal of an identity, or else one with the rights of its groups together with the ids of their
     /// principals, or else [`ANONYMOUS`] (08/P-3, P-12). Errors: none of them is stored yet.
-    fn principal(
+    pub(super) fn principal(
         &self,
         identity: Option<&AuthenticatedIdentity>,
     ) -> Result<(Arc<pb::Principal>, Box<[String]>), Status> {
@@ -295,6 +299,7 @@ impl Identities {
             worker_hosts: Box::default(),
             authenticated_user: None,
             task_run_filter: None,
+            key_digests: Box::default(),
         })
     }
 

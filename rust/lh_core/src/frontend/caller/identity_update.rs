@@ -47,6 +47,9 @@ impl IdentitySnapshot {
     /// Applies the write of one metadata entry; `None` = it was deleted.
     fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         let Some(kind) = key.first().copied().and_then(MetaKind::from_byte) else { return };
+        if kind == MetaKind::Application {
+            return self.put_application(key, value);
+        }
         let prefix = key::meta_prefix(kind, CLUSTER_SCOPE);
         let Some((name, _)) = key.strip_prefix(&*prefix).and_then(key::take_text) else { return };
         match (kind, value) {
@@ -59,6 +62,15 @@ impl IdentitySnapshot {
             }
             (MetaKind::Quota, None) => self.quotas.remove(&quota_key(name)),
             _ => {}
+        }
+    }
+
+    fn put_application(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let Some((tenant, _)) = key::take_text(&key[1..]) else { return };
+        let id = (tenant, key::meta_name(key));
+        match value {
+            Some(value) => drop(self.applications.insert(id, decode(value))),
+            None => drop(self.applications.remove(&id)),
         }
     }
 }

@@ -12,7 +12,10 @@ use lh_machine::{
 
 use crate::frontend::{
     Caller,
-    caller::authorization::{has_grant_for_all_names, inbox_grants},
+    caller::{
+        authorization::{has_grant_for_all_names, inbox_grants},
+        on_call,
+    },
 };
 
 impl Caller {
@@ -34,6 +37,8 @@ impl Caller {
             may_change_all_tasks: has(AclUserTask, Run),
             may_act_for_others: has(AclUserTask, WriteMetadata),
             may_read_runs: has(AclWorkflow, Read),
+            on_call_applications: on_call::applications(self).map(str::to_owned).collect(),
+            is_confined: false,
             display_name: claims.display_name,
             token_groups: claims.groups,
             has_omitted_groups: claims.has_omitted_groups,

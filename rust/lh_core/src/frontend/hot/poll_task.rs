@@ -5,6 +5,7 @@
 //! 10,000 waiting workers cost no thread and no second task each.
 
 use std::{
+    collections::BTreeSet,
     pin::Pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
@@ -97,6 +98,7 @@ pub fn open(
         caller,
         quota_reporter: frontend.quota_reporter.clone(),
         quota_pause: None,
+        task_defs: BTreeSet::new(),
         audit: call_audit,
         outstanding_tasks: frontend.outstanding_tasks.clone(),
         metrics: frontend.metrics.clone(),
@@ -117,6 +119,8 @@ pub struct PollBody {
     /// Becomes ready when identities change: permissions can change while a stream is open, which may be months.
     identity_change: IdentityChange,
     caller: Caller,
+    /// The TaskDefs that the stream has polled, whose applications have admitted the caller.
+    task_defs: BTreeSet<String>,
     /// The token that must be valid when a task is sent; `None` if callers need none.
     token: Option<StreamToken>,
     quota_reporter: Arc<QuotaReporter>,
@@ -197,6 +201,9 @@ impl PollBody {
             if let Some(route) = routes::find("PollTask") {
                 self.identities.recheck_permission(&self.caller, route)?;
             }
+            for task_def in &self.task_defs {
+                self.identities.snapshot().admit_worker(&self.caller, task_def)?;
+            }
         }
         Ok(())
     }
@@ -219,7 +226,11 @@ impl PollBody {
                     let request = pb::PollTaskRequest { takes_preview: false, ..decode("PollTask", message)? };
                     // A poll for an unknown TaskDef waits like any other (TW-34e); one with an empty name could never
                     // be served.
-                    required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
+                    let task_def = required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
+                    if !self.task_defs.contains(task_def) {
+                        self.identities.snapshot().admit_worker(&self.caller, task_def)?;
+                        self.task_defs.insert(task_def.to_owned());
+                    }
                     self.outstanding_tasks.on_polled(&request);
                     self.polls.enqueue(self.stream, request).map_err(|error| status::from_shard_error(&error))?;
                 }

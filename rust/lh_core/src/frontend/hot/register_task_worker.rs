@@ -16,18 +16,19 @@ use crate::frontend::{
 };
 
 /// Handles the RPC; returns the advertised addresses of all servers that respond (04/TW-29). The TaskDef need not exist
-/// (04/TW-28). Errors: `INVALID_ARGUMENT` for missing ids.
+/// (04/TW-28). Errors: `INVALID_ARGUMENT` for missing ids, `PERMISSION_DENIED` for a closed application.
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let request: pb::RegisterTaskWorkerRequest = decode("RegisterTaskWorker", request)?;
     let task_def = required_task_def(request.task_def_id.as_ref(), "task_def_id")?;
     required_text(&request.task_worker_id, "task_worker_id")?;
+    let stray_group = frontend.parts.identities.snapshot().admit_worker(caller, task_def)?;
     if let Some(test_clock) = &frontend.test_clock {
         test_clock.on_worker_registered(frontend, &caller.tenant, &step_queues::of_worker(task_def, &request.workflow));
     }
     let hosts = caller.worker_hosts.to_vec();
     // A worker of built-in steps is also in the group of its workflow, whose name may be empty (04/TW-81).
     let of_workflow = (task_def == COMPUTING_TASK).then(|| step_queues::of_workflow(&request.workflow));
-    for name in std::iter::once(task_def.to_owned()).chain(of_workflow) {
+    for name in std::iter::once(task_def.to_owned()).chain(of_workflow).chain(stray_group) {
         let shard = frontend.shard_of_task_def(&caller.tenant, &name).clone();
         // Servers of earlier releases do not know the field `workflow`.
         let task_def_id = Some(pb::TaskDefId { name });

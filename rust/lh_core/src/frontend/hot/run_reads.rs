@@ -77,7 +77,7 @@ async fn read_checkpoint(
 }
 
 /// Returns the run that a request refers to, and the read for its shard.
-fn parse_read(rpc: RunReadRpc, request: Bytes) -> Result<(pb::WfRunId, Read), Status> {
+pub fn parse_read(rpc: RunReadRpc, request: Bytes) -> Result<(pb::WfRunId, Read), Status> {
     let request = ReadRequest { rpc, request };
     match rpc {
         RunReadRpc::GetCheckpoint => request.with_run_id_and_texts(

@@ -78,6 +78,8 @@ fn quotas_count_commands() {
         "ChangeRepair",
         "ChangeSchedule",
         "ClaimDefinitions",
+        "ClaimReleases",
+        "CloseApplication",
         "CompleteTaskInputs",
         "CreateRepair",
         "DeleteLimit",

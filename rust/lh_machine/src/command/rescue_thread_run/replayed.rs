@@ -5,7 +5,7 @@
 
 use prost::Message;
 
-use super::{failed_precondition, rescue_children, rescue_failed, taken_over, targets};
+use super::{confinement, failed_precondition, rescue_children, rescue_failed, taken_over, targets};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     admin::{ReplayReport, ReplayRequest, ReplayStatus, replay_status},
@@ -179,7 +179,7 @@ fn continued_runs<'a>(state: &'a State, owner: &'a Run, request: &pb::RescueThre
 /// Returns the version that a rescue replays a run with; `None` if it continues as it is.
 fn migration_of(state: &State, run: &Run, request: &pb::RescueThreadRunRequest) -> Option<Migration> {
     let latest = to_latest(state, run).filter(|_| run.spec.is_resumable)?;
-    if request.uses_latest && latest.destination.id != run.spec.id {
+    if request.uses_latest && latest.destination.id != run.spec.id && confinement::is_own(request, run) {
         return Some(latest);
     }
     let is_current = run.history.latest_at_plan.as_deref().is_none_or(|known| *known == latest.destination.id);

@@ -1,4 +1,5 @@
-//! Determines the retention period of a run, and keeps a child beyond it while its parent needs it (03/E-1203).
+//! Determines the retention period of a run. A run is kept beyond it while the latest version has a longer period
+//! (03/E-5430), or while its parent needs it (03/E-1203).
 
 use crate::{
     MachineVersion, State,
@@ -22,11 +23,53 @@ const EXTENSION_MS_MIN: i64 = 1_000;
 /// Maximum of that time, in milliseconds: a run outlives its use by one day at most.
 const EXTENSION_MS_MAX: i64 = 86_400_000;
 
+/// Maximum time until a run that only the latest version retains is examined again, in milliseconds. A later deployment
+/// may shorten the period, but each examination rewrites the run.
+const REVIEW_MS_MAX: i64 = 30 * EXTENSION_MS_MAX;
+
 /// Returns the number of seconds for which a run that has just ended is kept; `None` = forever (03/E-4820).
 pub(crate) fn period_seconds(run: &Run, version: MachineVersion) -> Option<i64> {
     let usual = usual_seconds(run)?;
-    let has_failed = run.wf_run.status() != LhStatus::Completed && !run.is_cancelled();
-    if has_failed && version.retains_failed_runs_longer() { Some(usual.max(failed_seconds(run))) } else { Some(usual) }
+    let is_kept_longer = has_failed(run) && version.retains_failed_runs_longer();
+    if is_kept_longer { Some(usual.max(failed_seconds(run))) } else { Some(usual) }
+}
+
+fn has_failed(run: &Run) -> bool {
+    run.wf_run.status() != LhStatus::Completed && !run.is_cancelled()
+}
+
+/// Returns the period that a run would have if it and its ancestors had their latest versions; `None` = forever.
+fn latest_seconds(state: &State, run: &Run, after_failure: bool) -> Option<i64> {
+    let latest = state.definitions.find_wf_spec(&run.tenant, &run.spec.id.name, None, None).unwrap_or(&run.spec);
+    let policy = latest.wf_spec.retention_policy?;
+    let usual = match policy.wf_gc_policy {
+        Some(WfGcPolicy::SecondsAfterWfTermination(seconds)) => seconds,
+        None => {
+            let parent = run.id().parent_wf_run_id.and_then(|parent| state.run(&key::run(&run.tenant, &parent)));
+            match parent {
+                Some(parent) => latest_seconds(state, parent, after_failure)?,
+                None => run.history.inherited_retention_seconds?,
+            }
+        }
+    };
+    Some(if after_failure { usual.max(policy.failed_seconds) } else { usual })
+}
+
+/// Returns when a run whose timer for deletion has fired is examined again; `None` if it is deleted now.
+pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> Option<i64> {
+    if run.is_being_deleted() || run.history.renewal.is_some() {
+        return None;
+    }
+    let end_ms = run.wf_run.end_time.as_ref().map_or(0, milliseconds);
+    let age_ms = now_ms - end_ms;
+    if version.follows_latest_retention() {
+        let period_ms = latest_seconds(state, run, has_failed(run)).unwrap_or(i64::MAX).saturating_mul(1000);
+        if period_ms > age_ms {
+            return Some(end_ms.saturating_add(period_ms).min(now_ms + age_ms.clamp(EXTENSION_MS_MAX, REVIEW_MS_MAX)));
+        }
+    }
+    let is_spared = version.spares_needed_children() && is_needed(state, run, version);
+    is_spared.then(|| now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX))
 }
 
 /// Returns the minimum period after a failure, which the run's own policy or its parent's sets.
@@ -54,10 +97,9 @@ pub(crate) fn inherit(child: &mut Run, parent: &Run, version: MachineVersion) {
 }
 
 /// Returns whether the parent of a run that has ended may still read its outcome, or be rescued with it.
-pub(crate) fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {
+fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {
     let id = run.id();
-    let is_deleted = run.is_being_deleted() || run.history.renewal.is_some();
-    let parent = id.parent_wf_run_id.as_deref().filter(|_| run.wf_run.parent_trigger.is_some() && !is_deleted);
+    let parent = id.parent_wf_run_id.as_deref().filter(|_| run.wf_run.parent_trigger.is_some());
     let Some(parent) = parent.and_then(|parent| state.run(&key::run(&run.tenant, parent))) else { return false };
     let is_rescuable = parent.wf_run.status() == LhStatus::Error && history::taken_over_by(&parent.history).is_none();
     let child = related_runs::child(&parent.children, &id.id).filter(|_| is_rescuable || !parent.is_terminal());
@@ -82,9 +124,7 @@ fn waits_for_children(wf_spec: &pb::WfSpec) -> bool {
 }
 
 /// Moves the end of the retention period of a run whose timer has fired.
-pub(crate) fn extend(run: &mut Run, context: &mut Context<'_>) {
-    let age_ms = context.now_ms - run.wf_run.end_time.as_ref().map_or(0, milliseconds);
-    let due_ms = context.now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX);
+pub(crate) fn extend(run: &mut Run, due_ms: i64, context: &mut Context<'_>) {
     for deadline in run.deadlines.iter_mut().filter(|it| matches!(it.kind, Some(Kind::Retention(_)))) {
         deadline.due_ms = due_ms;
     }

@@ -202,6 +202,7 @@ impl SessionBody {
             {
                 return Err(status::permissions_changed());
             }
+            self.streams.recheck_admission();
         }
         Ok(())
     }

@@ -123,6 +123,13 @@ impl SessionStreams {
         Ok(())
     }
 
+    /// Ends the streams whose applications have been closed to the caller.
+    pub fn recheck_admission(&mut self) {
+        for stream in self.streams.values_mut().filter(|stream| stream.refusal.is_none()) {
+            stream.refusal = check(&stream.origin, &stream.poll, stream.heartbeat_timeout_ms).err();
+        }
+    }
+
     /// Withdraws the polls of all streams.
     pub fn half_close_all(&mut self) {
         self.streams.values_mut().for_each(SessionStream::half_close);
@@ -290,6 +297,7 @@ fn check(origin: &SessionOrigin, poll: &pb::PollTaskRequest, heartbeat_timeout_m
     if let Some(filter) = &origin.caller.task_run_filter {
         filter.check_task_def(name.to_owned())?;
     }
+    origin.frontend.parts.identities.snapshot().admit_worker(&origin.caller, name)?;
     let valid = limits::HEARTBEAT_TIMEOUT_MS;
     if heartbeat_timeout_ms != 0 && !valid.contains(&heartbeat_timeout_ms) {
         let (least, most) = valid.into_inner();

@@ -1,0 +1,108 @@
+"""Compares the release of a deployment with the highest releases that the server remembers (02/E-5400 to E-5402)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+from littlehorse.config import LHConfig
+from littlehorse.connection.admin.client import calls_on
+from littlehorse.connection.admin.definition_owners_pb2 import ClaimReleasesRequest, Release
+from littlehorse.connection.admin.key_proofs import key_proofs
+from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
+from littlehorse.definitions.workflow_release import (
+    RELEASE_SETTING,
+    is_transferred,
+    release_of,
+    release_of_environment,
+    release_of_task,
+)
+from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.registration import DeploymentError
+from littlehorse.durable.deploying.task_schemas import stored_schemas
+from littlehorse.model import GetLatestWfSpecRequest
+
+if TYPE_CHECKING:
+    from littlehorse.durable.deploying.deployment import Deployment
+
+
+class Releases:
+    """The releases of one deployment. It and its methods raise grpc.RpcError."""
+
+    def __init__(self, deployment: Deployment, config: LHConfig) -> None:
+        self._config = config
+        self._call = calls_on(config.channel(), CALL_SECONDS)
+        self._resets = deployment.resets_release
+        self._own = {(release.kind, release.name): release for release in _numbered(deployment)}
+        self.higher: dict[tuple[str, str], int] = {}
+        """The higher releases that are in force, by kind and name."""
+        if self._resets and not self._own:
+            raise DeploymentError(f"--reset-release needs the new number in {RELEASE_SETTING}")
+        self.compare()
+
+    def compare(self) -> None:
+        """Updates `higher`, because another deployment may overtake this one at any moment."""
+        if self._resets or not self._own:
+            return
+        with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
+            self._claim(self._own.values(), is_dry=True)
+            return
+        for subject, release in self._own.items():
+            if (in_force := self._in_definition(release)) > int(release.number):
+                self.higher[subject] = in_force
+
+    def _in_definition(self, release: Release) -> int:
+        """Returns the release that a definition itself names, which is all that a server before 0.4 knows."""
+        if release.kind == "task":
+            return release_of_task(stored_schemas(release.name, self._config, CALL_SECONDS), release.application) or 0
+        if release.kind == "workflow":
+            latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=release.name), PERMISSION_DENIED)
+            if latest and not is_transferred(latest, release.application):
+                return release_of(latest) or 0
+        return 0
+
+    def record(self) -> None:
+        """Records the release of the applications. That of a definition is recorded when it is stored."""
+        if self._resets:
+            self._claim(self._own.values(), is_dry=False)
+        elif applications := [release for release in self._own.values() if release.kind == "application"]:
+            with ignoring(UNIMPLEMENTED):
+                self._claim(applications, is_dry=False)
+
+    def _claim(self, releases: Iterable[Release], is_dry: bool) -> None:
+        proofs = key_proofs(self._config.code_keys)
+        request = ClaimReleasesRequest(releases=releases, is_dry=is_dry, resets=self._resets, key_proofs=proofs)
+        for release in self._call("ClaimReleases", request).higher:
+            self.higher[release.kind, release.name] = int(release.number)
+
+    @property
+    def is_superseded(self) -> bool:
+        """Whether an application has a higher release, so that the deployment must write nothing."""
+        return any(kind == "application" for kind, _ in self.higher)
+
+    def describe(self) -> Iterator[str]:
+        """Says what stays in force."""
+        for (kind, name), number in self.higher.items():
+            older = f"release {number} stays in force, because release {self._own[kind, name].number} is older"
+            if kind == "application":
+                yield (
+                    f"Application {name}: {older}, so nothing is deployed. To roll back, deploy the old code with a "
+                    "higher release. If your numbering has started again, add --reset-release"
+                )
+            elif not self.is_superseded:
+                yield f"{kind.capitalize()} {name}: the definition of {older}"
+
+
+def _numbered(deployment: Deployment) -> Iterator[Release]:
+    """Yields what has a release. The option of a workflow says nothing about the rest of its application."""
+    source = deployment.source
+    subjects = [("application", name, name, release_of_environment()) for name in sorted(deployment.applications)]
+    for task in (task for task in deployment.tasks.values() if not task.is_external):
+        subjects.append(("task", task.name, task.application, deployment.release))
+    for workflow in deployment.registrations:
+        subjects.append(("workflow", workflow.name, workflow.definition.application, workflow.release))
+    for request in source.requests if deployment.resets_release else ():  # the builder compares its own releases
+        subjects.append(("workflow", request.name, source.application, release_of(request)))
+    for kind, name, application, number in subjects:
+        if number is not None:
+            yield Release(kind=kind, name=name, application=application, number=str(number))

@@ -1,0 +1,62 @@
+//! Keeps the rescue of an on-call engineer from the runs of other applications (08/E-5422).
+
+use std::collections::BTreeSet;
+
+use super::targets;
+use crate::{
+    Rejection, RejectionCode, State, key,
+    pb::{self, LhStatus},
+    run::{Run, activation::failed_handlers},
+};
+
+/// Returns whether a rescue of this run may continue its descendants, which must then be in memory.
+pub(super) fn reaches_children(request: &pb::RescueThreadRunRequest, run: &Run) -> bool {
+    run.spec.is_resumable && (!request.skip_current_node || request.is_forced || request.uses_latest)
+}
+
+/// Returns whether the sender of a request may decide on a run.
+pub(super) fn is_own(request: &pb::RescueThreadRunRequest, run: &Run) -> bool {
+    request.own_workflows.is_empty() || request.own_workflows.split(' ').any(|own| own == run.spec.id.name)
+}
+
+/// Rejects a rescue that may retry a child of another application, or force a parent of another application.
+pub(super) fn check(request: &pb::RescueThreadRunRequest, state: &State, tenant: &str) -> Result<(), Rejection> {
+    let find = |id: &pb::WfRunId| state.run(&key::run(tenant, id));
+    let Some(named) = request.wf_run_id.as_ref().and_then(find) else { return Ok(()) };
+    let forced_parent = |run: &&Run| {
+        find(run.id().parent_wf_run_id.as_deref()?).filter(|parent| request.is_forced && parent.is_terminal())
+    };
+    std::iter::successors(Some(named), forced_parent).try_for_each(|run| require_own(request, run))?;
+    let mut pending = if reaches_children(request, named) { vec![named] } else { Vec::new() };
+    while let Some(run) = pending.pop() {
+        require_own(request, run)?;
+        pending.extend(continued_children(request, run).iter().filter_map(find));
+    }
+    Ok(())
+}
+
+fn require_own(request: &pb::RescueThreadRunRequest, run: &Run) -> Result<(), Rejection> {
+    if is_own(request, run) {
+        return Ok(());
+    }
+    let (id, workflow) = (key::path(&run.id()).join("_"), &run.spec.id.name);
+    let text = format!(
+        "Missing permissions: the rescue would also change the run {id} of {workflow}, for which you are not on call. \
+         Ask its team or an admin."
+    );
+    Err(Rejection::new(RejectionCode::PermissionDenied, text))
+}
+
+/// Returns the children that a rescue may continue. One that is forced or replayed may reach handled failures too.
+fn continued_children(request: &pb::RescueThreadRunRequest, run: &Run) -> Vec<pb::WfRunId> {
+    let mut awaited = targets::failed_children(run);
+    awaited.extend(targets::failed_child(run, targets::failed_thread(run)));
+    awaited.extend(failed_handlers::held_children(&run.history));
+    let awaited: BTreeSet<String> = awaited.into_iter().map(|id| id.id).collect();
+    let continued = run.children.values().filter(|child| match child.status() {
+        LhStatus::Error => request.is_forced || request.uses_latest || awaited.contains(&child.id),
+        LhStatus::Exception => request.is_forced,
+        _ => false,
+    });
+    continued.map(|child| pb::WfRunId { id: child.id.clone(), parent_wf_run_id: Some(Box::new(run.id())) }).collect()
+}
