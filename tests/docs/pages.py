@@ -129,7 +129,7 @@ class Reader:
     def _change_line(self, path: Path, new_line: str) -> None:
         """Replaces the line of a file that is most like the new line."""
         program = path.read_text()
-        [old_line] = difflib.get_close_matches(new_line, program.splitlines(), n=1)
+        [old_line] = difflib.get_close_matches(new_line, program.splitlines(), n=1, cutoff=0.4)
         path.write_text(program.replace(old_line, new_line))
 
     def _kill_server(self) -> None:

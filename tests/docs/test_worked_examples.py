@@ -75,3 +75,9 @@ def test_the_ported_workflow(reader: Reader, repository: Path) -> None:
     """The event is sent before the run exists, and still reaches it."""
     follow(reader, repository / "docs/coming-from/other-engines.md")
     assert "welcome" in reader.printed
+
+
+def test_teams(reader: Reader, repository: Path) -> None:
+    """The page ends with the roles that it grants."""
+    follow(reader, repository / "docs/teams.md")
+    assert "rescue the runs of the application shipping" in reader.printed
