@@ -1,8 +1,9 @@
 //! Compiles `proto/` with protox (no protoc needed). Maps become `BTreeMap`s, so that the iteration order is fixed.
 use std::{env, fs, io, path::PathBuf};
 
+use heck::{ToSnakeCase, ToUpperCamelCase};
 use protox::prost_reflect::prost_types::{
-    FieldDescriptorProto, FileDescriptorSet,
+    DescriptorProto, FieldDescriptorProto, FileDescriptorSet,
     field_descriptor_proto::{Label, Type},
 };
 
@@ -67,7 +68,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     add_fields(&mut descriptors)?;
+    fs::write(out.join("codecs.rs"), codecs(&descriptors))?;
     let mut config = prost_build::Config::new();
+    config.prost_path("::lh_codec::runtime");
     // The field is large, and few NodeRuns have it.
     config.btree_map(["."]).boxed(".lhinternal.NodeRecord.user_task_run");
     // So are these, and there may be very many tasks.
@@ -94,6 +97,26 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     config.compile_fds(descriptors).map_err(io::Error::other)?;
     Ok(())
+}
+
+/// Returns the code that implements `prost::Message` for all of our messages.
+fn codecs(descriptors: &FileDescriptorSet) -> String {
+    let own_files = descriptors.file.iter().filter(|file| !file.package().starts_with("google."));
+    let paths = own_files.flat_map(|file| type_paths(file.package(), &file.message_type));
+    paths.map(|path| format!("lh_codec::implement_message!({path});\n")).collect()
+}
+
+/// Returns the paths of the types that prost generates for these messages and for the messages nested in them.
+fn type_paths(module: &str, messages: &[DescriptorProto]) -> Vec<String> {
+    let mut paths = Vec::new();
+    for message in messages {
+        if message.options.as_ref().is_some_and(|options| options.map_entry()) {
+            continue;
+        }
+        paths.push(format!("{module}::{}", message.name().to_upper_camel_case()));
+        paths.extend(type_paths(&format!("{module}::{}", message.name().to_snake_case()), &message.nested_type));
+    }
+    paths
 }
 
 /// Adds [`ADDED_FIELDS`]. The files of the contract must not change, and prost keeps no unknown fields.

@@ -1,24 +1,23 @@
 //! Limits the nesting of requests, so that they can be decoded again: log entries, records and responses enclose a
 //! request in further messages, and decoders accept only 100 nested messages.
 
+use std::sync::LazyLock;
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::{
     DecodeError, Message,
-    encoding::{DecodeContext, WireType, encode_varint, encoded_len_varint, message},
+    encoding::{DecodeContext, WireType, decode_key, message},
 };
 
 /// Maximum number of messages that enclose a request, wherever it is stored or sent.
 const ENCLOSING_MESSAGES_MAX: usize = 16;
 
-/// Maximum number of nested messages that prost decodes.
-const DECODER_NESTING_MAX: usize = 100;
-
-/// Below this size no request is too deep: each nested message takes at least two bytes, a key and a length.
-const ALWAYS_SHALLOW_BYTES: usize = 2 * (DECODER_NESTING_MAX - ENCLOSING_MESSAGES_MAX);
-
-/// Key of the field that contains another enclosing message, and key of the field that contains the request.
-const OUTER_KEY: u8 = 1 << 3 | WireType::LengthDelimited as u8;
-const REQUEST_KEY: u8 = 2 << 3 | WireType::LengthDelimited as u8;
+/// The state of a decoder inside that many messages. prost has no constructor for it, so a probe decodes such messages.
+static ENCLOSED: LazyLock<DecodeContext> = LazyLock::new(|| {
+    let key = 1 << 3 | WireType::LengthDelimited as u8;
+    let nested: Vec<u8> = (0..=ENCLOSING_MESSAGES_MAX).rev().flat_map(|inner| [key, 2 * inner as u8]).collect();
+    DepthProbe::decode(nested.as_slice()).expect("the messages are well-formed").innermost
+});
 
 /// Decodes a request as if [`ENCLOSING_MESSAGES_MAX`] messages enclosed it.
 ///
@@ -30,52 +29,42 @@ pub fn decode<M: Message + Default>(request: Bytes) -> Result<M, DecodeError> {
     Ok(message)
 }
 
-/// Decodes further fields of a request in the same way. Of the enclosing messages, only keys and lengths exist.
+/// Decodes further fields of a request in the same way.
 pub(crate) fn merge(message: &mut impl Message, request: Bytes) -> Result<(), DecodeError> {
-    if request.len() < ALWAYS_SHALLOW_BYTES {
-        return message.merge(request);
+    let context = &*ENCLOSED;
+    let mut fields = &request[..];
+    while !fields.is_empty() {
+        let (tag, wire_type) = decode_key(&mut fields)?;
+        message.merge_field(tag, wire_type, &mut fields, context.clone())?;
     }
-    let mut lengths = [request.len() as u64; ENCLOSING_MESSAGES_MAX];
-    for level in 1..ENCLOSING_MESSAGES_MAX {
-        let inner = lengths[level - 1];
-        lengths[level] = inner + 1 + encoded_len_varint(inner) as u64;
-    }
-    let mut enclosing = Vec::with_capacity(ENCLOSING_MESSAGES_MAX * 4);
-    for (level, length) in lengths.into_iter().enumerate().rev() {
-        enclosing.push(if level == 0 { REQUEST_KEY } else { OUTER_KEY });
-        encode_varint(length, &mut enclosing);
-    }
-    NestedMessage(message).merge(enclosing.chain(request))
+    Ok(())
 }
 
-/// A message that contains the request or another enclosing message.
-struct NestedMessage<'a, M>(&'a mut M);
+/// A message that keeps the state with which the decoder reaches its innermost field.
+#[derive(Default)]
+struct DepthProbe {
+    innermost: DecodeContext,
+}
 
-impl<M: Message> Message for NestedMessage<'_, M> {
-    fn encode_raw(&self, buffer: &mut impl BufMut) {
-        message::encode(2, &*self.0, buffer);
-    }
-
+impl Message for DepthProbe {
     fn merge_field(
         &mut self,
-        tag: u32,
+        _tag: u32,
         wire_type: WireType,
         buffer: &mut impl Buf,
         context: DecodeContext,
     ) -> Result<(), DecodeError> {
-        match tag {
-            1 => message::merge(wire_type, self, buffer, context),
-            _ => message::merge(wire_type, &mut *self.0, buffer, context),
-        }
+        self.innermost = context.clone();
+        message::merge(wire_type, self, buffer, context)
     }
+
+    fn encode_raw(&self, _buffer: &mut impl BufMut) {}
 
     fn encoded_len(&self) -> usize {
-        message::encoded_len(2, &*self.0)
+        0
     }
 
-    fn clear(&mut self) {
-        self.0.clear();
-    }
+    fn clear(&mut self) {}
 }
 
 #[cfg(test)]
@@ -125,7 +114,6 @@ mod tests {
         let nested = |ids| request(ids, "").encode_to_vec();
         assert!(decode::<pb::DeleteWfRunRequest>(nested(100 - ENCLOSING_MESSAGES_MAX).into()).is_ok());
         assert!(decode::<pb::DeleteWfRunRequest>(nested(101 - ENCLOSING_MESSAGES_MAX).into()).is_err());
-        assert!(nested(101 - ENCLOSING_MESSAGES_MAX).len() >= ALWAYS_SHALLOW_BYTES);
     }
 
     /// Requests with fields of all kinds, and without fields, are decoded unchanged.

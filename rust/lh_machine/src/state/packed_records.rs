@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, marker::PhantomData, ops::Range};
 
-use prost::Message;
+use lh_proto::Codec;
 
 /// Size in bytes from which a page takes no further records at its end. A lookup walks through one page.
 const PAGE_BYTES: usize = 1024;
@@ -29,7 +29,7 @@ pub struct RecordPage<M> {
     message: PhantomData<M>,
 }
 
-impl<M: Message + Default> RecordPage<M> {
+impl<M: Codec + Default> RecordPage<M> {
     /// Returns the records with their sequence numbers.
     pub fn iter(&self) -> impl Iterator<Item = (u64, M)> {
         self.places().map(|(sequence, place)| (sequence, self.decode(place)))
@@ -68,7 +68,7 @@ impl<M: Message + Default> RecordPage<M> {
         self.bytes.reserve(HEADER_BYTES + data_bytes);
         self.bytes.extend_from_slice(&sequence.to_le_bytes());
         self.bytes.extend_from_slice(&(data_bytes as u32).to_le_bytes());
-        record.encode(&mut self.bytes).expect("a vector grows as needed");
+        record.append_to(&mut self.bytes);
         self.bytes[place.start..].rotate_right(HEADER_BYTES + data_bytes);
     }
 
@@ -78,7 +78,7 @@ impl<M: Message + Default> RecordPage<M> {
     }
 }
 
-impl<M: Message + Default> PackedRecords<M> {
+impl<M: Codec + Default> PackedRecords<M> {
     /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.length
@@ -158,11 +158,12 @@ mod tests {
     use xxhash_rust::xxh3::xxh3_64_with_seed;
 
     use super::*;
+    use crate::pb::TaskDefId;
 
     #[test]
     fn random_changes_agree_with_a_tree() {
         for seed in 0..20 {
-            let mut packed = PackedRecords::<String>::default();
+            let mut packed = PackedRecords::<TaskDefId>::default();
             let mut tree = BTreeMap::new();
             for step in 0..600_u64 {
                 let random = xxh3_64_with_seed(&step.to_le_bytes(), seed);
@@ -170,7 +171,7 @@ mod tests {
                 if (random >> 24).is_multiple_of(3) {
                     assert_eq!(packed.remove(sequence), tree.remove(&sequence));
                 } else {
-                    let record = step.to_string().repeat((random >> 32) as usize % 90);
+                    let record = TaskDefId { name: step.to_string().repeat((random >> 32) as usize % 90) };
                     packed.insert(sequence, &record);
                     tree.insert(sequence, record);
                 }
@@ -189,7 +190,7 @@ mod tests {
     #[test]
     fn a_record_takes_little_more_than_its_encoding() {
         let mut packed = PackedRecords::default();
-        let record = "x".repeat(46);
+        let record = TaskDefId { name: "x".repeat(46) };
         (0..10_000).for_each(|sequence| packed.insert(sequence, &record));
         let bytes: usize = packed.pages.values().map(|page| page.bytes.capacity() + 2 * size_of_val(page)).sum();
         assert!(bytes / 10_000 <= 65, "{bytes}");

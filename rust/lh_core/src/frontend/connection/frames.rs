@@ -9,7 +9,7 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body::Body;
-use prost::Message;
+use lh_proto::Codec;
 use tonic::Status;
 
 use crate::frontend::{
@@ -32,7 +32,7 @@ impl EncodedFrames {
     pub const EMPTY: Self = Self(Bytes::from_static(&[0; HEADER_BYTES]));
 
     /// Encodes a message.
-    pub fn encode(message: &impl Message) -> Self {
+    pub fn encode(message: &impl Codec) -> Self {
         let mut frames = FrameBuffer::default();
         frames.push(message);
         frames.into_frames()
@@ -40,10 +40,10 @@ impl EncodedFrames {
 
     /// Frames a serialized message.
     pub fn from_serialized(message: &[u8]) -> Self {
-        let mut buffer = BytesMut::new();
+        let mut buffer = Vec::new();
         put_header(&mut buffer, message.len());
         buffer.put_slice(message);
-        Self(buffer.freeze())
+        Self(buffer.into())
     }
 
     /// Returns headers and messages.
@@ -55,13 +55,13 @@ impl EncodedFrames {
 /// Collects messages of one stream that are sent together, because HTTP/2 spends more on each chunk that it gets than
 /// it costs to encode a message.
 #[derive(Debug, Default)]
-pub struct FrameBuffer(BytesMut);
+pub struct FrameBuffer(Vec<u8>);
 
 impl FrameBuffer {
     /// Appends a message.
-    pub fn push(&mut self, message: &impl Message) {
+    pub fn push(&mut self, message: &impl Codec) {
         put_header(&mut self.0, message.encoded_len());
-        message.encode_raw(&mut self.0);
+        message.append_to(&mut self.0);
     }
 
     /// Returns the length in bytes.
@@ -71,12 +71,12 @@ impl FrameBuffer {
 
     /// Returns all messages.
     pub fn into_frames(self) -> EncodedFrames {
-        EncodedFrames(self.0.freeze())
+        EncodedFrames(self.0.into())
     }
 }
 
 /// Appends the header of a message of this length, and reserves space for the message.
-fn put_header(buffer: &mut BytesMut, length: usize) {
+fn put_header(buffer: &mut Vec<u8>, length: usize) {
     buffer.reserve(HEADER_BYTES + length);
     buffer.put_u8(0);
     buffer.put_u32(u32::try_from(length).expect("a message of 4 GiB cannot be built"));
@@ -280,6 +280,8 @@ fn complete_message_length(bytes: &[u8]) -> Result<Option<usize>, Status> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::collections::VecDeque;
+
+    use prost::Message;
 
     use super::*;
     use crate::frontend::call_memory::CallMemory;

@@ -15,5 +15,5 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     required_text(name, "id.external_event_def_id")?;
     let shard = frontend.shard_of_correlation(&caller.tenant, name, &id.key).clone();
     frontend.propose(&shard, caller, command::Kind::DeleteCorrelatedEvent(request)).await?;
-    Ok(EncodedFrames::encode(&()))
+    Ok(EncodedFrames::EMPTY)
 }

@@ -146,5 +146,5 @@ pub async fn delete(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let id = request.id.as_ref().map_or("", |id| &id.id);
     let shard = frontend.shard_of_schedule(&caller.tenant, id).clone();
     frontend.propose(&shard, caller, command::Kind::DeleteScheduledWfRun(request)).await?;
-    Ok(EncodedFrames::encode(&()))
+    Ok(EncodedFrames::EMPTY)
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use lh_proto::{Codec, Writer};
 use prost::{
     Message,
-    encoding::{self, DecodeContext, WireType},
+    encoding::{self, DecodeContext},
 };
 
 use crate::run::{
@@ -34,9 +35,6 @@ pub const CLOSED_NODE_RUNS_INLINE_MAX: usize = 64;
 /// Estimated bytes of each object of a run that was never encoded, usually a NodeRun with its TaskRun.
 const OBJECT_BYTES: usize = 768;
 
-/// Minimum size of a field that [`put`] treats as large.
-const LARGE_BYTES: usize = 64 << 10;
-
 /// Number of the field `RunRecord.nodes`.
 const NODES_TAG: u32 = 2;
 
@@ -48,39 +46,40 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
     let shared_ids = if is_short { SharedIds::of(&run.wf_run) } else { None };
     let archived = &run.stored.archived;
     archived.encode_format(shared_ids.is_some(), &mut buffer);
+    let mut writer = Writer::new(buffer);
     let is_inline = |thread: i32| archived.is_empty() || !archived.has_thread(thread);
-    put(1, &run.wf_run, &mut buffer);
+    writer.put_message(1, &run.wf_run);
     for node in run.nodes.values_mut_untracked() {
         let omitted = shared_ids.and_then(|shared_ids| redundant_fields::omit_from_node(node, shared_ids));
-        put(NODES_TAG, node, &mut buffer);
+        writer.put_message(NODES_TAG, node);
         omitted.into_iter().for_each(|omitted| redundant_fields::restore_node(node, omitted));
     }
     let variables = run.variables.values_mut_untracked();
     for variable in variables.filter(|it| it.id.as_ref().is_none_or(|id| is_inline(id.thread_run_number))) {
         let omitted = shared_ids.and_then(|shared_ids| redundant_fields::omit_from_variable(variable, shared_ids));
-        put(3, variable, &mut buffer);
+        writer.put_message(3, variable);
         omitted.into_iter().for_each(|omitted| redundant_fields::restore_variable(variable, omitted));
     }
-    encoding::uint64::encode(4, &run.spec.uid, &mut buffer);
+    writer.put_number(4, run.spec.uid);
     for thread in run.threads.values().filter(|thread| is_inline(thread.number)) {
-        put(5, thread, &mut buffer);
+        writer.put_message(5, thread);
     }
     for deadline in &run.deadlines {
-        put(6, deadline, &mut buffer);
+        writer.put_message(6, deadline);
     }
-    encoding::int64::encode(7, &run.armed_ms, &mut buffer);
-    encoding::string::encode(8, &String::from(&*run.tenant), &mut buffer);
+    writer.put_number(7, run.armed_ms.cast_unsigned());
+    writer.put_bytes(8, run.tenant.as_bytes());
     for child in run.children.values() {
-        put(9, child, &mut buffer);
+        writer.put_message(9, child);
     }
     for thread in run.archived_threads.values().filter(|thread| is_inline(thread.number)) {
-        put(10, thread, &mut buffer);
+        writer.put_message(10, thread);
     }
     for thread in run.queued_threads.values() {
-        put(11, thread, &mut buffer);
+        writer.put_message(11, thread);
     }
     if run.advanced_ms != 0 {
-        encoding::int64::encode(12, &run.advanced_ms, &mut buffer);
+        writer.put_number(12, run.advanced_ms.cast_unsigned());
     }
     let is_kept = |posted: &&internal::PostedEvent| {
         !archived.has_event(posted.sequence)
@@ -88,29 +87,29 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
                 || posted.event.as_ref().is_some_and(|event| !event.claimed))
     };
     for posted in run.events.external_events().filter(is_kept) {
-        put(20, posted, &mut buffer);
+        writer.put_message(20, posted);
     }
     for event in run.events.workflow_events() {
-        put(21, event, &mut buffer);
+        writer.put_message(21, event);
     }
     for count in run.events.counts_to_store() {
-        put(22, &count, &mut buffer);
+        writer.put_message(22, &count);
     }
     for registration in correlation::records(run) {
-        put(50, &registration, &mut buffer);
+        writer.put_message(50, &registration);
     }
     match &run.kind {
         TreeRecord::Run | TreeRecord::EarlyEvents => {}
-        TreeRecord::CorrelationKey(correlation) => put(51, &**correlation, &mut buffer),
-        TreeRecord::Schedule(schedule) => put(60, &**schedule, &mut buffer),
+        TreeRecord::CorrelationKey(correlation) => writer.put_message(51, &**correlation),
+        TreeRecord::Schedule(schedule) => writer.put_message(60, &**schedule),
     }
     if let Some(migration) = &run.migration {
-        put(70, &migration.to_record(), &mut buffer);
+        writer.put_message(70, &migration.to_record());
     }
     if run.history != internal::RunHistory::default() {
-        put(110, &run.history, &mut buffer);
+        writer.put_message(110, &run.history);
     }
-    buffer
+    writer.finish()
 }
 
 /// Removes the format byte of a stored run record, which may be a short one.
@@ -179,23 +178,11 @@ pub fn decode_workflow_event(value: &[u8]) -> Result<pb::WorkflowEvent, CorruptR
     pb::WorkflowEvent::decode(payload(value)?).map_err(|error| CorruptRecord(format!("WorkflowEvent record: {error}")))
 }
 
-/// Appends a field. After a large one, it reserves space for small ones: otherwise the
-/// next byte would double the buffer.
-fn put(tag: u32, message: &impl Message, buffer: &mut Vec<u8>) {
-    let length = message.encoded_len();
-    if length >= LARGE_BYTES {
-        buffer.reserve(length + LARGE_BYTES);
-    }
-    encoding::encode_key(tag, WireType::LengthDelimited, buffer);
-    encoding::encode_varint(length as u64, buffer);
-    message.encode_raw(buffer);
-}
-
 /// Serializes a message, preceded by the format byte.
-pub fn with_format(message: &impl Message) -> Vec<u8> {
+pub fn with_format(message: &impl Codec) -> Vec<u8> {
     let mut buffer = Vec::with_capacity(message.encoded_len() + 1);
     buffer.push(key::FORMAT);
-    message.encode_raw(&mut buffer);
+    message.append_to(&mut buffer);
     buffer
 }
 
