@@ -101,5 +101,5 @@ fn take_text<'a>(rest: &mut &'a str) -> Option<Cow<'a, str>> {
 
 /// Returns a text as a JSON string.
 pub fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    serde_json::to_string(text).expect("JSON can represent every text")
 }

@@ -56,8 +56,8 @@ pub fn task_output(
     defs: &dyn StructDefs,
 ) -> Result<VariableValue, String> {
     match &value.value {
-        Some(Value::JsonObj(text)) => json::parse(text, JsonShape::Object).map(drop),
-        Some(Value::JsonArr(text)) => json::parse(text, JsonShape::Array).map(drop),
+        Some(Value::JsonObj(text)) => json::check(text, JsonShape::Object),
+        Some(Value::JsonArr(text)) => json::check(text, JsonShape::Array),
         _ => Ok(()),
     }
     .map_err(|error| format!("Task output cannot be read: {error}"))?;

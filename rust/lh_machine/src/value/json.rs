@@ -8,7 +8,7 @@ use serde_json::{Map, Number, Value as Json};
 
 use crate::pb::{self, VariableValue, variable_value::Value};
 
-use super::{NULL, VarSubError, bounds, canonical_texts, of, text};
+use super::{NULL, VarSubError, bounds, canonical_scan, canonical_texts, of, text};
 
 /// Maximum nesting of objects and arrays. It is checked before any recursive code reads the text.
 pub const JSON_DEPTH_MAX: usize = 64;
@@ -23,6 +23,13 @@ pub enum JsonShape {
 }
 
 impl JsonShape {
+    fn opening(self) -> char {
+        match self {
+            Self::Object => '{',
+            Self::Array => '[',
+        }
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::Object => "JSON_OBJ",
@@ -69,18 +76,29 @@ pub fn canonical(text: &str, shape: JsonShape) -> Result<Option<String>, VarSubE
     if is_canonical(text, shape) {
         return Ok(Some(text.to_owned()));
     }
-    let canonical = parse(text, shape)?.map(|json| json.to_string());
+    let canonical = match scans_as_canonical(text, shape) {
+        true => Some(text.to_owned()),
+        false => parse(text, shape)?.map(|json| json.to_string()),
+    };
     canonical.iter().for_each(|text| canonical_texts::remember(text));
     Ok(canonical)
 }
 
+/// Checks the text of a `JSON_OBJ` or `JSON_ARR`.
+///
+/// # Errors
+/// As [`parse`].
+pub(super) fn check(text: &str, shape: JsonShape) -> Result<(), VarSubError> {
+    if scans_as_canonical(text, shape) { Ok(()) } else { parse(text, shape).map(drop) }
+}
+
+fn scans_as_canonical(text: &str, shape: JsonShape) -> bool {
+    text.starts_with(shape.opening()) && canonical_scan::is_canonical(text)
+}
+
 /// Returns whether the text is known to be a canonical text of this type. It is long, and not empty, then.
 pub(super) fn is_canonical(text: &str, shape: JsonShape) -> bool {
-    let opening = match shape {
-        JsonShape::Object => '{',
-        JsonShape::Array => '[',
-    };
-    text.starts_with(opening) && canonical_texts::contains(text)
+    text.starts_with(shape.opening()) && canonical_texts::contains(text)
 }
 
 /// Writes a computed JSON value as text.

@@ -13,6 +13,7 @@
 
 mod bounds;
 mod builder;
+mod canonical_scan;
 mod canonical_texts;
 mod collection;
 pub mod compare;
