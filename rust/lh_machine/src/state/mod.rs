@@ -6,6 +6,7 @@ mod finished_runs;
 pub mod flush;
 pub mod metric_windows;
 pub mod packed_records;
+mod queue_entries;
 pub mod queues;
 pub mod run_cache;
 pub mod task_load;

@@ -5,7 +5,7 @@ use std::{
     ops::Bound,
 };
 
-use super::{Writes, packed_records::PackedRecords};
+use super::{Writes, queue_entries::QueueEntries};
 use crate::{
     extensions::COMPUTING_TASK,
     internal::{QueueEntry, QueueOrder},
@@ -36,7 +36,7 @@ pub struct TaskQueues {
 #[derive(Debug, Default)]
 struct TaskQueue {
     /// By sequence number, which is the order of arrival.
-    entries: PackedRecords<QueueEntry>,
+    entries: QueueEntries,
     /// Entries that are neither in the store nor among the writes of a flush set.
     unencoded: BTreeSet<u64>,
     /// Entries of deleted runs and withdrawn attempts.
@@ -46,7 +46,7 @@ struct TaskQueue {
 }
 
 impl TaskQueue {
-    fn insert(&mut self, sequence: u64, entry: &QueueEntry, is_encoded: bool) {
+    fn insert(&mut self, sequence: u64, entry: QueueEntry, is_encoded: bool) {
         if self.work_order.is_none() && entry.order.is_some() {
             self.work_order = Some(Box::new(self.order_of_arrival()));
         }
@@ -87,7 +87,7 @@ impl TaskQueues {
         } else {
             self.unencoded += 1;
         }
-        self.put(tenant, task_def, sequence, &entry, is_encoded);
+        self.put(tenant, task_def, sequence, entry, is_encoded);
         sequence
     }
 
@@ -142,10 +142,10 @@ impl TaskQueues {
 
     /// Loads a stored entry.
     pub fn load(&mut self, tenant: &str, task_def: &str, sequence: u64, entry: QueueEntry) {
-        self.put(tenant, task_def, sequence, &entry, true);
+        self.put(tenant, task_def, sequence, entry, true);
     }
 
-    fn put(&mut self, tenant: &str, task_def: &str, sequence: u64, entry: &QueueEntry, is_encoded: bool) {
+    fn put(&mut self, tenant: &str, task_def: &str, sequence: u64, entry: QueueEntry, is_encoded: bool) {
         let queues = match self.by_tenant.get_mut(tenant) {
             Some(queues) => queues,
             None => self.by_tenant.entry(tenant.to_owned()).or_default(),
@@ -219,7 +219,7 @@ impl TaskQueues {
         let Some(queue) = queue else { return };
         let Some(mut entry) = queue.entries.get(sequence) else { return };
         entry.is_void = true;
-        queue.entries.insert(sequence, &entry);
+        queue.entries.insert(sequence, entry.clone());
         queue.void.insert(sequence);
         if !queue.unencoded.contains(&sequence) {
             writes.insert(key::queue(tenant, task_def, sequence), Some(record::with_format(&entry)));
