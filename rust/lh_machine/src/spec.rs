@@ -5,6 +5,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use foldhash::fast::RandomState;
+use indexmap::IndexMap;
+
 use crate::{
     extensions,
     misfits::TaskSchemas,
@@ -75,6 +78,9 @@ pub struct CompiledThreadSpec {
     pub input_type: Option<pb::TypeDefinition>,
     /// For each node, the TaskDefs of the TASK nodes that can follow without a wait in between.
     pub next_task_defs: NextTaskDefs,
+    /// A copy of its nodes in a hash table, because each step looks its node up several times. It is filled at the
+    /// first lookup, so that versions without runs need no copy.
+    nodes: OnceLock<IndexMap<String, pb::Node, RandomState>>,
 }
 
 fn keyed_events(wf_spec: &pb::WfSpec) -> BTreeSet<String> {
@@ -185,7 +191,8 @@ impl CompiledWfSpec {
 
     /// Returns the node with this name in a thread.
     pub fn node(&self, thread: &str, node: &str) -> Option<&pb::Node> {
-        self.thread(thread)?.nodes.get(node)
+        let copy_nodes = || self.thread(thread).into_iter().flat_map(|spec| spec.nodes.clone()).collect();
+        self.threads.get(thread)?.nodes.get_or_init(copy_nodes).get(node)
     }
 
     /// Returns the declared type of a variable that a thread of ThreadSpec `thread` owns.

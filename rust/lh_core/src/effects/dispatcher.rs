@@ -22,13 +22,14 @@ mod side_queues;
 mod step_polls;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
 
+use foldhash::HashMap;
 use lh_machine::{
     Command, TaskDispatch,
     admin::PollOrigin,

@@ -6,6 +6,9 @@ use std::{
     sync::Arc,
 };
 
+use foldhash::fast::RandomState;
+use indexmap::IndexMap;
+
 use super::{
     CorruptRecord, State,
     finished_runs::{FinishedRuns, is_one_record},
@@ -29,7 +32,8 @@ use crate::{
 /// Runs in memory, and keys of runs that do not exist.
 #[derive(Debug, Default)]
 pub(super) struct RunCache {
-    pub(super) runs: BTreeMap<Vec<u8>, Box<Run>>,
+    /// A task looks its run up a dozen times, so this is a hash table. Its order does not depend on the hashes.
+    pub(super) runs: IndexMap<Vec<u8>, Box<Run>, RandomState>,
     /// Key of the run that was taken last. Usually that run is the next one to be put back.
     last_taken: Vec<u8>,
     pub(super) dirty: BTreeSet<Vec<u8>>,
@@ -441,7 +445,7 @@ impl State {
 impl RunCache {
     /// Takes the record of any kind.
     pub(super) fn take(&mut self, key: &[u8], flush: &mut FlushProgress) -> Option<Box<Run>> {
-        let (key, mut run) = self.runs.remove_entry(key)?;
+        let (key, mut run) = self.runs.swap_remove_entry(key)?;
         self.last_taken = key;
         self.bytes = self.bytes.saturating_sub(run.stored.bytes);
         flush.encode_before_change(&mut run);
@@ -469,7 +473,7 @@ impl RunCache {
         if !self.runs.get(key).is_some_and(|run| is_packable(run)) || !self.dirty.remove(key) {
             return None;
         }
-        let run = self.runs.remove(key)?;
+        let run = self.runs.swap_remove(key)?;
         self.bytes = self.bytes.saturating_sub(run.stored.bytes);
         Some(run)
     }
@@ -491,7 +495,7 @@ impl RunCache {
     }
 
     fn remove(&mut self, key: &[u8]) {
-        if let Some(run) = self.runs.remove(key) {
+        if let Some(run) = self.runs.swap_remove(key) {
             self.bytes = self.bytes.saturating_sub(run.stored.bytes);
         }
     }

@@ -1,7 +1,8 @@
 //! Reserves waiting polls for the claims that name them.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
+use foldhash::HashMap;
 use lh_machine::internal::ClaimTask;
 use tokio::time::Instant;
 

@@ -1,7 +1,8 @@
 //! Tracks the attempts for which the heartbeats of a session count, so that a heartbeat need not list them.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
+use foldhash::HashMap;
 use lh_machine::pb;
 use prost::Message;
 use tokio::time::Instant;
