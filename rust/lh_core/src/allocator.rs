@@ -1,10 +1,46 @@
 //! Configures the allocator of the process. Allocation is a tenth of the cost of a task; mimalloc halves that.
-#![allow(unsafe_code, reason = "an option of a library in C")]
+#![allow(unsafe_code, reason = "calls of a library in C")]
 
-use std::ffi::{c_int, c_long};
+use std::{
+    alloc::{GlobalAlloc, Layout},
+    ffi::{c_int, c_long, c_void},
+};
+
+use mimalloc::MiMalloc;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
+
+/// mimalloc, through its plain function where that suffices. [`MiMalloc`] always requests an alignment, which doubles the
+/// cost of an allocation.
+struct Allocator;
+
+// SAFETY: every block comes from mimalloc, which aligns all blocks at least like a pointer. It resizes and frees a block
+// regardless of the function that has allocated it.
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if layout.align() <= align_of::<usize>() {
+            return mi_malloc(layout.size()).cast();
+        }
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        unsafe { MiMalloc.realloc(block, layout, new_size) }
+    }
+}
 
 /// `mi_option_purge_delay` of mimalloc.h.
 const PURGE_DELAY: c_int = 15;
@@ -14,6 +50,8 @@ const PURGE_DELAY: c_int = 15;
 const PURGE_DELAY_MS: c_long = 2_000;
 
 unsafe extern "C" {
+    /// Allocates a block, or returns null.
+    safe fn mi_malloc(size: usize) -> *mut c_void;
     /// Sets an option to any number. mimalloc reads the option at each use.
     safe fn mi_option_set(option: c_int, value: c_long);
     /// Reclaims the blocks of this thread that other threads have freed.

@@ -107,12 +107,13 @@ const TEXT_END: [u8; 2] = [0x00, 0x01];
 
 /// Appends a text component: `0x00` becomes `0x00 0xFF`, and the terminator is `0x00 0x01`, which preserves the order.
 pub fn push_text(key: &mut Vec<u8>, text: &str) {
-    for (number, part) in text.as_bytes().split(|byte| *byte == 0).enumerate() {
-        if number > 0 {
-            key.extend_from_slice(&[0x00, 0xFF]);
-        }
-        key.extend_from_slice(part);
+    let mut rest = text.as_bytes();
+    while let Some(zero) = memchr::memchr(0, rest) {
+        key.extend_from_slice(&rest[..=zero]);
+        key.push(0xFF);
+        rest = &rest[zero + 1..];
     }
+    key.extend_from_slice(rest);
     key.extend_from_slice(&TEXT_END);
 }
 

@@ -215,7 +215,9 @@ impl Leader {
     ) {
         let stamp = batch.stamp.unwrap_or_default();
         let replies = Vec::with_capacity(batch.commands.len());
-        let mut batch_effects = BatchEffects { replies, ..BatchEffects::default() };
+        let claims = batch.commands.iter().filter(|command| matches!(command.kind, Some(Kind::ClaimTask(_))));
+        let tasks = Vec::with_capacity(claims.count());
+        let mut batch_effects = BatchEffects { tasks, replies, ..BatchEffects::default() };
         let (watched, mut changed_runs) = (core.parts.effector.watched_commands(), Vec::new());
         let is_replicated = !core.parts.consensus.is_sole_voter();
         for command in &batch.commands {

@@ -241,10 +241,11 @@ pub fn enter(run: &mut Run, thread: i32, node_name: &str, context: &mut Context<
         ..pb::NodeRun::default()
     };
     node_run.set_status(pb::LhStatus::Running);
-    let mut record = crate::internal::NodeRecord { node_run: Some(node_run), ..Default::default() };
+    let mut record = Box::<crate::internal::NodeRecord>::default();
+    record.node_run = Some(node_run);
     history::record_arrival(run, node_ref, &mut record, context);
     activation::record_arrival(run, number, &mut record);
-    run.nodes.insert(node_ref, Box::new(record));
+    run.nodes.insert(node_ref, record);
     if run.history.trace.is_some() {
         trace::begin_step(run, node_ref, context.now_ms);
     }

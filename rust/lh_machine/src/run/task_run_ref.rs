@@ -1,7 +1,5 @@
 //! Locates TaskRuns: they are stored with the NodeRun of their TASK node, or as reminders with that of a user task.
 
-use std::fmt::Write;
-
 use super::{NodeRunRef, Run};
 use crate::{
     internal::{
@@ -29,15 +27,18 @@ impl TaskRunRef {
     /// Parses a task guid: `thread-position-digest`, or `ut-thread-position-event-digest`
     /// for a reminder (06/U-65, 04/TW-76).
     pub fn parse(guid: &str) -> Option<Self> {
-        let (rest, is_reminder) = match guid.strip_prefix("ut-") {
+        let (mut rest, is_reminder) = match guid.strip_prefix("ut-") {
             Some(rest) => (rest, true),
             None => (guid, false),
         };
-        let mut parts = rest.split('-');
-        let mut number = || parts.next()?.parse::<i32>().ok().filter(|number| *number >= 0);
+        let mut number = || {
+            let length = rest.bytes().position(|byte| byte == b'-')?;
+            let digits = &rest[..length];
+            rest = &rest[length + 1..];
+            digits.parse::<i32>().ok()
+        };
         let node_ref = NodeRunRef::new(number()?, number()?);
         let reminder = if is_reminder { Some(number()?) } else { None };
-        parts.next()?;
         Some(Self { node_run: node_ref, reminder })
     }
 
@@ -47,11 +48,17 @@ impl TaskRunRef {
         let NodeRunRef { thread, position } = self.node_run;
         // Enough for the short numbers of most runs.
         let mut guid = String::with_capacity(32);
-        let written = match self.reminder {
-            Some(event) => write!(guid, "ut-{thread}-{position}-{event}-{suffix:016x}"),
-            None => write!(guid, "{thread}-{position}-{suffix:016x}"),
-        };
-        written.unwrap_or_else(|_| unreachable!("a String takes everything"));
+        if self.reminder.is_some() {
+            guid.push_str("ut-");
+        }
+        // `write!` would take three times as long, and every task needs a guid.
+        for number in [thread, position].into_iter().chain(self.reminder) {
+            guid.push_str(itoa::Buffer::new().format(number));
+            guid.push('-');
+        }
+        let digits: [u8; 16] =
+            std::array::from_fn(|place| b"0123456789abcdef"[(suffix >> (60 - 4 * place)) as usize & 15]);
+        guid.push_str(str::from_utf8(&digits).expect("the digits are ASCII"));
         if copy == 0 { guid } else { format!("{guid}{copy:08x}") }
     }
 
@@ -153,4 +160,24 @@ pub fn clear_deadlines(run: &mut Run, at: TaskRunRef) {
         };
         NodeRunRef::new(deadline.thread_run_number, deadline.position) != at.node_run || reminder != at.reminder
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 04/TW-76, 06/U-65
+    #[test]
+    fn a_guid_names_its_task() {
+        let task = TaskRunRef::node(NodeRunRef::new(0, 120));
+        let reminder = TaskRunRef { reminder: Some(3), ..task };
+        assert_eq!(task.guid(0x0123_4567_89ab_cdef, 0), "0-120-0123456789abcdef");
+        assert_eq!(reminder.guid(10, 255), "ut-0-120-3-000000000000000a000000ff");
+        for at in [task, reminder] {
+            assert_eq!(TaskRunRef::parse(&at.guid(u64::MAX, 0)), Some(at));
+        }
+        for malformed in ["", "0-1", "-1-1-a", "0--1-a", "é-1-a", "ut-0-1-2", "0-2147483648-a"] {
+            assert_eq!(TaskRunRef::parse(malformed), None, "{malformed}");
+        }
+    }
 }

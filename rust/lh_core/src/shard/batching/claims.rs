@@ -238,6 +238,7 @@ impl ClaimPlanner {
             plan.claimed_polls += polls.len();
         }
         let takes_oldest = polls.first().is_some_and(|poll| poll.takes_oldest);
+        plan.commands.reserve(polls.len());
         let (mut missing, mut claimed) = (Vec::new(), 0);
         for (preceding, poll) in polls.into_iter().enumerate() {
             let poll_id = poll.poll_id;

@@ -129,7 +129,7 @@ fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(
             return Err(format!("the run has no variable {}", variable.name));
         }
         value::check_named(
-            format!("Variable {}", variable.name),
+            format_args!("Variable {}", variable.name),
             variable.value.as_ref().unwrap_or(&Default::default()),
         )?;
     }
