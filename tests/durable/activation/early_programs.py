@@ -14,6 +14,7 @@ SECONDS = 60
 seen: list[Any] = []
 has_begun, may_end = threading.Event(), threading.Event()
 pair = threading.Barrier(2)
+trio = threading.Barrier(3)
 tenant = contextvars.ContextVar("tenant", default="none")
 
 
@@ -52,6 +53,13 @@ def meet(number: int) -> int:
     """Ends when the worker has both tasks of a pair."""
     pair.wait(SECONDS)
     return number
+
+
+@task
+def repeat(letter: str, count: int) -> str:
+    """Ends when the worker has all three tasks of a `gather`."""
+    trio.wait(SECONDS)
+    return letter * count
 
 
 @task
@@ -120,6 +128,13 @@ async def order(number: int) -> str:
     logging.getLogger("shop").info("packed %s", parcel)
     first, second = await asyncio.gather(meet(number), meet(parcel.number))
     return f"{await double(first + second):03}"
+
+
+@workflow
+async def gathered(a: int, b: int, c: int) -> str:
+    texts = await asyncio.gather(repeat("a", a), repeat("b", b), repeat("c", c))
+    see(len(texts))
+    return "".join(texts)
 
 
 @workflow

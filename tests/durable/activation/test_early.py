@@ -22,6 +22,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import ActivationReque
 from littlehorse.definitions.spec_extensions import RETURN_NODE
 from littlehorse.durable.activation import run_state
 from littlehorse.durable.deploying.deployment import Deployment
+from littlehorse.durable.serving.early import EarlyActivation as Preview
 from littlehorse.model import (
     ListNodeRunsRequest,
     ListTaskRunsRequest,
@@ -45,7 +46,7 @@ from tests.support.driver import ANY_PORTS, ServerProcess, eventually
 
 __all__ = ["no_client_settings", "provider", "server"]
 
-NAMES = "rounds", "pairs", "order", "interrupted", "raced", "too_deep", "slow", "timed", "retried"
+NAMES = "rounds", "pairs", "order", "interrupted", "raced", "too_deep", "slow", "timed", "retried", "gathered"
 WORKFLOWS = [getattr(programs, it) for it in NAMES]
 
 REPORTS, ENTRIES = 'received_messages_total{.*"ReportTask"', 'lh_shard_applied_index{.*shard="0"'
@@ -171,6 +172,48 @@ def test_an_order_takes_one_trip_for_each_task(served: Served, monkeypatch: pyte
         return not loaded.called
 
     eventually(stays_cached, "the worker keeps the run")
+
+
+def gather_three(served: Served, a: int, b: int, c: int) -> tuple[int, int, int]:
+    """Returns the numbers of a run's reports, of its activations, and of the executions of the code after `gather`."""
+    seen.clear()
+    before = served.counts()[0]
+    run = served.client.start(programs.gathered, a, b, c)
+    assert run.result(timeout=SECONDS) == "a" * a + "b" * b + "c" * c
+    tasks = served.stub.ListTaskRuns(ListTaskRunsRequest(wf_run_id=WfRunId(id=run.id))).results
+    return served.counts()[0] - before, len(tasks) - 3, len(seen)
+
+
+@pytest.mark.parametrize(("sizes", "activations"), [((1, 2, 3), 2), ((1, 5000, 3), 3), ((5000, 5000, 5000), 4)])
+def test_a_small_gather_shares_its_early_activations(served: Served, sizes: tuple[int, ...], activations: int) -> None:
+    """03/E-5080, E-5081: a large result ends the join, so no activation is executed in vain."""
+    # A worker may always take two trips, so one run with the expected counts is the proof.
+    eventually(lambda: gather_three(served, *sizes) == (4, activations, 1), "only the first activation is alone")
+
+
+def test_a_small_gather_has_one_activation_without_previews(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-5081"""
+    monkeypatch.setattr("littlehorse.worker.USE_EARLY_ACTIVATIONS", False)
+    assert gather_three(served, 1, 2, 3) == (5, 2, 1)
+
+
+@pytest.mark.parametrize(
+    "falsify",
+    [lambda outcomes: setattr(outcomes[0].value, "str", "wrong"), lambda outcomes: outcomes.insert(1, outcomes.pop(0))],
+    ids=["value", "order"],
+)
+def test_the_server_checks_the_joined_results(
+    served: Served, monkeypatch: pytest.MonkeyPatch, falsify: Callable[[Any], None]
+) -> None:
+    """03/E-5080"""
+    add_joined_results = Preview._add_joined_results
+
+    def add_wrong_results(preview: Preview) -> None:
+        add_joined_results(preview)
+        falsify(preview.request.outcomes)
+
+    monkeypatch.setattr(Preview, "_add_joined_results", add_wrong_results)
+    eventually(lambda: gather_three(served, 1, 2, 3) == (5, 2, 2), "the early activation is discarded")
 
 
 def stop_and_resume(run: Run[int]) -> None:

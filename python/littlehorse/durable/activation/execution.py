@@ -36,7 +36,7 @@ from littlehorse.durable.activation.borders import raise_conversion_fault, valid
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
-from littlehorse.durable.activation.joins import JOINED_OPERATIONS_MIN, add_joins
+from littlehorse.durable.activation.joins import add_joins
 from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.masks import Masks
@@ -328,8 +328,8 @@ class _Activation:
             result.has_timed_out = True
         self._shortcuts.allow(result, self._entered)
         state.add_change(result)
-        if len(self._loop.operations) >= JOINED_OPERATIONS_MIN and playing.player is None:  # a replay has no joins
-            add_joins(result, self._request, self.host)
+        if len(self._loop.operations) > 1 and playing.player is None:  # a replay has no joins
+            add_joins(result, self._request, state, self.host)
 
     def _report_deadlock(self, main: Task) -> None:
         """Explains that only a cancellation can wake the run. That may be meant, unless its function has ended."""

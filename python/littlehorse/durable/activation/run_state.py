@@ -142,6 +142,8 @@ class RunState:
         """None as long as the run shares no object with its worker."""
         self.may_differ_from_rows = False
         """Whether it may share objects with its worker that loading would copy."""
+        self.joined_id: bytes | None = None
+        """The id of the latest state whose open operations this worker has declared as one join."""
         self._cells: dict[str, CellType] = {}
         self._step_of_cells: FunctionType | None = None
         self.shown_variables: tuple[tuple[VariablePlan, ...], tuple[CellType, ...]] | None = None

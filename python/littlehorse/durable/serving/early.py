@@ -6,6 +6,9 @@ and a write to its log for each task.
 
 The server discards the result if the run has changed meanwhile. Its code has then run in vain, so a preview is used
 only if nothing that the worker knows of could cause that.
+
+The tasks of a small `gather` are a join, so only the last result causes an activation. The worker reports the other
+results by themselves, and keeps them for the request of that activation (03/E-5081).
 """
 
 from __future__ import annotations
@@ -14,14 +17,16 @@ import contextlib
 import functools
 import threading
 import time
+from collections.abc import Set
 from typing import TYPE_CHECKING
 
 import littlehorse.worker.settings as settings
 from littlehorse.connection.admin.worker_views_pb2 import TaskPreview
-from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
+from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult, OperationOutcome
 from littlehorse.connection.admin.workflow_activation_pb2 import EarlyActivation as EarlyActivationMessage
 from littlehorse.durable.activation.execution import ProgramChanged
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.steps import MAIN_BRANCH
 from littlehorse.durable.serving.cache import RUNS
 from littlehorse.durable.serving.states import state_for
 from littlehorse.durable.serving.versions import VERSIONS_MAX, Version
@@ -36,6 +41,9 @@ if TYPE_CHECKING:
 
 _BYTES_MAX = 64 << 10
 """Maximum size of an output, and of the result of an activation. With the request, they fit into a session's call."""
+
+_JOINED_BYTES_MAX = 2 << 10
+"""Maximum size of an output that waits for the rest of its join. The last report carries that output a second time."""
 
 _NESTING_MAX = 64
 """Depth of JSON that the server accepts. The converter refuses everything else that it would refuse or round."""
@@ -56,6 +64,8 @@ class _RunPreviews(dict[int, "EarlyActivation"]):
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
+        self.joined: dict[int, OperationOutcome] = {}
+        """The results that were reported without an activation, by their operations and in the order of the reports."""
 
 
 class Previews:
@@ -137,8 +147,11 @@ class EarlyActivation(ActivationPreview):
                 output = self._attempt.output
                 if output is None or not (now_ms := self._now_ms(output)) or (found := self._take_state()) is None:
                     return b""
+                version, state = found
+                if state.joined_id == state.id and self._leave_to_join(state, output):
+                    return b""
                 pauses = pauses and len(self._of_run) == 1  # another preview in its batch would wait for the lock
-                return (yield from self._activate(*found, output, now_ms, pauses))
+                return (yield from self._activate(version, state, output, now_ms, pauses))
             finally:
                 self.discard()
 
@@ -174,16 +187,40 @@ class EarlyActivation(ActivationPreview):
             return None
         if state is None:
             return None
-        if not state.loop.operations.keys() <= self._of_run.keys():
+        awaited: Set[int] = state.loop.operations.keys()
+        if joined := self._of_run.joined:
+            for delivered in joined.keys() - awaited:  # an activation has had them since
+                del joined[delivered]
+            awaited -= joined.keys()
+        if not awaited <= self._of_run.keys():
             RUNS.put(self._run_id, state)
             return None
         return version, state
+
+    def _leave_to_join(self, state: RunState, output: bytes) -> bool:
+        """Keeps the result for the activation that will follow another task of its join. Returns whether it did."""
+        joined = self._of_run.joined
+        is_last = len(joined) + 1 == len(state.loop.operations)
+        if is_last or len(output) > _JOINED_BYTES_MAX:
+            return False
+        self._assumed.value.MergeFromString(output)
+        joined[self._operation] = self._assumed
+        RUNS.put(self._run_id, state)
+        return True
+
+    def _add_joined_results(self) -> None:
+        """Puts the earlier results of a join into the request, as the server will."""
+        for place, outcome in enumerate(self._of_run.joined.values()):
+            self.request.outcomes.insert(place, outcome)
+        self.request.branch = MAIN_BRANCH  # the thread of the first result has ended
 
     def _activate(self, version: Version, state: RunState, output: bytes, now_ms: int, pauses: bool) -> Stages[bytes]:
         request = self.request
         request.now_ms = now_ms
         request.ClearField("changes")
         request.ClearField("older")
+        if self._of_run.joined:
+            self._add_joined_results()
         assumed = request.SerializeToString()
         self._assumed.value.MergeFromString(output)
         if now_ms > state.notes.get("clock", 0) or state.time_of(now_ms) == now_ms:
@@ -216,10 +253,9 @@ class EarlyActivation(ActivationPreview):
 
     def answers(self, request: ActivationRequest) -> bool:
         """Returns whether the server has the request that was assumed."""
-        if len(request.outcomes) != 1 or abs(request.now_ms - self.request.now_ms) > 1000 * _LATE_SECONDS:
+        if abs(request.now_ms - self.request.now_ms) > 1000 * _LATE_SECONDS:
             return False
-        has_same_value = content_of(request.outcomes[0].value) == content_of(self._assumed.value)
-        return has_same_value and _circumstances(request) == _circumstances(self.request)
+        return _circumstances(request) == _circumstances(self.request) and _values(request) == _values(self.request)
 
     def outcome(self) -> ActivationResult | None:
         """Waits for the end of the activation, and returns its result or raises its exception."""
@@ -245,11 +281,16 @@ def encode_early_activation(task_def_name: str, request: bytes, result: bytes) -
     ))  # fmt: skip
 
 
+def _values(request: ActivationRequest) -> list[object]:
+    return [content_of(outcome.value) for outcome in request.outcomes]
+
+
 def _circumstances(request: ActivationRequest) -> ActivationRequest:
-    """Returns a request without its rows, its time, and the value of its outcome."""
+    """Returns a request without its rows, its time, and the values of its outcomes."""
     copy = ActivationRequest()
     copy.CopyFrom(request)
     for name in ("changes", "older", "now_ms"):
         copy.ClearField(name)
-    copy.outcomes[0].ClearField("value")
+    for outcome in copy.outcomes:
+        outcome.ClearField("value")
     return copy

@@ -79,8 +79,7 @@ impl CommandBehavior for internal::ClaimTask {
                 // The workflow's code must not count as part of a task that is tried apart.
                 if self.takes_preview && entry.reminder.is_none() && !would_misread && task.apart_claim.is_empty() {
                     let at = task_run_ref(&entry).node_run;
-                    let preview =
-                        run::activation::early::preview(&run, at, &self.client_id, stamp.now_ms, &state.definitions);
+                    let preview = run::activation::early::preview(&run, at, &self.client_id, stamp, &state.definitions);
                     task.activation_preview = preview.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
                 }
                 let other = |it| misfits::other_schemas(&run, it, &fit.schemas_id, &state.definitions);
@@ -99,7 +98,11 @@ impl CommandBehavior for internal::ClaimTask {
             state.put_run(run);
         }
         match claimed {
-            Some(task) => effects.tasks.push(TaskDispatch { poll_id: self.poll_id, task }),
+            Some(task) => {
+                // `push` alone would allocate room for four tasks.
+                effects.tasks.reserve_exact(1);
+                effects.tasks.push(TaskDispatch { poll_id: self.poll_id, task });
+            }
             None => effects.returned_polls.push(self.poll_id),
         }
         Ok(Reply::Done)

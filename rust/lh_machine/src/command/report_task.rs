@@ -70,6 +70,7 @@ impl CommandBehavior for pb::ReportTaskRun {
         record_result(&mut run, at, self, result, &context);
         task_run_ref::clear_deadlines(&mut run, at);
         task::end_attempt(&mut run, at, RetryAdvice::from_report(self, context.machine_version), &mut context);
+        activation::early::end_joins(&mut run, self, context.machine_version);
         let run = advance::advance_after_task(run, at, &mut context);
         let has_late_word = late_words::has_word(&run);
         let related_runs = context.related_runs;

@@ -16,13 +16,14 @@ from types import FunctionType, MethodType
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.joins.each import Announcer, is_lane_in_call, is_of_library
+from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.activation.steps import OPEN_TASKS_MAX
 from littlehorse.durable.machine.futures import PENDING, Task
 from littlehorse.durable.machine.operations import CHILD, TASK, Call, Operation
 from littlehorse.durable.machine.scope import scope
 
 JOINED_OPERATIONS_MIN = 9
-"""Number of open operations from which a run has joins. With fewer, each result brings its early activation along."""
+"""Number of open operations from which a run may have any joins. With fewer, its results have early activations."""
 
 _INSPECTED_PER_CHANGE = 128
 """Number of open operations that an activation may look at for each of its outcomes and steps. Otherwise, a fan-out
@@ -39,11 +40,16 @@ _COLLECTORS = frozenset(("_Gathering._on_done", "TaskGroup._on_done", "_Counter.
 """The callbacks of `gather`, `TaskGroup` and `wait`."""
 
 
-def add_joins(result: ActivationResult, request: ActivationRequest, host: RunHost) -> None:
-    """Adds the joins to a result that has its steps."""
+def add_joins(result: ActivationResult, request: ActivationRequest, state: RunState, host: RunHost) -> None:
+    """Adds the joins to a result that has its steps and its rows."""
     loop = scope.loop
     # The condition of an `until` may read any future. Queued operations and postponed failures wait for any result.
     if loop.conditions or loop.queued or result.postponed or loop.main is None or loop.main.state != PENDING:
+        return
+    if len(loop.operations) < JOINED_OPERATIONS_MIN:
+        if request.accepts_small_joins and _awaits_one_fan_out(host):
+            result.joins.joins.add().operations.extend(loop.operations)
+            state.joined_id = state.id
         return
     if len(loop.operations) > _INSPECTED_PER_CHANGE * (len(request.outcomes) + len(result.steps)):
         return
@@ -63,6 +69,20 @@ def add_joins(result: ActivationResult, request: ActivationRequest, host: RunHos
     for join, lane in pools:
         announcer.add_calls(join, lane)
     result.joins.latest_operation = loop.count
+
+
+def _awaits_one_fan_out(host: RunHost) -> bool:
+    """Returns whether the run waits for nothing but the tasks of one `gather`, `TaskGroup` or `wait` (03/E-5081)."""
+    loop = scope.loop
+    collectors = set()
+    for operation in loop.operations.values():
+        task = loop.tasks.get(operation.branch)
+        if task is None or task.waiter is not operation or type(task.coroutine) is not Call:
+            return False
+        if operation.kind != TASK or not _has_plain_result(operation, host) or not _is_undisturbed(task, operation):
+            return False
+        collectors.add(_collector_of(task))
+    return len(collectors) == 1 and None not in collectors
 
 
 def _operations_by_collector() -> dict[object, list[Operation]]:

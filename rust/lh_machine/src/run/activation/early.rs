@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::{SPARE_BRANCH, affinity, is_awaited, is_drawn_only, node_ref_of, outcomes, request};
 use crate::{
-    Effects, Stamp, State,
+    Effects, MachineVersion, Stamp, State,
     admin::{ActivationRequest, EarlyActivation, OperationOutcome, operation_outcome::Kind},
     command::CommandBehavior,
     extensions::ACTIVATION_NODE,
@@ -39,7 +39,7 @@ pub fn preview(
     run: &Run,
     node_ref: NodeRunRef,
     worker: &str,
-    now_ms: i64,
+    stamp: &Stamp,
     definitions: &Definitions,
 ) -> Option<pb::ScheduledTask> {
     let activations = run.history.activations.as_deref().filter(|_| is_awaited(run, node_ref))?;
@@ -62,7 +62,7 @@ pub fn preview(
     if task_run.timeout_seconds < TIMEOUT_SECONDS_MIN || is_limited(run, name, definitions) {
         return None;
     }
-    let mut request = request::without_changes(run, activations, node_ref.thread, now_ms);
+    let mut request = request::without_changes(run, activations, node_ref.thread, stamp.now_ms);
     let is_masked = task::is_masked(task_state);
     request.outcomes.push(OperationOutcome { is_masked, ..outcomes::outcome(run, node_ref, Kind::Finished) });
     match &activations.state {
@@ -73,6 +73,7 @@ pub fn preview(
         return None;
     }
     request.key.clone_from(&run.history.key);
+    request.accepts_small_joins = MachineVersion::from_stamp(stamp).ends_joins_early();
     let header = pb::VarNameAndVal { value: Some(header.clone()), ..Default::default() };
     let mut preview = pb::ScheduledTask {
         task_run_id: Some(pb::TaskRunId { wf_run_id: Some(run.id()), ..Default::default() }),
@@ -94,6 +95,16 @@ pub fn of_report(report: &pb::ReportTaskRun) -> Option<EarlyActivation> {
     Some(report.early_activation.as_slice()).filter(|it| !it.is_empty()).and_then(|it| EarlyActivation::decode(it).ok())
 }
 
+/// Ends the joins of a run if a report has an early activation, whose worker has already gone on with the result.
+pub fn end_joins(run: &mut Run, report: &pb::ReportTaskRun, version: MachineVersion) {
+    if !report.early_activation.is_empty()
+        && version.ends_joins_early()
+        && let Some(activations) = run.history.activations.as_deref_mut()
+    {
+        activations.joins = None;
+    }
+}
+
 /// Claims and reports the activation that the report of the task at `reported` has just scheduled, if its worker has
 /// assumed the right request. Otherwise, the activation stays in its queue.
 pub fn take(
@@ -103,12 +114,12 @@ pub fn take(
     report: &pb::ReportTaskRun,
     effects: &mut Effects,
 ) {
-    let (Some(mut early), Some(run)) = (of_report(report), state.run(run_key)) else { return };
+    let Some(mut early) = of_report(report) else { return };
+    let Some(run) = state.run(run_key) else { return };
     if super::held_tasks::children::holds_early_activation(run, state, stamp) {
         return;
     }
-    let Some((node_ref, request)) = confirm(run, (report, reported), &mut early, stamp.now_ms, &state.definitions)
-    else {
+    let Some((node_ref, request)) = confirm(run, (report, reported), &mut early, stamp, &state.definitions) else {
         return;
     };
     let Some(mut run) = state.take_run(run_key) else { return };
@@ -136,12 +147,12 @@ pub fn take(
     debug_assert!(outcome.is_ok(), "the attempt was just claimed");
 }
 
-/// Returns the queued activation of a run with its request, if that is the assumed one and has only the reported output.
+/// Returns the queued activation of a run with its request, if that is the assumed one and ends with the report.
 fn confirm(
     run: &Run,
     (report, reported): (&pb::ReportTaskRun, TaskRunRef),
     early: &mut EarlyActivation,
-    now_ms: i64,
+    stamp: &Stamp,
     definitions: &Definitions,
 ) -> Option<(NodeRunRef, ActivationRequest)> {
     let activations = run.history.activations.as_deref()?;
@@ -157,16 +168,35 @@ fn confirm(
     {
         return None;
     }
-    let mut assumed = early.request.take().filter(|it| it.now_ms.abs_diff(now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;
-    // It never changes, and replicas of earlier releases do not compare it.
+    let mut assumed = early.request.take().filter(|it| it.now_ms.abs_diff(stamp.now_ms) <= CLOCK_DIFFERENCE_MS_MAX)?;
+    // Only workers read these fields, and replicas of earlier releases do not compare them.
     assumed.key.clear();
+    assumed.accepts_small_joins = false;
     let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
-    let [outcome] = request.outcomes.as_mut_slice() else { return None };
+    let has_whole_inbox = request.outcomes.len() == activations.inbox.len();
+    let (last, joined) = request.outcomes.split_last_mut().filter(|_| has_whole_inbox)?;
+    if !joined.is_empty() && !MachineVersion::from_stamp(stamp).ends_joins_early() {
+        return None;
+    }
+    for (outcome, assumed) in joined.iter_mut().zip(&mut assumed.outcomes) {
+        take_value_of(&assumed.value.take()?, outcome, run, definitions)?;
+    }
     let Some(pb::report_task_run::Result::Output(output)) = &report.result else { return None };
-    let return_type = run.nodes.get(&reported.node_run)?.task_state.as_ref()?.return_type.as_ref();
-    let canonical = || ingress::task_output(return_type, output.clone(), &definitions.of(&run.tenant));
-    let is_reported = outcome.value.take().is_some_and(|it| it == *output || canonical() == Ok(it))
-        && NodeRunRef::new(outcome.thread_run_number, outcome.position) == reported.node_run;
+    take_value_of(output, last, run, definitions)?;
+    let is_reported = NodeRunRef::new(last.thread_run_number, last.position) == reported.node_run;
     let is_assumed = request == assumed || mutants::is_on(Mutant::EarlyActivationUnchecked);
-    (is_reported && activations.inbox.len() == 1 && is_assumed).then_some((node_ref, request))
+    (is_reported && is_assumed).then_some((node_ref, request))
+}
+
+/// Removes the value from the outcome of a task, and returns it if it is `output` or the stored form of `output`.
+fn take_value_of(
+    output: &pb::VariableValue,
+    outcome: &mut OperationOutcome,
+    run: &Run,
+    definitions: &Definitions,
+) -> Option<pb::VariableValue> {
+    let record = run.nodes.get(&NodeRunRef::new(outcome.thread_run_number, outcome.position))?;
+    let return_type = record.task_state.as_ref()?.return_type.as_ref();
+    let stored_form = || ingress::task_output(return_type, output.clone(), &definitions.of(&run.tenant));
+    outcome.value.take().filter(|value| value == output || stored_form().as_ref() == Ok(value))
 }

@@ -43,6 +43,7 @@ fn next_node(join: &Join) -> Option<String> {
 /// Returns the queues that a report feeds; `None` if the edges of its node say that.
 pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) -> Option<Vec<(&'a str, &'a str)>> {
     let inbox = &run.history.activations.as_deref()?.inbox;
+    let ends_joins = !report.early_activation.is_empty() && joins::are_open(run);
     let names = match (run.nodes.get(&at.node_run)?.activation.as_deref(), &report.result) {
         (
             Some(record),
@@ -52,7 +53,9 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());
             steps.into_iter().map(|step| step.node_name).chain(next).collect()
         }
-        _ if only_fills_inbox(run, at) => joins::of_node(run, at.node_run).and_then(next_node).into_iter().collect(),
+        _ if !ends_joins && only_fills_inbox(run, at) => {
+            joins::of_node(run, at.node_run).and_then(next_node).into_iter().collect()
+        }
         _ => {
             let steps = EarlyOutline::decode(report.early_activation.as_slice()).ok()?.result?.steps;
             steps.into_iter().map(|step| step.node_name).collect::<Vec<_>>()

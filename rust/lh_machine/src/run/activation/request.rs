@@ -33,6 +33,7 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     }
     super::migration::add_to(&mut request, run);
     request.accepts_calls = crate::MachineVersion::from_stamp(stamp).has_joins() && joins::may_begin_calls(run);
+    request.accepts_small_joins = crate::MachineVersion::from_stamp(stamp).ends_joins_early();
     request.repeats_calls = !request.is_rescued && request.outcomes.iter().any(|outcome| outcome.successor != 0);
     super::replay::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
