@@ -107,14 +107,23 @@ const TEXT_END: [u8; 2] = [0x00, 0x01];
 
 /// Appends a text component: `0x00` becomes `0x00 0xFF`, and the terminator is `0x00 0x01`, which preserves the order.
 pub fn push_text(key: &mut Vec<u8>, text: &str) {
-    let mut rest = text.as_bytes();
-    while let Some(zero) = memchr::memchr(0, rest) {
-        key.extend_from_slice(&rest[..=zero]);
-        key.push(0xFF);
-        rest = &rest[zero + 1..];
+    // Unlike a search, which may end early, the minimum is computed with vector instructions.
+    if text.bytes().fold(u8::MAX, u8::min) > 0 {
+        key.extend_from_slice(text.as_bytes());
+    } else {
+        push_escaped(key, text);
     }
-    key.extend_from_slice(rest);
     key.extend_from_slice(&TEXT_END);
+}
+
+#[cold]
+fn push_escaped(key: &mut Vec<u8>, text: &str) {
+    for byte in text.bytes() {
+        key.push(byte);
+        if byte == 0 {
+            key.push(0xFF);
+        }
+    }
 }
 
 /// Reads a component written by [`push_text`]. Returns it and the rest of the key.

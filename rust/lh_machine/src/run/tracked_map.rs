@@ -27,9 +27,18 @@ impl<K: Ord + Clone, V: Clone> TrackedMap<K, V> {
         self.previous.take()
     }
 
+    /// Returns the value under this key. A step mostly reads the newest NodeRun, which a search would reach last.
+    #[inline]
+    pub fn get(&self, key: &K) -> Option<&V> {
+        self.get_if_last(key).or_else(|| self.current.get(key))
+    }
+
     /// Returns the value under this key, mutably.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.track(key);
+        if self.get_if_last(key).is_some() {
+            return self.current.last_entry().map(btree_map::OccupiedEntry::into_mut);
+        }
         self.current.get_mut(key)
     }
 
@@ -48,6 +57,11 @@ impl<K: Ord + Clone, V: Clone> TrackedMap<K, V> {
     /// Returns the values, mutably and without tracking. The caller must restore any value that it changes.
     pub fn values_mut_untracked(&mut self) -> impl Iterator<Item = &mut V> {
         self.current.values_mut()
+    }
+
+    #[inline]
+    fn get_if_last(&self, key: &K) -> Option<&V> {
+        self.current.last_key_value().filter(|(last, _)| *last == key).map(|(_, value)| value)
     }
 
     fn track(&mut self, key: &K) {

@@ -20,8 +20,9 @@ const MINUTE_MS: i64 = 60_000;
 pub struct MetricWindows {
     /// By WfSpec uid.
     workflows: BTreeMap<u64, WorkflowWindow>,
-    /// By tenant and TaskDef.
-    tasks: BTreeMap<String, BTreeMap<String, pb::TaskMetrics>>,
+    /// Indexes into `task_metrics`, by tenant and TaskDef.
+    tasks: BTreeMap<String, BTreeMap<String, usize>>,
+    task_metrics: Vec<pb::TaskMetrics>,
     /// By tenant and Principal; `None` is the quota of the whole tenant.
     quotas: BTreeMap<(String, Option<String>), pb::QuotaUsageMetrics>,
     /// Whether they have changed since they were last encoded.
@@ -64,14 +65,17 @@ impl MetricWindows {
     /// Returns the counters of a TaskDef.
     pub fn task(&mut self, tenant: &str, task_def: &str) -> &mut pb::TaskMetrics {
         self.is_changed = true;
-        if !self.tasks.contains_key(tenant) {
-            self.tasks.insert(tenant.to_owned(), BTreeMap::new());
-        }
-        let of_tenant = self.tasks.get_mut(tenant).unwrap_or_else(|| unreachable!("it was put there above"));
-        if !of_tenant.contains_key(task_def) {
-            of_tenant.insert(task_def.to_owned(), no_tasks());
-        }
-        of_tenant.get_mut(task_def).unwrap_or_else(|| unreachable!("it was put there above"))
+        let known = self.tasks.get(tenant).and_then(|tasks| tasks.get(task_def)).copied();
+        let index = known.unwrap_or_else(|| self.add_task(tenant.to_owned(), task_def.to_owned(), no_tasks()));
+        &mut self.task_metrics[index]
+    }
+
+    /// Returns the index of the new counters.
+    fn add_task(&mut self, tenant: String, task_def: String, metrics: pb::TaskMetrics) -> usize {
+        let index = self.task_metrics.len();
+        self.task_metrics.push(metrics);
+        self.tasks.entry(tenant).or_default().insert(task_def, index);
+        index
     }
 
     /// Adds to the usage of a quota of this tenant. Returns the window of the current minute, with the total usage.
@@ -104,7 +108,7 @@ impl MetricWindows {
                     self.workflows.insert(spec_uid, WorkflowWindow { tenant, id, metrics });
                 }
                 (Some(Id::TaskDefId(id)), Metric::Task(metrics)) => {
-                    self.tasks.entry(tenant).or_default().insert(id.name, metrics);
+                    self.add_task(tenant, id.name, metrics);
                 }
                 (Some(Id::QuotaId(id)), Metric::QuotaUsage(metrics)) => {
                     self.quotas.insert((tenant, id.principal.map(|principal| principal.id)), metrics);
@@ -166,9 +170,9 @@ impl MetricWindows {
             (*uid, window(&it.tenant, id, MetricWindowType::WorkflowMetric, metric, start_ms))
         });
         let tasks = self.tasks.iter().flat_map(|(tenant, tasks)| tasks.iter().map(move |task| (tenant, task)));
-        let tasks = tasks.map(move |(tenant, (name, metrics))| {
+        let tasks = tasks.map(move |(tenant, (name, index))| {
             let id = Id::TaskDefId(pb::TaskDefId { name: name.clone() });
-            (0, window(tenant, id, MetricWindowType::TaskMetric, Metric::Task(*metrics), start_ms))
+            (0, window(tenant, id, MetricWindowType::TaskMetric, Metric::Task(self.task_metrics[*index]), start_ms))
         });
         let quotas = self.quotas.iter().map(move |((tenant, principal), metrics)| {
             (0, window_of_quota(tenant, principal.as_deref(), *metrics, start_ms))
