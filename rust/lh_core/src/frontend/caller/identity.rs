@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use http::{HeaderMap, HeaderValue, header::AUTHORIZATION};
+use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
 use imbl::{OrdMap, OrdSet};
 use lh_machine::{admin::Application, pb};
 use tokio::sync::watch;
@@ -37,6 +37,11 @@ use crate::{
 
 /// Metadata key of the tenant, as gRPC sends it (08/T-1).
 const TENANT_HEADER: &str = "tenantid";
+
+// The headers that are looked up for every call. A name that is given as text would be parsed each time.
+static TENANT: HeaderName = HeaderName::from_static(TENANT_HEADER);
+static BY_KEY: HeaderName = HeaderName::from_static("lh-by-key");
+static EVENT_ID: HeaderName = HeaderName::from_static("lh-event-id");
 
 /// Id of the Principal of callers without a stored identity (08/P-3).
 pub const ANONYMOUS: &str = "anonymous";
@@ -293,8 +298,8 @@ impl Identities {
             principal,
             group_principals,
             trace: None,
-            is_by_key: headers.contains_key("lh-by-key"),
-            event_id: headers.get("lh-event-id").map(|value| value.as_bytes().into()),
+            is_by_key: headers.contains_key(&BY_KEY),
+            event_id: headers.get(&EVENT_ID).map(|value| value.as_bytes().into()),
             unsampled_trace: None,
             worker_hosts: Box::default(),
             authenticated_user: None,
@@ -397,7 +402,7 @@ impl Identities {
 pub type IdentityChange = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 fn tenant_header(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.get_all(TENANT_HEADER).iter().next_back()
+    headers.get_all(&TENANT).iter().next_back()
 }
 
 #[cfg(test)]
