@@ -24,8 +24,11 @@ def test_moments_keep_their_zone() -> None:
 
 
 def test_answers_take_the_types_of_their_fields() -> None:
-    """An int is accepted for a float field, and None leaves a field empty (06/U-31)."""
+    """An int is accepted for a float field, and None becomes the NULL that empties a field (06/U-31, 06/E-5320)."""
     fields = (Field("days", "Days", float, True, ""), Field("note", "Note", str, False, ""))
-    assert answers_for(fields, {"days": 2, "note": None}) == {"days": VariableValue(double=2.0)}
+    assert answers_for(fields, {"days": 2, "note": None}) == {
+        "days": VariableValue(double=2.0),
+        "note": VariableValue(),
+    }
     with pytest.raises(InvalidRequest, match="no field colour; it has days, note"):
         answers_for(fields, {"colour": "green"})
