@@ -41,14 +41,35 @@ class Person(Base):
     declared = orm.mapped_column(sa.String, info={"masked": True})
     shown = orm.mapped_column(EncryptedText, info={"masked": False})
 # vault.py
+import functools, types
 def seal(value): return KEY.get().encrypt(value)
+class Box:
+    def lock(self, value): return seal(value)
+    def tidy(self, value): return value.strip()
+@functools.cache
+def get_box(): return Box()
+services = types.SimpleNamespace(box=Box())
+bound = Box().lock
+partly = functools.partial(seal)
+cached = functools.cache(seal)
 """
-PLAIN = ["','.join(value)", "json.dumps(sorted(value))", "zlib.compress(value.encode())", "base64.b64encode(value)"]
+PLAIN = [
+    "','.join(value)",
+    "json.dumps(sorted(value))",
+    "zlib.compress(value.encode())",
+    "base64.b64encode(value)",
+    "vault.get_box().tidy(value)",
+]
 ENCRYPTED = [
     "KEY.encrypt(value.isoformat())",
     "[KEY.encrypt(it) for it in value]",
     "vault.seal(value)",
     "self._seal(value)",
+    "vault.get_box().lock(value)",
+    "vault.services.box.lock(value)",
+    "vault.bound(value)",
+    "vault.partly(value)",
+    "vault.cached(value)",
 ]
 
 

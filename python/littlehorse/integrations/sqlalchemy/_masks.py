@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Iterator
-from types import CodeType, FunctionType
+from functools import partial
+from types import CodeType, FunctionType, MethodType
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Mapper, class_mapper
@@ -50,11 +52,19 @@ def _names_in_writing_code(column_type: object) -> Iterator[str]:
     """Yields the names that the writing methods of a type use, also through the program's own helper functions."""
     methods = (inspect.getattr_static(column_type, name) for name in _WRITING_METHODS)
     functions = [method for method in methods if isinstance(method, FunctionType)]
+    owners = {id(column_type): column_type}
+    own_names: set[str] = set()
     for function in functions:  # the list grows
         names = set(_names_in(function.__code__))
         yield from names
-        if not is_installed(function):
-            functions += set(_helpers(function, names, column_type)).difference(functions)
+        if is_installed(function):
+            continue
+        own_names |= names
+        named = [function.__globals__.get(name) for name in names]
+        named += type(column_type).__mro__ if "super" in names else ()
+        owners |= {id(value): value for value in named}
+        helpers = map(_own_function, _reachable(owners, own_names))
+        functions += set(filter(None, helpers)).difference(functions)
 
 
 def _names_in(code: CodeType) -> Iterator[str]:
@@ -64,13 +74,26 @@ def _names_in(code: CodeType) -> Iterator[str]:
             yield from _names_in(constant)
 
 
-def _helpers(function: FunctionType, names: set[str], column_type: object) -> Iterator[FunctionType]:
-    """Yields the program's functions that a function may call, as in `seal()`, `self.seal()` or `vault.seal()`."""
-    named = [function.__globals__.get(name) for name in names]
-    named += [inspect.getattr_static(column_type, name, None) for name in names]
-    owners = [*named, *(type(column_type).__mro__ if "super" in names else ())]
-    members = [inspect.getattr_static(owner, name, None) for owner in owners if owner is not None for name in names]
-    for member in (*named, *members):
-        helper = member.__func__ if type(member) in (staticmethod, classmethod) else member
-        if type(helper) is FunctionType and not is_installed(helper):
-            yield helper
+def _reachable(owners: dict[int, object], names: set[str]) -> list[object]:
+    """Returns the owners, and what paths of the names lead to, as in `services.vault.seal` or `get_vault().seal`."""
+    seen = set(owners)
+    found = list(owners.values())
+    for owner in found:  # the list grows
+        for name in names:
+            member = inspect.getattr_static(owner, name, None)
+            if id(member) not in seen:
+                seen.add(id(member))
+                found.append(member)
+    return found
+
+
+def _own_function(value: Any) -> FunctionType | None:
+    """Returns the program's function behind a method, a partial function or a cache; None if there is none."""
+    if type(value) in (staticmethod, classmethod, MethodType):
+        return _own_function(value.__func__)
+    if type(value) is partial:
+        return _own_function(value.func)
+    if type(value) is FunctionType and not is_installed(value):
+        return value
+    wrapped = inspect.getattr_static(value, "__wrapped__", None)
+    return _own_function(wrapped) if type(wrapped) is FunctionType else None
