@@ -26,6 +26,7 @@ from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
 from littlehorse.text.forgotten_awaits import task_line
+from littlehorse.values.classes import is_installed
 
 Action = tuple[Any, ...]
 
@@ -338,13 +339,25 @@ def _await_mock(coroutine: CoroutineType[Any, Any, Any]) -> abc.Generator[None, 
     raise Fault("The side effect of a helper's mock cannot wait: replace the helper with an `async` function instead")
 
 
+def _advice_for_undeployed(coroutine: CoroutineType[Any, Any, Any]) -> str:
+    """Says how to await it. A version has only the classes that its code and its annotations name."""
+    as_task = f"make it a task, as in `{task_line(f'client.{coroutine.__name__}')}`"
+    cls = type(getattr(coroutine.cr_frame, "f_locals", {}).get("self"))
+    if is_installed(cls):
+        return as_task
+    return (
+        f"if the object is a result or an input, name {cls.__name__} in the annotation, as in "
+        f"`{cls.__name__} | Other`, instead of a base class or a protocol. Otherwise, {as_task}"
+    )
+
+
 def awaitable(value: Any) -> Any:
     """Returns the iterator that `await value` drives."""
     if isinstance(value, CoroutineType):
         if _is_call_of_mock(value):
             return _await_mock(value)
+        advice = _advice_for_undeployed(value)
         value.close()
-        advice = f"make it a task, as in `{task_line(f'client.{value.__name__}')}`"
         raise Fault(f"A workflow cannot await {value.__qualname__}(), which is not deployed with it: {advice}")
     if isinstance(value, Coroutine):
         if value.pc is None:
