@@ -12,7 +12,9 @@ from tests.released.compiled import pins
 QUICK_GROUPS = ("mixed", "secret-answers", "services", "settings", "decorator-settings")
 
 # Workflows that now deploy as a new version, each with the reason. Nothing excuses a form that is lost.
-REDEPLOYED: dict[str, str] = {}
+REDEPLOYED: dict[str, str] = {
+    "tests/durable/activation/early_programs.py:raced": "its `receive` has no type, and keeps the content (03/E-5310)",
+}
 
 
 @functools.cache
