@@ -88,6 +88,7 @@ def test_a_caller_follows_renamed_fields(company: Company, client: Client, type:
 @pytest.mark.parametrize(
     ("type", "declared"), [("tuple[Parcel, int]",) * 2, ("list[Parcel | int]",) * 2, ("Parcel", "dict")]
 )
+@pytest.mark.slow
 def test_a_caller_stays_if_the_server_cannot_rename_a_field(company: Company, type: str, declared: str) -> None:
     shipping = program(SHIPPING, type)
     company.release(shipping=shipping).deploy()
@@ -95,6 +96,7 @@ def test_a_caller_stays_if_the_server_cannot_rename_a_field(company: Company, ty
     assert "workflow ship 1.0" in company.release(shipping=renamed(shipping)).deploy()
 
 
+@pytest.mark.slow
 def test_a_caller_in_another_language_stays(company: Company, call: Call) -> None:
     company.release(shipping=program(SHIPPING)).deploy()
     company.release(orders=program(ORDERS)).deploy()
@@ -103,6 +105,7 @@ def test_a_caller_in_another_language_stays(company: Company, call: Call) -> Non
 
 
 @pytest.mark.parametrize("first", ["shipping", "billing"])
+@pytest.mark.slow
 def test_no_new_field_is_lost_on_its_way_to_a_third_application(company: Company, first: str) -> None:
     bill = "async def bill(parcel: Parcel) -> str: ..."
     sources = {"shipping": program(SHIPPING), "billing": f'{PARCEL}\napplication("billing")\n@task\n{bill}'}

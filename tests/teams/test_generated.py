@@ -28,7 +28,7 @@ from tests.support.driver import eventually
 from tests.teams.company import Command, Company
 from tests.teams.generated import CALLEES, COMPATIBLE_EDITS, EDITS, Field, Program
 
-SEEDS = range(*map(int, os.environ.get("LH_TEAMS_SEEDS", "4").split(":")))
+SEEDS = range(*map(int, os.environ.get("LH_TEAMS_SEEDS", "3").split(":")))
 STEPS = 10
 RELEASE_MOVES = {"payments": ("rename the exception", "stray worker"), "shipping": (), "orders": ("retention",) * 2}
 

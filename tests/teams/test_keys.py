@@ -76,6 +76,7 @@ def test_closing_ends_the_polls_of_the_contract(company: Company, task: str) -> 
             polls.put(None)
 
 
+@pytest.mark.slow
 def test_a_key_is_replaced_as_the_manual_says(company: Company, client: Client, lh_server: Server) -> None:
     """08/E-5410, 03/E-5461: the application is closed, and a run of the first version stays open throughout."""
     first, second, third = (

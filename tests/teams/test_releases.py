@@ -96,6 +96,7 @@ def test_the_definitions_of_other_languages_need_a_transfer(company: Company, ca
     release.deploy()
 
 
+@pytest.mark.slow
 def test_a_task_is_adopted_from_a_worker_that_has_started_first(company: Company, call: Call) -> None:
     """02/E-5403."""
     release = company.release(
