@@ -34,6 +34,7 @@ class Provider(ThreadingHTTPServer):
         self.script: list[list[Call]] = [[("find_order", {"number": 7}), ("read_policy", {"topic": "loss"})], [MAIL]]
         self.faults: dict[int, str] = {}
         """The fault of the next request of a turn: `429` or `broken`."""
+        self.retry_after = "0"
         self.requests: list[Request] = []
 
     def __enter__(self) -> Provider:
@@ -85,6 +86,7 @@ class Handler(BaseHTTPRequestHandler):
         self.send_header("content-type", "text/event-stream" if is_stream else "application/json")
         self.send_header("content-length", str(len(data)))
         self.send_header("x-should-retry", "false")  # the client library leaves the retry to the engine
+        self.send_header("retry-after", self.server.retry_after)
         self.end_headers()
         self.wfile.write(data[: len(data) // 2] if fault == "broken" else data)
 

@@ -7,8 +7,10 @@ from collections import Counter
 
 import pytest
 
+from littlehorse.agents import StepOptions
 from littlehorse.client import Progress
 from littlehorse.model import VariableValue
+from littlehorse.testing import async_until
 from littlehorse.web.dashboard.conversation import last_page
 from tests.agents.libraries import LIBRARIES, PROMPT, Library, Shop, Verdict
 from tests.agents.provider import LETTER, Provider, Request
@@ -132,3 +134,36 @@ async def test_a_release_drops_an_open_approval(library: Library, provider: Prov
         await answer(run, verdict.as_form())
         assert await run.wait() == "COMPLETED" or "another path" in await failure(run)
     assert "press@example.com" not in str(shop.effects)
+
+
+@in_event_loop
+async def test_a_retry_waits_as_long_as_the_provider_asks(library: Library, provider: Provider) -> None:
+    """11/E-5605: the default retries take 31 seconds, which is less than the window of most rate limits."""
+    provider.faults, provider.retry_after = {0: "429"}, "200"
+    async with started(library(Shop())[0]) as run:
+        assert await async_until(lambda: run.variable("_delay"), "a delay", 90) == 200
+    assert len(provider.requests) == 1
+
+
+@in_event_loop
+async def test_a_rerun_with_another_prompt(library: Library, provider: Provider) -> None:
+    """11/E-5606: the call that was approved for the old prompt is not made again."""
+    shop = Shop()
+    async with started(library(shop)[0]) as run:
+        await answer(run, {"approved": True})
+        result = await run.result()
+        again = await run.rerun("support-agent", variables={"prompt": "Send nothing."})
+        assert "The prompt has changed" in await failure(again)
+        assert len(shop.effects) == 3
+        await again.set_variable("prompt", PROMPT)
+        await again.rescue()
+        assert await again.result() == result
+
+
+@in_event_loop
+async def test_a_failed_run_shows_its_conversation(library: Library, provider: Provider) -> None:
+    """Whoever rescues the run can read what the agent has already done."""
+    provider.faults = {1: "429"}
+    async with started(lambda: library(Shop())[0](model=StepOptions())) as run:
+        await failure(run)
+        assert "order 7 is lost" in str(await run.variable("conversation"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import math
 import uuid
@@ -16,7 +17,7 @@ from pydantic_core import to_jsonable_python
 from littlehorse.agents.agent_workflow import AgentOptions, LoopState
 from littlehorse.agents.approvals import Review
 from littlehorse.agents.dependencies import Dependencies
-from littlehorse.agents.failures import after_crash, failure_of
+from littlehorse.agents.failures import PromptChanged, after_crash, failure_of
 from littlehorse.agents.journal import ConversationTooLarge, Journal, StepsMissing, replaced_tasks
 from littlehorse.agents.steps import JournalUnavailable, Steps, Suspended
 from littlehorse.exceptions import LHTaskException
@@ -121,7 +122,24 @@ class LoopPass(ABC):
         """Returns the output of the agent. Raises Suspended, or the exception of the loop."""
         if "run" not in self._steps.journal.records:
             self._steps.journal.note("run", {"id": str(uuid.uuid4())})
+        self._require_same_prompt(prompt)
         return await self._steps.run_loop(self._run_agent(prompt, deps))
+
+    def _require_same_prompt(self, prompt: str) -> None:
+        """Raises PromptChanged if a replay would continue with the responses to another prompt (11/E-5606)."""
+        journal = self._steps.journal
+        if journal.is_prompt_masked:  # a digest would let readers of the run test their guesses
+            return
+        current = {"digest": hashlib.sha256(json.dumps(prompt).encode()).hexdigest()}
+        recorded = journal.records.get("prompt")
+        if recorded == current:
+            return
+        if recorded and any("result" in each or "checkpoint" in each for each in journal.records.values()):
+            raise PromptChanged(
+                "The prompt has changed, but the recorded steps belong to the old prompt. Start a new run, or restore "
+                "the prompt and rescue this run"
+            )
+        journal.note("prompt", current)
 
     @abstractmethod
     async def _run_agent(self, prompt: str, deps: Any) -> object:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import traceback
 from collections.abc import Iterator, Mapping
 
@@ -12,6 +13,9 @@ from littlehorse.agents.journal import ConversationTooLarge, Entry, Journal
 from littlehorse.utils import sendable
 from littlehorse.worker.calling.exception_details import describe
 from littlehorse.worker.reports import truncate_text
+
+RETRY_AFTER_SECONDS_MAX = 3600
+"""The longest delay that a provider can request."""
 
 
 class Diverged(Exception):
@@ -28,7 +32,11 @@ class Unsupported(ValueError):
     """An agent uses a feature that cannot be made durable."""
 
 
-NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, Diverged, Unsupported)
+class PromptChanged(Exception):
+    """A rerun or a correction has replaced the prompt to which the recorded steps belong."""
+
+
+NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, Diverged, Unsupported, PromptChanged)
 
 
 async def after_crash(journal: Journal, options: AgentOptions) -> None:
@@ -60,7 +68,17 @@ async def repeat(
         await journal.write(f"failure: {summary}", *entries, {"failure": failure_of(error)})
         return 0
     await journal.write(f"retry after {summary}", *entries)
-    return max(_delay_ms(options, attempts[key]) for key, options in failed.items())
+    backoff_ms = max(_delay_ms(options, attempts[key]) for key, options in failed.items())
+    return max(backoff_ms, *map(_requested_delay_ms, causes_of(error)))
+
+
+def _requested_delay_ms(error: BaseException) -> int:
+    """Returns the `Retry-After` of the HTTP response in an exception, or 0 (11/E-5605)."""
+    headers = getattr(getattr(error, "response", None), "headers", None)
+    seconds = str(headers.get("retry-after")) if isinstance(headers, Mapping) else ""
+    if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", seconds):
+        return 0
+    return int(min(float(seconds), RETRY_AFTER_SECONDS_MAX) * 1000)
 
 
 def _delay_ms(options: StepOptions, failed_attempts: int) -> int:

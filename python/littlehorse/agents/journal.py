@@ -78,7 +78,7 @@ class Journal:
         self._context = context
         self._masked = MaskedTexts(context._scheduled_task.variables)
         prompt = next(iter(context._scheduled_task.variables), VarNameAndVal())
-        self._prompt, self._is_prompt_masked = json.dumps(prompt.value.str, ensure_ascii=False), prompt.masked
+        self._prompt, self.is_prompt_masked = json.dumps(prompt.value.str, ensure_ascii=False), prompt.masked
         self._notes: list[Entry] = []
         self._writing = asyncio.Lock()
         self.tasks: list[TaskCheckpoints] = []
@@ -129,7 +129,7 @@ class Journal:
             text = json.dumps([*notes, *entries], ensure_ascii=False, separators=(",", ":"))
             if sendable(text) != text:
                 text = json.dumps([*notes, *entries], separators=(",", ":"))
-            stored = text.replace(self._prompt, _PROMPT) if self._is_prompt_masked else text
+            stored = text.replace(self._prompt, _PROMPT) if self.is_prompt_masked else text
             await self._put(stored, truncate_text(self._masked.mask(sendable(log)), settings.LOG_MAX_BYTES))
             self.size += len(text.encode())
             for entry in entries:

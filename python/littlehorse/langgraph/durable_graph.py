@@ -82,7 +82,7 @@ class DurableGraph(DurableLoop):
                     raise Diverged("the graph no longer has the node at which the run has stopped")
                 if not state.tasks and has_run:
                     output = state.values if output is None else output
-                    return output if self._input else _final_answer(output)
+                    return _declared_output(graph, output) if self._input else _final_answer(output)
                 waiting = [each for each in state.interrupts if each.id not in checkpointer.used_answers]
                 if has_run and not waiting:
                     raise Unsupported("The graph has stopped at a breakpoint: call interrupt() instead")
@@ -116,6 +116,13 @@ class DurableGraph(DurableLoop):
 def _keep_messages(loop: GraphLoop, state: object) -> None:
     if isinstance(state, dict) and isinstance(state.get("messages"), list):
         loop.messages = state["messages"]
+
+
+def _declared_output(graph: Graph, state: object) -> object:
+    """Returns what `invoke` would. A stream also has the fields that the output schema leaves out."""
+    if isinstance(graph.output_channels, str) or not isinstance(state, dict):
+        return state
+    return {name: state[name] for name in graph.output_channels if name in state}
 
 
 def _final_answer(state: Any) -> object:

@@ -12,6 +12,7 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 
 from littlehorse.agents.journal import Journal
 from littlehorse.agents.loop import digest_of
+from littlehorse.langgraph.masked_inputs import MaskedInputs
 
 _CHUNK_ITEMS = 8
 """Items of a list that are stored together. Each chunk refers to the preceding one, so a longer list reuses them."""
@@ -24,6 +25,7 @@ class StoredValues:
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
+        self._masked = MaskedInputs(journal._context._scheduled_task.variables)
         self._objects: dict[tuple[int, bytes], str] = {}
 
     def encode(self, value: object, serde: SerializerProtocol) -> object:
@@ -43,6 +45,8 @@ class StoredValues:
                 if value not in self._objects:
                     self._objects[value] = self._store([code, self._from_bytes(data)])
                 return {"object": self._objects[value]}
+            case str() if len(parts := self._masked.split(value)) > 1:
+                return {"masked": parts}
             case dict():
                 return {"dict": [[self._fold(key), self._fold(item)] for key, item in value.items()]}
             case tuple():
@@ -60,6 +64,8 @@ class StoredValues:
             case {"object": key}:
                 code, content = self._journal.records[key]["value"]
                 return ormsgpack.Ext(code, ormsgpack.packb(self._unfold(content), option=_OPTIONS))
+            case {"masked": parts}:
+                return self._masked.join(parts)
             case {"dict": pairs}:
                 return {self._unfold(key): self._unfold(item) for key, item in pairs}
             case {"tuple": items}:

@@ -59,23 +59,27 @@ class DurableAgent(DurableLoop):
         agent = recorded.agent(self._agents[0])
         config = recorded.config(self._config)
         loop.messages.append({"role": "user", "content": prompt})
-        result = await self._continue(agent, list(loop.messages), config, loop.deps)
+        result = await self._continue(loop, agent, list(loop.messages), config, loop.deps)
         loop.messages = result.to_input_list()
         while result.interruptions:
             state = result.to_state()
             await asyncio.gather(*(_decide(loop, recorded, state, call) for call in result.interruptions))
-            result = await self._continue(agent, state, config, None)
+            result = await self._continue(loop, agent, state, config, None)
             loop.messages = result.to_input_list()
         return result.final_output
 
     async def _continue(
-        self, agent: Agent[Any], start: list[Any] | RunState[Any], config: RunConfig, context: object
+        self, loop: Loop, agent: Agent[Any], start: list[Any] | RunState[Any], config: RunConfig, context: object
     ) -> RunResult | RunResultStreaming:
         if not self._streams:
             return await Runner.run(agent, start, context=context, max_turns=self._max_turns, run_config=config)
         result = Runner.run_streamed(agent, start, context=context, max_turns=self._max_turns, run_config=config)
-        async for _ in result.stream_events():
-            pass  # the recorded model streams the text, so that a replay does not repeat it
+        try:
+            async for _ in result.stream_events():
+                pass  # the recorded model streams the text, so that a replay does not repeat it
+        except Exception:
+            loop.messages = result.to_input_list()
+            raise
         return result
 
 
