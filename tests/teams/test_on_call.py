@@ -309,3 +309,21 @@ def test_an_outage_shows_no_run_of_another_application(scene: Scene) -> None:
     (hidden,) = scene.of("ann")("ListFailingTasks", request).tasks
     assert (hidden.task, hidden.calls) == ("stock", 5)
     assert SECRET not in str(hidden)
+
+
+def test_the_refusal_to_end_backoffs_names_the_deployer(scene: Scene) -> None:
+    """Notifications recommend this command. Its refusal must not recommend a right over the runs of all teams."""
+    refusal = scene.lh("tasks retry-now reserve", 1)
+    assert "a deployer of orders" in refusal
+    assert "workflow:run" not in refusal
+
+
+def test_a_deployer_signs_while_another_team_has_runs(scene: Scene) -> None:
+    """03/E-5462."""
+    scene.company.lh("applications grant shipping --deployer shipping-ci")
+    lh = partial(scene.company.lh, LHC_OAUTH_CLIENT_ID="shipping-ci", LHC_CODE_KEY="new" * 12)
+    output = lh("workflows sign --yes")
+    assert "version 0.0 of ship" in output
+    assert "Skipping the application orders" in output
+    assert "Missing permissions" in lh("workflows sign --yes --application orders", 1)
+    assert "Missing permissions" in lh("workflows sign --yes", 1, LHC_OAUTH_CLIENT_ID="ann")

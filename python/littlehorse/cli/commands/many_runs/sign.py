@@ -13,14 +13,18 @@ from littlehorse.cli.display.output import CommandResult, Table, struct_of
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.questions import agrees, can_ask
 from littlehorse.cli.lookup import find
+from littlehorse.cli.owners import owners_with
+from littlehorse.connection.admin.owners import Owners, latest_calls
 from littlehorse.connection.admin.workflow_code_pb2 import SignWfSpecCodeRequest, WfSpecCode
 from littlehorse.connection.client_settings import CODE_KEY
+from littlehorse.connection.reads import PERMISSION_DENIED, ignoring
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable
 from littlehorse.model import GetLatestWfSpecRequest
 from littlehorse.runs.display.terminal import visible
 from littlehorse.runs.versions import Version, VersionsInUse
 
 if TYPE_CHECKING:
+    from littlehorse.config import LHConfig
     from littlehorse.durable.format.bundle import Bundle
     from littlehorse.durable.serving.trust import Trust
 
@@ -34,6 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "Workers with that key then execute the code, and accept the states that its runs have got without the key."
     )
     parser.add_argument("workflow", nargs="?", default="", metavar="WORKFLOW", help="default: all workflows")
+    parser.add_argument("--application", default="", metavar="NAME", help="only the workflows of this application")
     parser.add_argument("--version", metavar="MAJOR.REVISION", help="only this version")
     parser.add_argument(
         "--source",
@@ -59,10 +64,15 @@ class _Unsigned:
 
 def sign(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Signs the versions that the operator accepts. The exit code is 1 if some stay unsigned."""
+    from littlehorse.cli.access.command_config import CommandConfig
+
+    config = CommandConfig(connection.settings)
+    if not config.code_keys:
+        raise CliError(f"Set {CODE_KEY} to the key of the workers. To create a key: openssl rand -hex 32")
     digests = _digests_of(arguments.source) if arguments.source else None
     table = Table(["WORKFLOW", "VERSION", "USED BY", "SIGNED"])
     rows = []
-    for unsigned in _unsigned_versions(connection, arguments.workflow, arguments.version):
+    for unsigned in _unsigned_versions(connection, config, _chosen_versions(connection, arguments)):
         version = unsigned.version
         is_chosen = digests is None or unsigned.bundle.code_digest in digests
         is_signed = is_chosen and _is_accepted(unsigned, is_known=digests is not None, is_confirmed=arguments.yes)
@@ -103,18 +113,60 @@ def _versions_in_use(connection: Connection, workflow: str) -> list[Version]:
     return versions
 
 
-def _unsigned_versions(connection: Connection, workflow: str, number: str | None) -> Iterator[_Unsigned]:
-    from littlehorse.cli.access.command_config import CommandConfig
+def _called_versions(connection: Connection, owners: Owners) -> list[Version]:
+    """Returns the versions of applications that other workflows start, even if these callers have no run now."""
+    ids = [
+        caller.id
+        for caller in latest_calls(connection.call)
+        if any(owners.of("workflow", child) for child in caller.children)
+    ]
+    with ignoring(PERMISSION_DENIED):  # rights for single workflows do not show their callers
+        callers = filter(None, (find(connection, "GetWfSpec", id) for id in ids))
+        versions = VersionsInUse(connection.call, [], callers=callers).versions
+        return [version for version in versions if version.parents and owners.of("workflow", version.workflow)]
+    return []
+
+
+def _chosen_versions(connection: Connection, arguments: argparse.Namespace) -> list[Version]:
+    """Returns the versions in use that the arguments select (03/E-5462)."""
+    application, number = arguments.application, arguments.version
+    owners = owners_with(connection, application) if application else Owners(connection.call)
+    versions = _versions_in_use(connection, arguments.workflow)
+    for called in _called_versions(connection, owners):
+        if arguments.workflow in ("", called.workflow) and all(it.spec.id != called.spec.id for it in versions):
+            versions.append(called)
+    if application:
+        versions = [version for version in versions if owners.of("workflow", version.workflow) == application]
+    else:
+        versions = _without_other_teams(connection, owners, versions, arguments.workflow)
+    versions = [version for version in versions if number in (None, version.number)]
+    if number is not None and not versions:
+        raise CliError(f"Version {number} is not in use. To see those that are: lh workflows versions")
+    return versions
+
+
+def _without_other_teams(connection: Connection, owners: Owners, versions: list[Version], named: str) -> list[Version]:
+    """Leaves out the applications of which the caller may read no code, unless they own the `named` workflow."""
+    in_use = {owners.of("workflow", version.workflow) for version in versions}
+    readable = set[str]()
+    for version in versions:
+        if (owner := owners.of("workflow", version.workflow)) not in readable:
+            with ignoring(PERMISSION_DENIED):
+                find(connection, "GetWfSpecCode", version.spec.id)
+                readable.add(owner)
+    if not readable:
+        return versions  # a caller without any right must get the server's refusal
+    skipped = in_use - readable - {"", owners.of("workflow", named)}
+    for application in sorted(skipped):
+        print(f"Skipping the application {application}, whose code you may not read.", file=sys.stderr)
+    return [version for version in versions if owners.of("workflow", version.workflow) not in skipped]
+
+
+def _unsigned_versions(connection: Connection, config: LHConfig, versions: list[Version]) -> Iterator[_Unsigned]:
     from littlehorse.durable.deploying.review import verified
     from littlehorse.durable.deploying.stored_code import ExpectedWorkers
     from littlehorse.durable.serving.trust import Trust
 
-    config = CommandConfig(connection.settings)
-    if not config.code_keys:
-        raise CliError(f"Set {CODE_KEY} to the key of the workers. To create a key: openssl rand -hex 32")
-    versions = [version for version in _versions_in_use(connection, workflow) if number in (None, version.number)]
-    if number is not None and not versions:
-        raise CliError(f"Version {number} is not in use. To see those that are: lh workflows versions")
     for version in versions:
         code = find(connection, "GetWfSpecCode", version.spec.id) if is_resumable(version.spec) else None
         if code is None:

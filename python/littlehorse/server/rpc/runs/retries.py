@@ -21,7 +21,7 @@ from littlehorse.connection.admin.task_queue_pb2 import (
 from littlehorse.definitions.retry_policy import is_in_backoff
 from littlehorse.model import TASK_PENDING, PutTaskDefRequest, ResumeWfRunRequest, TaskRunId, WfRunId
 from littlehorse.server.data_services import Call
-from littlehorse.server.errors import invalid, not_found
+from littlehorse.server.errors import Code, RpcError, invalid, not_found
 from littlehorse.server.internal.command_pb2 import Command, EndBackoff
 from littlehorse.server.jobs.run_reads import RunReads
 from littlehorse.server.permissions import granting_principal, has_grant, may_deploy_application
@@ -114,8 +114,17 @@ def _require_right(services: Services, call: Call, task: str) -> None:
     owner = owner_of(services, call, "task", task)
     if owner and may_deploy_application(services, call, owner):
         return
-    if not has_grant(services, call, "PutTaskDef", PutTaskDefRequest(name=task)):
-        granting_principal(services, call, "ResumeWfRun", ResumeWfRunRequest())
+    if has_grant(services, call, "PutTaskDef", PutTaskDefRequest(name=task)):
+        return
+    if owner in call.profile.on_call_applications and not has_grant(
+        services, call, "ResumeWfRun", ResumeWfRunRequest()
+    ):
+        raise RpcError(
+            Code.PERMISSION_DENIED,
+            f"Missing permissions: the on-call role cannot end backoffs. Ask an admin or a deployer of {owner}, or "
+            "wait for the next retries",
+        )
+    granting_principal(services, call, "ResumeWfRun", ResumeWfRunRequest())
 
 
 def _require_all_servers(services: Services) -> None:
