@@ -81,20 +81,7 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
     if run.advanced_ms != 0 {
         writer.put_number(12, run.advanced_ms.cast_unsigned());
     }
-    let is_kept = |posted: &&internal::PostedEvent| {
-        !archived.has_event(posted.sequence)
-            && (!mutants::is_on(Mutant::ClaimedEventLostAtFlush)
-                || posted.event.as_ref().is_some_and(|event| !event.claimed))
-    };
-    for posted in run.events.external_events().filter(is_kept) {
-        writer.put_message(20, posted);
-    }
-    for event in run.events.workflow_events() {
-        writer.put_message(21, event);
-    }
-    for count in run.events.counts_to_store() {
-        writer.put_message(22, &count);
-    }
+    write_events(run, &mut writer);
     for registration in correlation::records(run) {
         writer.put_message(50, &registration);
     }
@@ -110,6 +97,24 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
         writer.put_message(110, &run.history);
     }
     writer.finish()
+}
+
+/// Writes the events that the run has received or thrown, apart from those in archived parts.
+fn write_events(run: &Run, writer: &mut Writer) {
+    let is_kept = |posted: &&internal::PostedEvent| {
+        !run.stored.archived.has_event(posted.sequence)
+            && (!mutants::is_on(Mutant::ClaimedEventLostAtFlush)
+                || posted.event.as_ref().is_some_and(|event| !event.claimed))
+    };
+    for posted in run.events.external_events().filter(is_kept) {
+        writer.put_message(20, posted);
+    }
+    for event in run.events.workflow_events() {
+        writer.put_message(21, event);
+    }
+    for count in run.events.counts_to_store() {
+        writer.put_message(22, &count);
+    }
 }
 
 /// Removes the format byte of a stored run record, which may be a short one.
