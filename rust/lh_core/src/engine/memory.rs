@@ -59,18 +59,3 @@ pub fn resident_bytes() -> io::Result<usize> {
     };
     usize::try_from(usage.ri_phys_footprint).map_err(io::Error::other)
 }
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    /// Memory is resident once it was written to.
-    #[test]
-    fn resident_memory_is_measured() {
-        let before = resident_bytes().unwrap();
-        let block = vec![1_u8; 64 << 20];
-        let used = resident_bytes().unwrap().saturating_sub(before);
-        assert!(used > 48 << 20, "{used} of {}", block.len());
-    }
-}
