@@ -98,7 +98,7 @@ def test_cases_are_chosen_by_name() -> None:
     """In the order of the table, without the slow ones unless they are named; an unknown name is an error."""
     assert registry.chosen("dormant,chain10", False) == ["chain10", "dormant"]
     slow = {"abuse", "growth", "many_threads", "move", "peers", "six_servers", "split", "tree", "unit_costs"}
-    slow |= {"compiled_growth", "deploy_check", "many_servers", "python_checks", "order_alone", "sizing"}
+    slow |= {"compiled_growth", "deploy_check", "many_servers", "python_checks", "order_alone", "sizing", "run_lists"}
     assert set(registry.CASES) - set(registry.chosen(None, False)) == slow
     assert registry.chosen(None, True) == list(registry.CASES)
     assert set(NAMES) <= set(registry.CASES)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-CALLS_PER_ORDER_MAX = 970
+CALLS_PER_ORDER_MAX = 940
 
 
 @pytest.mark.extension
