@@ -32,6 +32,14 @@ def test_a_run_waits_for_a_correlated_event(api: httpx.Client) -> None:
     assert "not of parcel" in problem(api.get(f"/workflows/parcel/runs/{run}/result"), 404)
 
 
+def test_an_integer_is_the_same_key_as_its_text(api: httpx.Client) -> None:
+    run = ok(api.post("/workflows/invoice/runs", json={"reference": "4711"}), 201)["run"]
+    ok(api.post("/events/paid", json={"key": 4711, "content": 9}), 201)
+    assert ok(api.get(f"/runs/{run}?wait=50"))["result"] == 9
+    for key in (True, 1.5, ""):
+        assert "key" in problem(api.post("/events/paid", json={"key": key, "content": 9}), 422)
+
+
 def test_a_follower_sees_the_step_that_an_event_ends(api: httpx.Client) -> None:
     """The stream has the waiting step before the event is sent, and ends with the run."""
     run, key = ok(api.post("/workflows/parcel/runs"), 201)["run"], {"Idempotency-Key": "delivery/1"}

@@ -238,3 +238,4 @@ def test_a_start_has_options_for_its_key_and_may_carry_an_event(api: httpx.Clien
     assert ok(api.post(f"{send}?if_ended=return", json=event), 201)["is_lost"]
     assert ok(api.post(send, json=event | {"inputs": {"size": 1}}), 422)["pointer"].startswith("/inputs")
     assert ok(api.post(send, json=event), 201)["is_new_run"]
+    assert ok(api.post(f"{send}?wait=50", json=event | {"key": 0}), 201)["run"] == "0"

@@ -30,7 +30,7 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.refusals import refusal_reason
-from littlehorse.text.keys import KEY_PREFIX
+from littlehorse.text.keys import KEY_PREFIX, key_text
 from littlehorse.values.converter.json_schema import record_schema
 from littlehorse.web.api import response_schemas as schemas
 from littlehorse.web.api.bodies import process
@@ -84,9 +84,10 @@ async def _content(call: Call, event: EventInterface, fields: dict[str, Any]) ->
 
 async def _post_to_key(call: Call) -> Response:
     name, fields = call.path["event"], await call.fields()
+    key = key_text(fields["key"])
 
     async def send(event: EventInterface) -> tuple[SentEvent, bool]:
-        return await send_to_key(call.connection, name, fields["key"], await _content(call, event, fields), call.key_id)
+        return await send_to_key(call.connection, name, key, await _content(call, event, fields), call.key_id)
 
     sent, is_dropped = await call.services.events.use(call.connection, name, send)
     if is_dropped:
@@ -121,13 +122,14 @@ async def _post_to_run(call: Call) -> Response:
 
 async def _post_with_start(call: Call) -> Response:
     connection, fields = call.connection, await call.fields()
+    key = key_text(fields["key"])
     id = ExternalEventId(external_event_def_id=ExternalEventDefId(name=call.path["event"]), guid=new_id(call.key_id))
 
     async def start(workflow: WorkflowInterface) -> StartWfRunResponse:
         with mismatches_in("inputs"):
             inputs = await process(call.body, lambda: workflow.read_inputs(fields.get("inputs") or {}))
-        run = RunWfRequest(wf_spec_name=workflow.id.name, id=id_of_key(fields["key"]), variables=inputs)
-        request = with_options(run, {"if_ended": "start", **options_in(call, fields["key"])})
+        run = RunWfRequest(wf_spec_name=workflow.id.name, id=id_of_key(key), variables=inputs)
+        request = with_options(run, {"if_ended": "start", **options_in(call, key)})
         request.event.external_event_def_id.name, request.event.guid = call.path["event"], id.guid
 
         async def send(event: EventInterface) -> StartWfRunResponse:
@@ -178,6 +180,7 @@ async def _list_thrown(call: Call) -> Response:
     return json_response({"events": events, **schemas.next_page(page.bookmark)})
 
 
+_KEY = {"anyOf": [schemas.NAME, {"type": "integer"}], "description": "An integer is the same key as its text"}
 _CONTENT = {"description": "The content, of the type that the event declares"}
 _THROWN = schemas.object_of({"name": schemas.TEXT, "number": {"type": "integer"}, "content": {}, "time": schemas.TIME})
 _SENT = schemas.object_of(
@@ -212,7 +215,7 @@ OPERATIONS = [
         _post_with_start,
         {status: (description, _SENT_WITH_START) for status, (description, _) in _RESPONSES.items()},
         query=START_QUERY | _WAIT,
-        body=record_schema({"key": schemas.NAME, "inputs": {"type": "object"}, "content": _CONTENT}, ["key"]),
+        body=record_schema({"key": _KEY, "inputs": {"type": "object"}, "content": _CONTENT}, ["key"]),
         has_key=True,
         typed=lambda operation, _: operation,
     ),
@@ -223,7 +226,7 @@ OPERATIONS = [
         "Send an event to the runs that wait for a key, now or later; 409 if the key takes no further one",
         _post_to_key,
         _RESPONSES,
-        body=record_schema({"key": schemas.NAME, "content": _CONTENT}, ["key"]),
+        body=record_schema({"key": _KEY, "content": _CONTENT}, ["key"]),
         has_key=True,
     ),
     Operation(
