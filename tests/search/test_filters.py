@@ -2,11 +2,12 @@
 
 import json
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime, time, timedelta
+from datetime import UTC, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from random import Random
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import grpc
 import pytest
@@ -73,6 +74,12 @@ async def subscribe(plan: Plan, code: int | str, version: str, tags: list[str]) 
 async def book(at: datetime, slot: Slot) -> None: ...
 
 
+@workflow(searchable=["at", "stops", "slot.begins", "copy"])
+async def travel(at: datetime, stops: list[datetime], slot: Slot) -> str:
+    copy: datetime = slot.begins
+    return str(copy)
+
+
 @workflow(searchable=["pin", "login.user"], masked=["pin"])
 async def enrol(pin: int, login: Login) -> None: ...
 
@@ -83,7 +90,7 @@ async def sale(customer: str, amount: int) -> None: ...
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, subscribe, book, enrol, sale) as client:
+    with served(lh_server_of_session, subscribe, book, travel, enrol, sale) as client:
         client.start(subscribe, PLANS[0], 7, "1.10", ["a", "b"], key="first").result()
         client.start(subscribe, PLANS[1], "x", "1.1", ["a"], key="second").result()
         yield client
@@ -148,6 +155,8 @@ def test_a_time_without_a_zone_is_local(
         ({"variables": {"version": {"gt": 1}}}, "is not a text"),
         ({"variables": {"version": list(map(str, range(201)))}}, "at most 200 values"),
         ({"status": []}, "statuses is empty"),
+        ({"status": "running"}, "'running' is not a status.*RUNNING"),
+        ({"status": ["ERROR", "failed"]}, "'failed' is not a status"),
     ],
 )
 def test_a_filter_that_cannot_be_applied_is_refused(client: Client, filters: RunFilters, cause: str) -> None:
@@ -199,6 +208,30 @@ def test_a_row_has_its_key_and_only_searchable_values_with_masks(client: Client)
     (row,) = (row for row in client.list_runs(enrol).rows if row.id != "ann")
     assert (row.id, row.key, row.variables) == (run.id, "ann", {"pin": "*****", "login.user": "ann"})
     assert row.ended is not None
+
+
+@pytest.mark.parametrize("zone", [UTC, timezone(timedelta(hours=5.5)), ZoneInfo("America/New_York"), None])
+def test_the_times_of_a_row_keep_their_offsets(client: Client, zone: timezone | ZoneInfo | None) -> None:
+    """07/E-5212: in UTC, this time may be in another month."""
+    at = datetime(2027, 3, 1, 0, 30, 0, 123456, tzinfo=zone)
+    text = at.isoformat()
+    runs = [client.start(travel, at, [NOON, at], Slot(begins=at))]
+    with LHConfig() as config, serving(config.bootstrap_server) as api:
+        if zone is not None:
+            inputs = {"at": text, "stops": [text, text], "slot": {"begins": text}}
+            runs.append(client.run_by_id(ok(api.post("/workflows/travel/runs", json=inputs), 201)["run"]))
+        for run in runs:
+            run.result()
+            (values,) = (row.variables for row in client.list_runs(travel).rows if row.id == run.id)
+            times = values["at"], values["stops"][1], values["slot.begins"], values["copy"]
+            assert [found.isoformat() for found in times] == [text] * 4
+            (listed,) = (row for row in ok(api.get("/workflows/travel/runs"))["runs"] if row["run"] == run.id)
+            assert listed["variables"]["at"] == text
+
+
+def test_a_date_is_refused_as_the_earliest_start(client: Client) -> None:
+    with pytest.raises(TypeError, match="datetime with a time zone, not date"):
+        client.list_runs(subscribe, earliest=NOON.date())  # type: ignore[arg-type]
 
 
 def test_a_page_examines_only_the_runs_that_it_needs(client: Client) -> None:

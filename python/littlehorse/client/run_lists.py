@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import Any, TypedDict, cast
 
@@ -72,7 +72,7 @@ class RunRow:
     ended: datetime | None
     """When it ended, if it has."""
     variables: Mapping[str, Any]
-    """The searchable variables and fields by name. A record is a dict, and a masked value is `*****`."""
+    """The searchable values by name. A record is a dict, an enum its value, and a masked value `*****`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +105,10 @@ def search_request(
     statuses = [] if status is None else [status] if isinstance(status, str | int) else list(status)
     if status is not None and not statuses:
         raise InvalidRequest("The list of statuses is empty. Pass None for runs in any status")
+    known = LHStatus.keys()
+    for given in statuses:
+        if isinstance(given, str) and given not in known:
+            raise InvalidRequest(f"{given!r} is not a status. Choose from {', '.join(known)}")
     return with_query(with_statuses(request, statuses), query)
 
 
@@ -166,5 +170,7 @@ def _restored(content: object, kind: Kind) -> object:
     """Converts the text of an amount, a time or a UUID to its type."""
     if isinstance(content, list):
         return [_restored(item, kind) for item in content]
+    if isinstance(content, datetime):  # the TIMESTAMPs in an array are read without a zone
+        return content.replace(tzinfo=UTC)
     meaning = comparable(content, kind) if isinstance(content, str) else None
     return content if meaning is None else meaning

@@ -138,6 +138,8 @@ def timestamp(moment: datetime | None) -> Timestamp | None:
     """Converts a datetime. Raises ValueError if it has no time zone, because it might silently be wrong by hours."""
     if moment is None:
         return None
+    if not isinstance(moment, datetime):
+        raise TypeError(f"A time must be a datetime with a time zone, not {type(moment).__name__}")
     if moment.tzinfo is None:
         raise ValueError(f"{moment} has no time zone: write datetime.now(UTC), for example")
     message = Timestamp()

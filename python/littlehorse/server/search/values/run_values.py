@@ -7,13 +7,14 @@ from collections.abc import Sequence
 from littlehorse.connection.admin.run_query_pb2 import RunSummary
 from littlehorse.model import INHERITED_VAR, VariableValue, WfRunId
 from littlehorse.runs.search.declared import DeclaredValue
-from littlehorse.runs.search.kinds import MASK
+from littlehorse.runs.search.kinds import MASK, Kind
 from littlehorse.server.data_services import Call, DataServices
 from littlehorse.server.internal.record_pb2 import RunRecord
 from littlehorse.server.search.definition_lookup import resolve
 from littlehorse.server.search.run_index import RunIndex
 from littlehorse.server.search.values.conditions import Condition
 from littlehorse.server.search.values.contents import part_of
+from littlehorse.server.search.values.offsets import times_with_offsets
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 
 ENTRYPOINT_THREAD = 0
@@ -85,7 +86,8 @@ class RunSummaries:
         for declared in searchable:
             variable = own.get(declared.variable) or self._values.variable(shard, id, None, declared)
             value = variable if variable is None or variable.str == MASK else part_of(variable, declared)
-            summary.values.add(name=declared.name, value=value, kind=declared.kind)
+            times = None if value is None else times_with_offsets(value)
+            summary.values.add(name=declared.name, value=times or value, kind=Kind.TIME if times else declared.kind)
         summary.DiscardUnknownFields()  # type notes name classes that the reader may lack
         return summary
 
