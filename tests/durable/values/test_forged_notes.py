@@ -119,7 +119,9 @@ def _loaded_table() -> None:
     """A name in the table may load its own library."""
     importlib.import_module("littlehorse.integrations.loguru")
     importlib.import_module("importlib.readers")  # with which Python looks for a time zone
-    assert is_installed(BaseModel)  # the first such question reads the records of the installer
+    # The first such question about a folder reads the records of the installer.
+    assert is_installed(BaseModel)
+    assert not is_installed(Trap)
 
 
 @pytest.mark.parametrize("annotation", [Any, dict[str, Any], Transfer])
