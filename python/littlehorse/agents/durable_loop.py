@@ -44,7 +44,7 @@ class DurableLoop(AgentDefinition):
 
         durable_poet = DurableLoop(poet)
 
-    The function runs again from its beginning after each crash, approval and retry, so all its effects must be in
+    The function starts over after each crash, approval and retry, so all its effects must be in
     steps. The workflow has the inputs `prompt`, `deps` and `conversation`, and these options:
 
     * `name`: the name of the workflow, and the prefix of its task names; by default that of the function.
