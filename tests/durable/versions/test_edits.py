@@ -19,7 +19,7 @@ CURRENCY = {"    cents: int\n": '    cents: int\n    currency: str = "EUR"\n'}
 FLAGGED = "flagged: bool = False"
 
 ACCEPTED = {
-    "Change anything in a workflow, its helpers or its constants": {"fee": "commission", "// 10": "// 5"},
+    "Change a workflow, its helpers or its stored constants": {"fee": "commission", "// 10": "// 5"},
     "Change the body of a task": {'"no money"': '"expired"'},
     "Add a parameter with a default at the end": {"tries: int)": "tries: int, is_fast: bool = False)"},
     "Add a field with a default": CURRENCY | {FLAGGED: f"{FLAGGED}\n    score: int = 7"},
@@ -60,7 +60,10 @@ REFUSED = {
     "Widen the type of a result": ({"risk: Risk": "risk: Risk | None"}, "result.risk may be null"),
     "Rename an exception class that a run catches": ({"Declined": "Refused"}, "`Declined = NewName`"),
     "Remove or rename a task": ({"charge_N": "bill_N"}, "no new worker executes it"),
-    "Remove a global that stays live, such as a client": ({"AUDIT": "LOG"}, "AUDIT: the run takes it from its worker"),
+    "Remove a global that comes from the worker, such as a client": (
+        {"AUDIT": "LOG"},
+        "AUDIT: the run takes it from its worker",
+    ),
     "Rename, remove or retype a field of an event or a form": (
         {"is_urgent": "is_express", "approved": "accepted"},
         "is_urgent is not sent .* form approval: approved is not sent",
@@ -173,11 +176,15 @@ TESTED_IN_CHANGES = (
 )
 """The accepted edits that `tests/durable/changes` makes."""
 
+TESTED_WITH_SETTINGS = "Edit data that contains a setting, or a constant that such data uses"
+"""The refused edit that `tests/durable/compiler/test_held_settings.py` makes."""
+
 
 def test_the_table_has_these_edits() -> None:
-    rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", PAGE.read_text(), re.MULTILINE)
+    without_links = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1", PAGE.read_text())
+    rows = re.findall(r"^\| (.+?) \| (accepted|refused) \|", without_links, re.MULTILINE)
     assert dict(rows) == dict.fromkeys([*ACCEPTED, *TESTED_IN_CHANGES], "accepted") | dict.fromkeys(
-        [*REFUSED, *REFUSED_OF_PARCELS], "refused"
+        [*REFUSED, *REFUSED_OF_PARCELS, TESTED_WITH_SETTINGS], "refused"
     )
 
 
