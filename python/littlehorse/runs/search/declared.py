@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
@@ -10,7 +11,7 @@ from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import ThreadVarDef, VariableType, WfSpec
 from littlehorse.runs.search.kinds import KINDS_BY_NAME, NUMBERS, Kind
-from littlehorse.values.converter.json_schema import WRAPPED, Schema
+from littlehorse.values.converter.json_schema import UNCHECKED, WRAPPED, Schema
 from littlehorse.values.schemas.fields import field_schemas, without_lists
 
 _KINDS_OF_TYPES: dict[int | None, Kind] = {
@@ -95,13 +96,28 @@ def primitive_type_of(variable: ThreadVarDef) -> int | None:
 
 def kind_at(root: Schema, keys: Sequence[str]) -> Kind:
     """Returns the kind of the values at a path in a schema. A list stands for its items."""
-    members = list(without_lists(root, root))
-    for key in keys:
-        members = field_schemas(members, key, root)
-    kinds = {_kind_of(member) for member in members if member != {"const": None}}
+    kinds = set(map(_kind_of, _members_at(root, keys)))
     if kinds == set(NUMBERS):
         return Kind.NUMBER
     return kinds.pop() if len(kinds) == 1 else Kind.UNKNOWN
+
+
+def choices_at(root: Schema, keys: Sequence[str]) -> set[str] | None:
+    """Returns the texts of the enum or `Literal` at a path in a schema; None if other values may be stored there."""
+    members = _members_at(root, keys)
+    if not all(isinstance(member.get("const"), str) for member in members):
+        return None
+    if f'"{UNCHECKED}": true' in json.dumps(root):  # a validator or `_missing_` at any level may accept more
+        return None
+    return {member["const"] for member in members}
+
+
+def _members_at(root: Schema, keys: Sequence[str]) -> list[Schema]:
+    """Returns the alternatives at a path in a schema, except null."""
+    members = list(without_lists(root, root))
+    for key in keys:
+        members = field_schemas(members, key, root)
+    return [member for member in members if member != {"const": None}]
 
 
 def _kind_of(member: Schema) -> Kind:

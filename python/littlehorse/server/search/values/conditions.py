@@ -9,7 +9,7 @@ from datetime import datetime
 
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
 from littlehorse.model import VariableMatch, VariableType, VariableValue
-from littlehorse.runs.search.declared import DeclaredValue, kind_at, primitive_type_of
+from littlehorse.runs.search.declared import DeclaredValue, choices_at, kind_at, primitive_type_of
 from littlehorse.runs.search.kinds import (
     DESCRIPTIONS,
     MASK,
@@ -29,9 +29,12 @@ from littlehorse.server.search.values.contents import content_of, items_of, part
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 from littlehorse.text.folding import folded
 from littlehorse.values.converter.json_schema import Schema
+from littlehorse.values.schemas.comparison import members_of
 
 # Maximum number of values in all filters of a search. Each takes a few seeks in each shard.
 VALUES_MAX = 200
+# Number of an enum's values that an error lists.
+_CHOICES_SHOWN = 20
 
 
 class SearchedValue:
@@ -51,7 +54,10 @@ class SearchedValue:
             return compare(meaning, operator.eq, self.meaning)
         if stored in self.scalars or (self.name and folded(stored.str) == self.name):
             return True
-        return isinstance(self._content, list | dict) and _is_equal_json(content_of(stored), self._content, schema, ())
+        if not isinstance(self._content, list | dict):
+            return False
+        content = content_of(stored)
+        return _is_equal_json(content, self._content, schema, ()) or _is_equal_set(content, self._content, schema)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +126,8 @@ def conditions_of(
             # In a list, the same item must be within both bounds.
             ranges.setdefault(name, condition).bounds.append(_bound(declared, comparison, match.value))
             continue
+        if is_checked and (choices := versions.choices(declared)):
+            values = [_checked_choice(declared, given, choices, query) for given in values]
         for given in values:
             value = _checked(declared, given) if is_checked else given
             kind = declared.kind or _kind_by_filter(declared, value, query)
@@ -152,6 +160,21 @@ def _checked(declared: DeclaredValue, value: VariableValue) -> VariableValue:
     if value.str == "null":
         return VariableValue()
     raise invalid(f"A value in the filter of '{declared.name}' is not {DESCRIPTIONS[declared.kind]}.")
+
+
+def _checked_choice(declared: DeclaredValue, value: VariableValue, choices: set[str], query: RunQuery) -> VariableValue:
+    """Returns a value whose texts are all among the choices. The text `null` is null, unless it is a choice."""
+    spelling = folded if query.ignores_case else str
+    texts = {spelling(item.str) for item in items_of(value) or [value] if item.HasField("str")}
+    if texts <= set(map(spelling, choices)):
+        return value
+    if value.str == "null":
+        return VariableValue()
+    # The choices of deleted versions are not listed, because they may belong to another tenant.
+    current = sorted(choices_at(declared.schema, declared.keys) or ())
+    listed = ", ".join(map(repr, current[:_CHOICES_SHOWN]))
+    rest = " and others" if len(current) > _CHOICES_SHOWN else ""
+    raise invalid(f"A value in the filter of '{declared.name}' is not one of {listed}{rest}.")
 
 
 def _is_applicable(declared: DeclaredValue, value: VariableValue) -> bool:
@@ -220,6 +243,14 @@ def _is_equal_json(stored: object, searched: object, schema: Schema, path: tuple
     kind = kind_at(schema, path)
     left, right = comparable(stored, kind), comparable(searched, kind)
     return left is not None and right is not None and compare(left, operator.eq, right)
+
+
+def _is_equal_set(stored: object, searched: object, schema: Schema) -> bool:
+    """Returns whether a variable is declared as a set, and has the searched items in any order."""
+    if not isinstance(stored, list) or not isinstance(searched, list) or len(stored) != len(searched):
+        return False
+    is_set = any(member.get("uniqueItems") for member in members_of(schema, schema))
+    return is_set and _is_equal_json(sorted(stored, key=str), sorted(searched, key=str), schema, ())
 
 
 def _without_notes(value: VariableValue) -> VariableValue:

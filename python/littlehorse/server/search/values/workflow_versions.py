@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 
 from littlehorse.model import INHERITED_VAR, LHStatus, VariableType, WfRunId, WfSpec
-from littlehorse.runs.search.declared import DeclaredValue, declared_values, primitive_type_of
+from littlehorse.runs.search.declared import DeclaredValue, choices_at, declared_values, primitive_type_of
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.record_pb2 import RunRecord, SpecRecord
 from littlehorse.server.search.run_index import Index, RunIndex, decode
@@ -55,6 +55,20 @@ class WorkflowVersions:
         versions = self._in_shard(self._index.shards[0])
         kinds = {version.values[name].kind for version in versions if name in version.values}
         return found if kinds <= {found.kind} else replace(found, is_kind_certain=False)
+
+    def choices(self, value: DeclaredValue) -> set[str] | None:
+        """Returns the texts that an enum or `Literal` has in any version; None if runs may have other values."""
+        choices = choices_at(value.schema, value.keys)
+        if not choices:
+            return None
+        versions = {version.uid: version for shard in self._index.shards for version in self._in_shard(shard)}
+        for version in versions.values():
+            if variable := version.values.get(value.variable):
+                allowed = choices_at(variable.schema, value.keys)
+                if allowed is None:
+                    return None
+                choices |= allowed
+        return choices
 
     def searchable_names(self) -> list[str]:
         """Returns the searchable variables and fields of the requested version."""
