@@ -9,13 +9,13 @@ from littlehorse.testing import World
 from tests.durable.compiler.projects import imported, write
 
 PROGRAM = """
-import copy, shop
+import asyncio, copy, shop
 from littlehorse.durable import workflow
 @workflow
 async def main():
     BODY
 # shop.py
-import copy, types
+import asyncio, copy, types
 from littlehorse.durable import task
 class Terms:
     def __init__(self): self.days, self.notes = 30, []
@@ -29,6 +29,10 @@ async def load_untyped(): return STANDARD
 @task
 async def use(terms: Terms):
     USE
+@task
+async def extend(changed, read=None):
+    changed.days += 1
+    return changed.days
 class Gateway: ...
 class Card(Gateway):
     async def pay(self): return (await load()).days
@@ -54,6 +58,14 @@ def results_of_two_runs(folder: Path, body: str, use: str = "pass", chosen: str 
         ("found = await shop.load_all(); found[0].days += 1; return found[0].days", "pass"),
         ("return await shop.use(shop.STANDARD)", "terms.days += 1; return terms.days"),
         ("return await shop.use(await shop.load())", "terms.notes.append(1); return 30 + len(terms.notes)"),
+        ("_, it = await asyncio.gather(shop.choose(), shop.load()); it.days += 1; return it.days", "pass"),
+        ("for it in await asyncio.gather(*(shop.load() for _ in 'a')): it.days += 1; return it.days", "pass"),
+        ("it = await shop.load.with_options(retries=1)(); it.days += 1; return it.days", "pass"),
+        ("it = await asyncio.wait_for(shop.load(), 60); it.days += 1; return it.days", "pass"),
+        ("it = await shop.load() if await shop.choose() else None; it.days += 1; return it.days", "pass"),
+        ("if it := await shop.load(): it.days += 1; return it.days", "pass"),
+        ("return await shop.extend(await shop.load())", "pass"),
+        ("it = await shop.load(); return await shop.extend(changed=it)", "pass"),
     ],
 )
 def test_a_change_of_a_received_instance_does_not_reach_the_next_run(body: str, use: str, tmp_path: Path) -> None:
@@ -67,6 +79,8 @@ def test_a_change_of_a_received_instance_does_not_reach_the_next_run(body: str, 
         "terms = copy.copy(terms); terms.days += 1",
         "fresh: Terms = Terms(); fresh.days += 1",
         "found = await load_all(); found.append(terms); found[0] = terms",
+        "card, it = await asyncio.gather(choose(), load()); card.days = it.days",
+        "await extend(Terms(), terms)",
     ],
 )
 def test_a_change_of_another_object_leaves_it_a_constant(use: str, tmp_path: Path) -> None:
