@@ -114,3 +114,13 @@ def test_a_worker_says_that_it_runs_the_deployed_code(company: Company, client: 
     run.send_event("go", True)
     assert run.result(timeout=DEADLINE_SECONDS) == "fIRSTbank"
     assert "differs from the latest version 0.0. New runs execute the deployed code." in edited.text
+
+
+def test_a_refused_worker_does_not_block_deployments(company: Company) -> None:
+    """03/E-2451: a forgotten worker starts again with a key that has been replaced."""
+    first = company.release(payments=PAYMENTS)
+    first.roll_out(LHC_CODE_KEY=NEW)
+    company.lh("applications close payments")
+    stray = company.start(f"work {first.source}", first.folder, {"LHC_CODE_KEY": OLD})
+    eventually(lambda: "closed: a worker of pay-python-step" in stray.text, "the worker is refused")
+    company.release(payments=PAYMENTS.replace("first", "second")).deploy("--check", LHC_CODE_KEY=NEW)

@@ -238,6 +238,7 @@ class LHTaskWorker:
         """Sends heartbeats regularly, and connects to the servers that the responses list."""
         request = RegisterTaskWorkerRequest(task_worker_id=self._registered_id(), task_def_id=task.task_def.id)
         request = for_workflow(request, task.workflow)
+        was_accepted = False
         retry_after = settings.RECONNECT_MIN_SECONDS
         while self.is_running:
             try:
@@ -250,6 +251,9 @@ class LHTaskWorker:
                 await self._sleep(min(retry_after, settings.HEARTBEAT_INTERVAL_SECONDS))
                 retry_after = min(retry_after * 2, settings.RECONNECT_MAX_SECONDS)
                 continue
+            if not was_accepted:
+                was_accepted = True
+                await self._on_accepted()
             retry_after = settings.RECONNECT_MIN_SECONDS
             self._liveness.notify_success_call(reply)
             self._problem = ""
@@ -259,6 +263,9 @@ class LHTaskWorker:
                 self._connect(reply, task)
             await self._sleep(settings.HEARTBEAT_INTERVAL_SECONDS)
         self._stop_connections()
+
+    async def _on_accepted(self) -> None:
+        """Called after the first successful heartbeat, before the worker takes tasks."""
 
     def _servers(self) -> list[str]:
         """Returns the servers that the cluster has listed, and those of a configuration with several."""

@@ -250,7 +250,7 @@ class ActivationFunction(Protocol):
         """Registers the activation that would follow an attempt, unless it has another version than the worker."""
 
     async def on_start(self, config: LHConfig) -> None:
-        """Is called once the worker has found its TaskDef."""
+        """Is called once the server has accepted the worker."""
 
     def interrupt(self, thread: int, seconds: float) -> str | None:
         """Fails the run whose code a thread has executed for so long, and returns why; None if it executes none."""

@@ -148,10 +148,13 @@ class ActivationWorker(RetryingWorker):
         if not self.is_needed and task_def is not None:
             self.registered.clear()
             self.is_needed = True
-        activations = traits_of(self._callable).activations
-        if task_def is not None and activations is not None:
-            await activations.on_start(self._config)
         return task_def
+
+    async def _on_accepted(self) -> None:
+        """Reports the keys only now, because deployments must ignore a worker that a closed application refuses."""
+        activations = traits_of(self._callable).activations
+        if activations is not None:
+            await activations.on_start(self._config)
 
     async def _on_waiting(self, error: grpc.RpcError) -> None:
         await super()._on_waiting(error)
