@@ -108,8 +108,8 @@ class Scene:
         (child,) = self.of(ADMIN)("SearchWfRun", request).results
         return child
 
-    def dashboard(self) -> contextlib.closing[ServerClient]:
-        return contextlib.closing(ServerClient(self.target, lambda: "ann"))
+    def dashboard(self, person: str = "ann") -> contextlib.closing[ServerClient]:
+        return contextlib.closing(ServerClient(self.target, lambda: person))
 
 
 @pytest.fixture(scope="module")
@@ -246,6 +246,21 @@ def test_the_dashboard_and_the_http_api(scene: Scene) -> None:
         listed = api.get("/runs").text
         assert "shipped" in listed
         assert SECRET not in listed
+
+
+def test_the_dashboard_lists_runs_that_another_application_has_started(scene: Scene) -> None:
+    with scene.dashboard("bob") as client:
+        page = VIEWS["runs"](client, Query({"folded": ["1"]}))
+    assert run_name(scene.child_of("shipped")) in [row["id"] for row in page["rows"]]
+    assert page["parents"] == []
+
+
+def test_the_chart_of_the_start_page_counts_only_own_runs(scene: Scene) -> None:
+    def failures(person: str, **fields: list[str]) -> int:
+        with scene.dashboard(person) as client:
+            return sum(VIEWS["history"](client, Query(fields))["failed"])
+
+    eventually(lambda: 0 < failures("bob") == failures(ADMIN, workflow=["ship"]) < failures(ADMIN), "they are counted")
 
 
 def test_a_failed_child_is_rescued_by_its_own_team(scene: Scene) -> None:

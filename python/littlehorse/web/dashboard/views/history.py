@@ -5,9 +5,12 @@ from __future__ import annotations
 import itertools
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
+from google.protobuf.empty_pb2 import Empty
+
+from littlehorse.connection.reads import UNIMPLEMENTED, ignoring
 from littlehorse.model import ListWfMetricsRequest, SearchWfSpecRequest, WfSpecId
 from littlehorse.web.dashboard.json_view import to_milliseconds, version
 from littlehorse.web.dashboard.query import Query
@@ -38,7 +41,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
     last = now // BAR_MS
     first = last - BARS + 1
     counts: dict[str, Counter[int]] = {"completed": Counter(), "failed": Counter()}
-    for id in _counted_versions(client, name) if name else [None]:
+    for id in _metric_subjects(client, name):
         request = ListWfMetricsRequest(wf_spec=id)
         request.window_start.FromMilliseconds(first * BAR_MS)
         request.window_end.FromMilliseconds(now)
@@ -56,6 +59,18 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "deployments": deployments[:_DEPLOYMENTS_MAX],
         "hasMore": len(deployments) > _DEPLOYMENTS_MAX,
     }
+
+
+def _metric_subjects(client: ServerClient, name: str) -> Sequence[WfSpecId | None]:
+    """Returns the versions whose metrics are added up. None is the whole tenant, which the on-call role cannot read."""
+    if name:
+        return _counted_versions(client, name)
+    with ignoring(UNIMPLEMENTED):
+        profile = client.call_admin("GetCallerProfile", Empty())
+        if profile.on_call_applications and not profile.may_read_runs:
+            own = {part.workflow for part in run_counts(client, DEPLOYMENT_DAYS)}
+            return [id for workflow in own for id in _counted_versions(client, workflow)]
+    return [None]
 
 
 def _counted_versions(client: ServerClient, name: str) -> list[WfSpecId]:

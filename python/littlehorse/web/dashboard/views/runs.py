@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import grpc
 
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX
 from littlehorse.connection.admin.run_query_pb2 import RunQuery
-from littlehorse.connection.reads import ignoring
+from littlehorse.connection.reads import if_permitted, ignoring
 from littlehorse.model import ERROR, SearchWfRunRequest, WfRunId
 from littlehorse.runs.search.declared import DeclaredValue, declared_values
 from littlehorse.runs.search.kinds import Kind
@@ -68,7 +69,8 @@ def _missing_parents(client: ServerClient, rows: list[dict[str, Any]]) -> list[d
     """Returns the rows of the runs into which child runs are folded, but which have started before this page."""
     listed = {each["id"] for each in rows}
     roots = dict.fromkeys(each["id"].partition("_")[0] for each in rows)
-    missing = (row(client, WfRunId(id=root)) for root in roots if root not in listed)
+    # An on-call engineer cannot read a parent of another application.
+    missing = (if_permitted(partial(row, client, WfRunId(id=root)), None) for root in roots if root not in listed)
     return [found for found in missing if found is not None]
 
 
