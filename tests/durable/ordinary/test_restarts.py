@@ -130,6 +130,18 @@ def test_a_world_loads_the_run_at_every_await_and_leaves_no_record(tmp_path: Pat
     assert set(RECORDS.by_state) <= before
 
 
+def test_workers_that_take_turns_still_apply_only_the_changes_of_a_run_with_settings(tmp_path: Path) -> None:
+    write_program("a = PRICES\nfor n in range(8): await echo(n)\nreturn a is PRICES", tmp_path)
+    with imported(tmp_path) as flows, mock.patch.object(RunState, "load", wraps=RunState.load) as load:
+        assert (simulate(flows.main, mode=Mode.ALTERNATING), load.call_count) == (True, 1)
+
+
+def test_the_change_of_another_worker_is_not_applied_to_a_global(tmp_path: Path) -> None:
+    write_program("a = put(1, []); await echo(1); add(a); await echo(1); return [a, TABLE[1]]", tmp_path)
+    with imported(tmp_path) as flows:
+        assert simulate(flows.main, mode=Mode.ALTERNATING) == [[1], []]
+
+
 class RepeatingRun(SimulatedRun):
     """Loses the first result of each activation that continues a state."""
 
