@@ -68,8 +68,8 @@ def results_of_two_runs(folder: Path, body: str, use: str = "pass", chosen: str 
         ("it = await shop.load(); return await shop.extend(changed=it)", "pass"),
     ],
 )
-def test_a_change_of_a_received_instance_does_not_reach_the_next_run(body: str, use: str, tmp_path: Path) -> None:
-    assert results_of_two_runs(tmp_path, body, use) == [31, 31]
+def test_a_change_of_a_received_instance_lasts_as_in_python(body: str, use: str, tmp_path: Path) -> None:
+    assert results_of_two_runs(tmp_path, body, use) == [31, 32]
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,6 @@ by reading the JSON in the same way, and comparing. Most values need none.
 | `parts.py` | the steps from a value to its parts, which both must take alike |
 | `records.py` | the fields of dataclasses, models, attrs classes and plain objects |
 | `constants.py` | the instances that modules hold, which arrive as themselves |
-| `_received_changes.py` | finds the classes whose instances a receiver changes, which must arrive as copies |
 | `rows.py` | the identities, relationships and changes of the rows of an ORM in a value |
 | `stand_ins.py` | subclasses of JSON's classes, and what arrives if a class cannot |
 | `credentials.py` | recognises what may be a credential in the objects of libraries |

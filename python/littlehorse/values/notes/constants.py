@@ -19,7 +19,6 @@ from typing import NamedTuple
 
 from littlehorse.text.class_names import class_name, is_frozen, loaded_class
 from littlehorse.values.classes import is_installed, is_row_class
-from littlehorse.values.notes._received_changes import is_changed_by_receiver
 from littlehorse.values.notes.messages import JsonWriter, Unpassable
 from littlehorse.values.notes.program_source import (
     changed_names,
@@ -157,8 +156,7 @@ def _search_program(cls: type, _module_count: int, _variable_count: int) -> _Ind
             named.append((name, value))
             if variable in _changes_in(str(module.__file__)).variables:
                 changing.add((name, id(value)))  # also in the modules that have imported it
-    variables = {name for name, _ in named if name.isidentifier()}
-    if named and (_has_changing_methods(cls) or is_changed_by_receiver(cls, variables)):
+    if named and _has_changing_methods(cls):
         return _Index()
     return _Index((name, value) for name, value in named if (name, id(value)) not in changing)
 

@@ -57,20 +57,13 @@ def functions_in(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionD
 def changed_names(function: ast.AST) -> Iterator[str]:
     """Yields the globals that a function assigns, and each name in a path such as `a.b[0].c` that it changes."""
     for node in ast.walk(function):
-        if isinstance(node, ast.Global):
-            yield from node.names
-    for path in changed_paths(function):
-        yield from _names_in_path(path)
-
-
-def changed_paths(function: ast.AST) -> Iterator[ast.expr]:
-    """Yields the attributes and items that a function assigns or deletes, and the containers that it changes."""
-    for node in ast.walk(function):
         match node:
+            case ast.Global(names):
+                yield from names
             case ast.Attribute(ctx=ast.Store() | ast.Del()) | ast.Subscript(ctx=ast.Store() | ast.Del()):
-                yield node
+                yield from _names_in_path(node)
             case ast.Call(ast.Attribute(owner, method)) if method in MUTATING_METHODS:
-                yield owner
+                yield from _names_in_path(owner)
 
 
 def _names_in_path(path: ast.expr) -> Iterator[str]:
