@@ -21,6 +21,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
 from littlehorse.values.classes import is_installed
 from littlehorse.values.compiled import converter_for
+from littlehorse.values.notes import lazy_imports
 from littlehorse.values.notes.format import notes_of, with_notes
 from tests.durable.values.borders import as_argument, parameter_type
 from tests.durable.values.modules import module_of
@@ -112,6 +113,16 @@ def read(annotation: Any, message: VariableValue) -> str:
     except SerdeException:
         return "refused"
     return "read"
+
+
+@pytest.fixture(autouse=True)
+def _worker_of_this_module(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """A worker may import what its program imports in functions, so the other tests must not count as its program."""
+    monkeypatch.setattr(lazy_imports, "_is_worker", True)
+    monkeypatch.setattr(lazy_imports, "program_modules", lambda: [sys.modules[__name__]])
+    lazy_imports._lazy_imports.cache_clear()
+    yield
+    lazy_imports._lazy_imports.cache_clear()
 
 
 @pytest.fixture(scope="module", autouse=True)
