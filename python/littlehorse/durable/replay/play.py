@@ -293,7 +293,7 @@ class Play(MemoryRun):
         if recorded in self.script.skipped:
             outcome.kind = OperationOutcome.SKIPPED
         self._now_ms = max(self._now_ms, min(call.open.due_ms, self.script.request.now_ms))
-        self._react(place_of(step), recorded, self.script.record.reaction_to(step.arrival, step.ended_ms))
+        self._react(place_of(step), recorded, self.script.record.reaction_to_outcome(step))
 
     def _go_live(self) -> None:
         """Gives the run the events that it has not read, restarts the timers that have failed it, and resumes it."""
@@ -334,7 +334,7 @@ class Play(MemoryRun):
         if self._is_for_retry(index, arrival):
             correction = record.corrections[index]
             return upcoming.last.ended_ms > correction.began_ms or upcoming.last.arrival > correction.arrival
-        reaction = record.reaction_to(upcoming.last.arrival, upcoming.last.ended_ms)
+        reaction = record.reaction_to_outcome(upcoming.last)
         return reaction is None or reaction.arrival >= arrival
 
     def _correct(self) -> None:

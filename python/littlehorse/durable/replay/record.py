@@ -137,10 +137,25 @@ class Record:
 
     def reaction_to(self, arrival: int, time_ms: int) -> RecordedStep | None:
         """Returns the activation or the shortcut that has followed what happened at a time, after some NodeRun."""
+        index = self._index_of_reaction(arrival, time_ms)
+        return self._reactions[index] if index < len(self._reactions) else None
+
+    def reaction_to_outcome(self, step: RecordedStep) -> RecordedStep | None:
+        """Does the same for the outcome of a step, which the next activation may have left to a later activation.
+
+        For example, a failure never shares an activation with the results that a join has kept before it.
+        """
+        place = place_of(step)
+        for index in range(self._index_of_reaction(step.arrival, step.ended_ms), len(self._reactions)):
+            reaction = self._reactions[index]
+            if all((waiting.thread_run_number, waiting.position) != place for waiting in reaction.waiting):
+                return reaction
+        return self.reaction_to(step.arrival, step.ended_ms)
+
+    def _index_of_reaction(self, arrival: int, time_ms: int) -> int:
         by_arrival = bisect.bisect_right(self._reactions, arrival, key=lambda step: step.arrival)
         by_time = bisect.bisect_left(self._reactions, time_ms, key=lambda step: step.began_ms)
-        index = max(by_arrival, by_time)
-        return self._reactions[index] if index < len(self._reactions) else None
+        return max(by_arrival, by_time)
 
     def reaction_to_correction(self, correction: RecordedStep) -> RecordedStep | None:
         """Does the same for a correction, which an activation also gets if it was already waiting for a worker."""
