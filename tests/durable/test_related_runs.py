@@ -222,16 +222,16 @@ def test_a_rerun_does_not_get_the_events_of_an_earlier_generation(site: Site) ->
 def test_a_form_of_an_earlier_generation_answers_nothing(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     run = site.client.start(programs.approvals, 2)
     (first,) = eventually(lambda: list(site.client.user_tasks(user="ada")))
-    call = first._connection.call
+    rpcs = first._connection.rpcs
+    complete = rpcs.CompleteUserTaskRun
 
-    def slow_call(rpc: Any, request: Any, *arguments: Any, **options: Any) -> Any:
+    def complete_slowly(request: CompleteUserTaskRunRequest, **options: Any) -> Any:
         """Lets the run delete the form before the client reads it again."""
-        response = call(rpc, request, *arguments, **options)
-        if isinstance(request, CompleteUserTaskRunRequest):
-            eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
+        response = complete(request, **options)
+        eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
         return response
 
-    monkeypatch.setattr(first._connection, "call", slow_call)
+    monkeypatch.setattr(rpcs, "CompleteUserTaskRun", complete_slowly)
     first.complete("ada", {"is_granted": True})
     assert first.status == "DONE"
     with pytest.raises(NotFound):
