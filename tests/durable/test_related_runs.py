@@ -222,18 +222,23 @@ def test_a_rerun_does_not_get_the_events_of_an_earlier_generation(site: Site) ->
 def test_a_form_of_an_earlier_generation_answers_nothing(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     run = site.client.start(programs.approvals, 2)
     (first,) = eventually(lambda: list(site.client.user_tasks(user="ada")))
-    rpcs = first._connection.rpcs
-    complete = rpcs.CompleteUserTaskRun
+    fetch_with = first._connection.fetch_with
+    delayed = []
 
-    def complete_slowly(request: CompleteUserTaskRunRequest, **options: Any) -> Any:
+    def slow_call(call: Any, rpc: str, request: Any) -> Any:
         """Lets the run delete the form before the client reads it again."""
-        response = complete(request, **options)
-        eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
+        response = call(rpc, request)
+        if isinstance(request, CompleteUserTaskRunRequest):
+            eventually(lambda: run.variable("left") == 1 and run.waits_for("approval"))
+            delayed.append(request)
         return response
 
-    monkeypatch.setattr(rpcs, "CompleteUserTaskRun", complete_slowly)
+    def fetch_slowly(fetch: Any) -> Any:
+        return fetch_with(lambda call: fetch(lambda rpc, request: slow_call(call, rpc, request)))
+
+    monkeypatch.setattr(first._connection, "fetch_with", fetch_slowly)
     first.complete("ada", {"is_granted": True})
-    assert first.status == "DONE"
+    assert (first.status, len(delayed)) == ("DONE", 1)
     with pytest.raises(NotFound):
         first.complete("ada", {"is_granted": True})
     run.cancel()
