@@ -115,4 +115,5 @@ def test_the_index_of_errors_quotes_real_messages(repository: Path) -> None:
     assert len(quoted) > 8
     source = "".join(text(path) for path in tracked(".py") if relative(path).startswith("python/"))
     with_joined_literals = re.sub(r'"\n +f?"', "", source)
-    assert [message for message in quoted if message not in with_joined_literals] == []
+    with_ellipses = re.sub(r"\{[^{}\n]+\}", "…", with_joined_literals)  # as the page shows the fields of an f-string
+    assert [message for message in quoted if message not in with_ellipses] == []
