@@ -22,6 +22,8 @@ DECIDED = {
     r"thread_status: \w+ ": "a node that waits for threads shows the status that they have now",
     r"(?<=-[0-9a-f]{16})[0-9a-f]{8}\b": "a copy, as each of these directories is, has other names for its new tasks",
 }
+# Queries that the released builds refused, with their results. Runs of a deleted WfSpec can be found (07/E-5203).
+NO_LONGER_REFUSED = {'SearchWfRun wf_spec_name: "deleted"': ['id: "without-wf-spec"']}
 # Number of shards that the directories get; runs move there meanwhile.
 SHARDS = {"stopped": 0, "crashed": 5, "resumed": 3}
 
@@ -61,7 +63,7 @@ def check_results(client: Client, expected: Record) -> None:
     def compare() -> bool:
         wrong.clear()
         for query, lines in expected.repeat(client).results.items():
-            now, then = comparable(lines), comparable(expected.results[query])
+            now, then = comparable(lines), comparable(NO_LONGER_REFUSED.get(query, expected.results[query]))
             if now != then:
                 wrong[query] = difference(now, then)
         return not wrong
