@@ -271,7 +271,8 @@ def _default_value(parameter: Parameter, definition: TypeDefinition) -> Variable
         return None
     # Every reader of a TaskDef sees its defaults, and a struct may have masked fields.
     may_be_secret = (definition.masked and bool(parameter.default)) or value.HasField("struct")
-    return value if parameter.default is None or (has_type(value, definition) and not may_be_secret) else None
+    fits = value.HasField("value") and has_type(value, definition, allows_null=True)
+    return value if parameter.default is None or (fits and not may_be_secret) else None
 
 
 def _return_type(annotation: Any, is_decorated: bool) -> ReturnType | None:

@@ -112,17 +112,19 @@ def json_value(data: Any) -> VariableValue:
     return to_variable_value(data)
 
 
-def has_type(value: VariableValue, definition: TypeDefinition) -> bool:
-    """Returns whether a value has this type. An int is a valid float."""
+def has_type(value: VariableValue, definition: TypeDefinition, allows_null: bool = False) -> bool:
+    """Returns whether a value has this type. An int is a valid float, and `allows_null` also applies to items."""
     case = value.WhichOneof("value")
+    if case is None:
+        return allows_null
     kind = definition.WhichOneof("defined_type")
     if kind == "inline_array_def":
         element_type = definition.inline_array_def.array_type
-        return case == "array" and all(has_type(item, element_type) for item in value.array.items)
+        return case == "array" and all(has_type(item, element_type, allows_null) for item in value.array.items)
     if kind == "inline_map_def":
         types = definition.inline_map_def
         return case == "map" and all(
-            has_type(entry.key, types.key_type) and has_type(entry.value, types.value_type)
+            has_type(entry.key, types.key_type) and has_type(entry.value, types.value_type, allows_null)
             for entry in value.map.entries
         )
     if kind == "struct_def_id":
