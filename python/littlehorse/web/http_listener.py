@@ -155,7 +155,7 @@ class HttpListener:
         self._state = ServerState()
         self._connections: dict[_Connection, asyncio.Task[None]] = {}
         self._closing = asyncio.Event()
-        self._loop = asyncio.new_event_loop()
+        self._loop = asyncio.SelectorEventLoop()  # the default loop of Windows has no `add_reader`
         listening.setblocking(False)
         self._thread = threading.Thread(target=self._run, name="http", daemon=True)
         self._thread.start()
@@ -203,13 +203,17 @@ class HttpListener:
     async def _accept(self) -> None:
         while True:
             try:
-                accepted, _ = await self._loop.sock_accept(self._listening)
+                accepted, _ = self._listening.accept()
+            except BlockingIOError:
+                await self._wait_for_client()
+                continue
             except ConnectionError:  # the client has given up
                 continue
             except OSError as error:
                 logger.warning("The dashboard cannot open a connection: %s", error)
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
+            accepted.setblocking(False)
             if len(self._connections) < CONNECTIONS_MAX or self._evict():
                 connection = _Connection(self._config, self._state, accepted)
                 self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
@@ -221,6 +225,15 @@ class HttpListener:
                         accepted.recv(HEAD_BYTES_MAX)
             # A flood of connections must not delay the responses.
             await asyncio.sleep(0)
+
+    async def _wait_for_client(self) -> None:
+        """Waits without accepting, because a cancelled `sock_accept` loses the socket that it has just accepted."""
+        has_client = asyncio.Event()
+        self._loop.add_reader(self._listening, has_client.set)
+        try:
+            await has_client.wait()
+        finally:
+            self._loop.remove_reader(self._listening)
 
     def _evict(self) -> bool:
         """Ends the connection that has waited longest for its client; returns False if there is none to end."""
