@@ -47,10 +47,11 @@ def site_at(server: ServerProcess, workflows: list[Any]) -> Iterator[Site]:
     """Runs the workers of some workflows for a server that has started."""
     deployment, has_ended = Deployment(workflows), threading.Event()
     config = _config(server.address)
+    functions = deployment.task_functions()
 
     async def work() -> None:
         own = _config(server.address)
-        async with Workers(deployment.task_functions(), own, drain_seconds=0):
+        async with Workers(functions, own, drain_seconds=0):
             await asyncio.to_thread(has_ended.wait)
         await own.aclose()
 

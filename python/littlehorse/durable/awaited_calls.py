@@ -13,6 +13,7 @@ from types import CodeType, FrameType
 from typing import Any
 
 from littlehorse.text.forgotten_awaits import explanation, unawaited_calls
+from littlehorse.text.python_syntax import parse_module
 
 _Position = tuple[int | None, int | None]
 """The line and the column at which an expression ends. Where the call of a method begins depends on the Python."""
@@ -22,7 +23,7 @@ _Position = tuple[int | None, int | None]
 def _unawaited_in(source: str) -> dict[_Position, ast.expr]:
     """Returns the callees of the calls that nothing awaits, by the ends of these calls."""
     try:
-        calls = unawaited_calls(ast.parse(source))
+        calls = unawaited_calls(parse_module(source))
     except (SyntaxError, ValueError, RecursionError):  # the file has changed, or it is no Python
         return {}
     return {(call.end_lineno, call.end_col_offset): call.func for call in calls}

@@ -19,6 +19,7 @@ from weakref import WeakKeyDictionary
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.discovery import is_mock, task_below
+from littlehorse.text.python_syntax import parse_module
 from littlehorse.worker.calling.traits import is_coroutine_function
 
 AnyTask = TaskDefinition[..., Any]
@@ -66,7 +67,7 @@ def _unwrapped_names(source: str) -> set[str]:
     """Returns the names that a module binds only once, by an import or with `@task` as the first decorator."""
     counts = Counter[str]()
     names = set()
-    pending: list[ast.AST] = [ast.parse(source)]
+    pending: list[ast.AST] = [parse_module(source)]
     for node in pending:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
             counts[node.name] += 1
@@ -138,7 +139,7 @@ def _imported_names(source: str) -> list[tuple[str, str, str]]:
     """Returns the module, the original name and the bound name for each name in a `from ... import`."""
     return [
         ("." * statement.level + (statement.module or ""), alias.name, alias.asname or alias.name)
-        for statement in ast.walk(ast.parse(source))
+        for statement in ast.walk(parse_module(source))
         if isinstance(statement, ast.ImportFrom)
         for alias in statement.names
     ]

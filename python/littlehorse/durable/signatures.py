@@ -12,6 +12,7 @@ from typing import Annotated, Any, ForwardRef, NamedTuple, get_args, get_type_hi
 
 from littlehorse.definitions.calls import CallRules
 from littlehorse.durable.wrappers import changes_positions
+from littlehorse.text.python_syntax import parse_expression
 from littlehorse.values.notes.annotations import AnyArgument, accepts_anything, is_passable
 from littlehorse.values.notes.secrets import Path
 from littlehorse.values.passing.masked_fields import masked_paths
@@ -91,7 +92,7 @@ def _with_any_type(annotation: Any) -> Any:
     if hasattr(annotation, "__metadata__"):
         return Annotated[(Any, *annotation.__metadata__)]
     try:
-        tree = ast.parse(getattr(annotation, "__forward_arg__", str(annotation)), mode="eval").body
+        tree = parse_expression(getattr(annotation, "__forward_arg__", str(annotation)))
     except SyntaxError:
         return annotation
     match tree:

@@ -20,6 +20,7 @@ from inspect import Parameter
 from types import FunctionType
 from typing import NamedTuple
 
+from littlehorse.text.python_syntax import parse_module
 from littlehorse.values.classes import is_installed
 from littlehorse.values.notes.annotations import AnyArgument
 from littlehorse.values.schemas.settings import setting_finders
@@ -78,7 +79,7 @@ class _Expression(NamedTuple):
 def _definitions_in(source: str) -> dict[str, list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]]:
     """Returns the functions and classes of a module by their names."""
     try:
-        pending: list[ast.AST] = [ast.parse(source)]
+        pending: list[ast.AST] = [parse_module(source)]
     except SyntaxError:  # the file has changed since it was imported
         return {}
     found: dict[str, list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]] = {}

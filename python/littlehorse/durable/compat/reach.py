@@ -25,6 +25,7 @@ from littlehorse.durable import primitives
 from littlehorse.durable.compat.encoding import ContentReader
 from littlehorse.durable.compat.scopes import Scope
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
+from littlehorse.text.python_syntax import parse_module
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.annotations import known_fields, type_of
 from littlehorse.values.passing.contents import form_name
@@ -38,7 +39,7 @@ _JUMPS = (ast.Return, ast.Raise, ast.Break, ast.Continue)
 @functools.lru_cache(maxsize=16)
 def _bodies(source: str) -> dict[tuple[str, int], list[ast.stmt]]:
     """Returns the body of each `async def` of a module, by its name and its first line."""
-    trees = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.AsyncFunctionDef))
+    trees = (node for node in ast.walk(parse_module(source)) if isinstance(node, ast.AsyncFunctionDef))
     return {
         (tree.name, min([tree.lineno, *(node.lineno for node in tree.decorator_list)])): tree.body for tree in trees
     }

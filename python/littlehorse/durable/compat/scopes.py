@@ -8,6 +8,8 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
+from littlehorse.text.python_syntax import parse_expression
+
 
 class Scope:
     """One call of a function. `constants` has the objects that each name may stand for."""
@@ -39,7 +41,7 @@ class Scope:
     def annotations(self, node: ast.expr | None) -> list[Any]:
         """Returns the type that an expression such as `list[Item]` stands for, if it is known."""
         if isinstance(node, ast.Constant) and isinstance(node.value, str):
-            node = ast.parse(node.value, mode="eval").body
+            node = parse_expression(node.value)
         if node is None or any(isinstance(each, ast.Call) for each in ast.walk(node)):
             return []
         names = {each.id: self.objects(each) for each in ast.walk(node) if isinstance(each, ast.Name)}

@@ -14,6 +14,7 @@ from littlehorse.durable.format.functions import STEP_NAME
 from littlehorse.durable.format.handlers import blocks_of, catchers_of, except_handlers
 from littlehorse.durable.format.host import RUNTIME
 from littlehorse.text.forgotten_awaits import unawaited_calls
+from littlehorse.text.python_syntax import parse_expression
 
 CORRECTIONS = "_fix_"
 
@@ -92,7 +93,7 @@ def _add_answers(step: ast.FunctionDef) -> None:
     blocks = blocks_of(step.body)
     for handler in list(except_handlers(blocks)):
         catchers = copy.deepcopy(catchers_of(blocks, handler))
-        is_asked = ast.parse(f"_v_ is {CORRECTIONS}.QUESTION", mode="eval").body
+        is_asked = parse_expression(f"_v_ is {CORRECTIONS}.QUESTION")
         answer = ast.If(is_asked, [ast.Return(None if catchers is None else ast.Tuple(catchers, ast.Load()))], [])
         for node in ast.walk(answer):
             ast.copy_location(node, blocks[handler][0])

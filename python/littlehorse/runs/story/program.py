@@ -18,6 +18,7 @@ from littlehorse.runs.fallback.names import (
     role_by_name,
 )
 from littlehorse.runs.story.resumable.step_context import TracebackEntry, context_of
+from littlehorse.text.python_syntax import parse_module
 
 _ROLES = {
     SourceNode.JOIN: "join",
@@ -46,7 +47,7 @@ class Function:
         # The function may be indented.
         text = "\n".join(("if True:" if self.lines[0][:1].isspace() else "", *self.lines))
         try:
-            return ast.increment_lineno(ast.parse(text), self.first_line - 2)
+            return ast.increment_lineno(parse_module(text), self.first_line - 2)
         except (SyntaxError, ValueError, RecursionError):
             return None
 

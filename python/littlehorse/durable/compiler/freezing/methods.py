@@ -14,6 +14,8 @@ import ast
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple, cast
 
+from littlehorse.text.python_syntax import parse_module
+
 ANY_METHOD = "*"
 """Stands for the name of a method that the code computes."""
 
@@ -66,7 +68,7 @@ class Methods:
         for owner, tree, _ in self.deferred:
             remaining = [statement for statement in owner.body if statement is not tree]
             if tree.name in kept_names:
-                placeholder = ast.parse(f"def {tree.name}(*_, **__): raise NotImplementedError").body[0]
+                placeholder = parse_module(f"def {tree.name}(*_, **__): raise NotImplementedError").body[0]
                 remaining.append(ast.increment_lineno(placeholder, tree.lineno - 1))
             owner.body = remaining or [ast.copy_location(ast.Pass(), owner)]
         for name, refuse in self.refusals:

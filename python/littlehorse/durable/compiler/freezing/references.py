@@ -26,6 +26,7 @@ from littlehorse.durable.compiler.syntax.names import Definition, Function, Name
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
 from littlehorse.durable.compiler.syntax.trees import NodeT, Replacement, children, path_of, walk, without_call
 from littlehorse.durable.format.units import Entry
+from littlehorse.text.python_syntax import parse_expression
 
 _READERS_OF_ANNOTATIONS = ("__annotations__", "annotation", "get_annotations", "get_type_hints", "return_annotation")
 
@@ -132,7 +133,7 @@ class References(DecoratorUses):
             form = path_of(node.value)[-1:] if isinstance(node, ast.Subscript) else ()
             if isinstance(node, ast.Constant) and isinstance(node.value, str):
                 with contextlib.suppress(SyntaxError):  # it is no type
-                    parsed = ast.increment_lineno(ast.parse(node.value, mode="eval").body, node.lineno - 1)
+                    parsed = ast.increment_lineno(parse_expression(node.value), node.lineno - 1)
                     node.value = ast.unparse(self._annotation(parsed))
             elif isinstance(node, ast.Subscript) and form == ("Annotated",):  # the texts in its metadata are no types
                 if isinstance(node.slice, (ast.Tuple, ast.List)):

@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeGuard
 from littlehorse.durable.compiler.syntax.names import Function, first_line, imported_name
 from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
 from littlehorse.text.installed import installed_with, is_in_library_folder
+from littlehorse.text.python_syntax import parse_module
 from littlehorse.values.notes.program_source import MUTATING_METHODS
 
 Namespace = Mapping[str, object]
@@ -35,7 +36,7 @@ class Module:
     def __init__(self, text: str) -> None:
         self.lines = text.splitlines(keepends=True)
         self.digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
-        self.tree = ast.parse(text)
+        self.tree = parse_module(text)
         self.has_lazy_annotations = any(map(_imports_lazy_annotations, self.tree.body))
         self.functions: dict[tuple[str, int], list[Function]] = {}
         """The functions by the name and the first line of their code."""

@@ -13,6 +13,7 @@ from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, is_resolved, static_value
 from littlehorse.durable.compiler.syntax.trees import children, walk
 from littlehorse.durable.format.outlines import Outline, outline_of
+from littlehorse.text.python_syntax import parse_expression
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.annotations import type_of
 from littlehorse.values.passing.losses import Unstorable
@@ -28,7 +29,7 @@ def evaluated(node: ast.AST | None, unit: Unit, with_bounds: bool = False) -> An
     `with_bounds` allows calls such as `Field(gt=0)` in an `Annotated`, whose results only a schema can keep.
     """
     if isinstance(node, ast.Constant) and isinstance(node.value, str):
-        node = ast.parse(node.value, mode="eval").body
+        node = parse_expression(node.value)
     if node is None:
         return UNKNOWN
     parts = walk(node)

@@ -16,6 +16,7 @@ from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.syntax.names import defaults_of
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition
+from littlehorse.text.python_syntax import parse_module
 
 _FIRST_LINE = 2
 """The number that `_defaults_in` gives the first line of a text."""
@@ -68,7 +69,7 @@ def _defaults_in(source: str) -> dict[str, ast.expr]:
     """Returns the defaults of the first function in a text, which may be indented, in their order."""
     opening = "if True:\n" if source[0].isspace() else "\n"
     try:
-        tree = ast.parse(opening + source)
+        tree = parse_module(opening + source)
     except SyntaxError:  # a lambda in a part of a statement
         return {}
     return next((defaults_of(node) for node in walk(tree) if isinstance(node, ast.arguments)), {})

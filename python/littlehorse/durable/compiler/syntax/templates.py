@@ -16,11 +16,12 @@ from collections.abc import Mapping, Sequence
 from typing import cast
 
 from littlehorse.durable.compiler.syntax.trees import FIELDS
+from littlehorse.text.python_syntax import parse_module
 
 Filling = ast.AST | Sequence[ast.stmt] | str | None
 """What takes the place of a name. None is for a hole that a template does not have."""
 
-_parse = functools.lru_cache(maxsize=4096)(ast.parse)
+_parse = functools.lru_cache(maxsize=4096)(parse_module)
 
 
 def statements(template: str, at: ast.AST, **fillings: Filling) -> list[ast.stmt]:

@@ -18,6 +18,7 @@ from littlehorse.durable.compiler.lowering.statements import ASYNC_WITH_TEMPLATE
 from littlehorse.durable.compiler.syntax.names import Comprehension, Definition, own_nodes
 from littlehorse.durable.compiler.syntax.templates import statements
 from littlehorse.durable.compiler.syntax.trees import replace_children
+from littlehorse.text.python_syntax import parse_module
 
 Body = list[ast.stmt]
 Holes = dict[str, ast.AST | Body]
@@ -28,7 +29,7 @@ _NEXT = "(ITEM := _rt_.next(T, _rt_.END)) is not _rt_.END"
 _ASYNC_NEXT = "(ITEM := await _rt_.Awaiting(T.__anext__(), StopAsyncIteration, _rt_.END)) is not _rt_.END"
 
 _RULES = [
-    (ast.parse(lowered).body, written)
+    (parse_module(lowered).body, written)
     for lowered, written in (
         (WITH_TEMPLATE.replace("BODY", "X = VALUE; BODY"), "with E as X: BODY"),
         (WITH_TEMPLATE, "with E: BODY"),
@@ -46,10 +47,10 @@ _RULES = [
     )
 ]
 """What lowering makes of a statement, and that statement. Names in capitals are holes."""
-_NAMED_CLAUSE = ast.parse("N = _rt_.exception()\ntry: BODY\nfinally: N = None; del N").body
-_STAR_HANDLER = ast.parse("T = _rt_.Star(); T.finish()").body
-_STAR_CLAUSE = ast.parse("if T.match(C):\n try: BODY\n except _rt_.BaseException: T.add_raised()").body
-_STAR_PART = ast.parse("T.raise_part()").body
+_NAMED_CLAUSE = parse_module("N = _rt_.exception()\ntry: BODY\nfinally: N = None; del N").body
+_STAR_HANDLER = parse_module("T = _rt_.Star(); T.finish()").body
+_STAR_CLAUSE = parse_module("if T.match(C):\n try: BODY\n except _rt_.BaseException: T.add_raised()").body
+_STAR_PART = parse_module("T.raise_part()").body
 
 
 def folded(body: Body) -> Body:
