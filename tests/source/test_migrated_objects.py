@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from unittest.mock import patch
 
 import pytest
 
 from littlehorse.client import Client, Conflict
 from tests.source.test_migration import WAIT, Version, advance, finish, version
+from tests.support.driver import eventually
 
 __all__ = ["version"]
 
@@ -201,3 +203,32 @@ def test_a_renamed_parameter_does_not_get_its_default(version: Version, client: 
     with pytest.raises(Conflict, match="The workflow loses item while gift would get its default"):
         run.migrate()
     assert finish(run, events=1) == ["given"]
+
+
+@pytest.mark.parametrize(
+    "statements",
+    [
+        ['verdict = await receive("verdict")'],
+        ["await reserve(repr({1}))", 'verdict = await asyncio.wait_for(receive("verdict"), 3600)'],
+        ['verdict = await asyncio.create_task(receive("verdict"))'],
+    ],
+)
+def test_a_waiting_receive_without_a_type_gets_its_content(
+    statements: list[str], version: Version, client: Client
+) -> None:
+    """03/E-5310. The old version is the form that 0.3.0 compiles."""
+    with patch("littlehorse.durable.compiler.forms._reading_untyped_events", lambda _, ignoring: ignoring):
+        run = client.start(version(*statements, "await reserve(str(verdict))"))
+    eventually(lambda: run.waits_for("verdict"), "the wait")
+    version(*statements, "await reserve(str(verdict))")
+    assert run.migrate()
+    run.send_event("verdict", "fraud")
+    assert finish(run, events=0)[-1] == "fraud"
+
+
+def test_a_waiting_receive_cannot_gain_a_type(version: Version, client: Client) -> None:
+    """03/E-5310."""
+    run = advance(client.start(version('verdict = await receive("verdict", None)', "await reserve(repr(verdict))")))
+    version('verdict = await receive("verdict", str)', "await reserve(repr(verdict))")
+    with pytest.raises(Conflict, match="would ignore its content"):
+        run.migrate()

@@ -14,6 +14,10 @@ FUNCTION_LINE = 1_000_000
 STEP_NAME = "_step_"
 """The name of every step."""
 
+ANY_CONTENT = "None.__class__.__base__"
+"""The annotation that the compiler adds to a `receive` whose result may be used. It stands for the class `object`,
+because frozen code has only the names that its source has used."""
+
 FrameKind = Literal["Coroutine", "Generator", "AsyncGenerator"]
 """The class of the frames that a lowered function returns."""
 

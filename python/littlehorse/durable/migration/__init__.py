@@ -6,6 +6,7 @@
 | `translation.py` | writes the state of a run with the names of the new version |
 | `objects.py`, `annotations.py` | fit instances to their new classes, and test the types of values |
 | `new_handlers.py`, `listeners.py` | find and register the handlers that the new version has on earlier lines |
+| `event_contents.py` | lets a waiting `receive` return a content that the old version ignored |
 | `pairs.py` | finds what corresponds in two versions, for workers and for the plans that people read |
 | `origins.py` | describes how a version computes the arguments of an operation |
 | `versions.py`, `blocks.py` | read the functions, awaits and blocks of a bundle |

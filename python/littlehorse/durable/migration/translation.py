@@ -19,7 +19,8 @@ from littlehorse.durable.format.outlines import HELPER_TYPES, has_outline, with_
 from littlehorse.durable.format.units import unit_entry
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.futures import Future, Task
-from littlehorse.durable.machine.operations import Call, Definition, Operation
+from littlehorse.durable.machine.operations import Call, Converted, Definition, Operation
+from littlehorse.durable.migration.event_contents import read_as_new_version
 from littlehorse.durable.migration.new_handlers import Additions
 from littlehorse.durable.migration.objects import (
     CannotMove,
@@ -161,6 +162,8 @@ class Translation(Table):
             additions = self._pairs.additions(site)
             if additions.handlers:
                 self.extended_frames.append((new, additions))
+        if isinstance(new, Frame | Converted):
+            read_as_new_version(new, self._pairs)
         if isinstance(old, Future) and old.value is not None:
             self._require_result_types(old, new)
         if isinstance(new, BaseException):

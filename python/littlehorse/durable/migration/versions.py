@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from littlehorse.durable.format.bundle import Bundle
-from littlehorse.durable.format.functions import FUNCTION_LINE, STEP_NAME, StoredAwait, StoredSite
+from littlehorse.durable.format.functions import ANY_CONTENT, FUNCTION_LINE, STEP_NAME, StoredAwait, StoredSite
 from littlehorse.durable.format.nodes import HANDLE, StoredNode
 from littlehorse.durable.format.trees import tree_of
 from littlehorse.durable.format.units import Entry, StoredUnit, unit_entry
@@ -41,6 +41,11 @@ FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 def is_hidden(name: str) -> bool:
     """Returns whether the compiler has added a variable."""
     return name.startswith("_") and name.endswith("_")
+
+
+def _as_written(code: str) -> str:
+    """Returns the code of a statement without the parts that the compiler has added."""
+    return ENTRY.sub("", code).replace(f", {ANY_CONTENT}", "")
 
 
 @dataclass(eq=False)
@@ -237,8 +242,8 @@ class Version:
             pc=pc,
             line=self.bundle.lines["sites"][function.number][str(pc)],
             stored=stored,
-            text=ENTRY.sub("", text),
-            around=[ENTRY.sub("", line) for line in around],
+            text=_as_written(text),
+            around=[_as_written(line) for line in around],
             nodes=nodes,
             is_operation=is_operation and bool(nodes),
         )

@@ -14,12 +14,10 @@ from collections.abc import Iterable, Iterator
 from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.format.functions import ANY_CONTENT
 from littlehorse.durable.primitives import receive
 
 _PASSING_RESULTS_ON = (asyncio.wait_for, asyncio.gather, asyncio.shield)
-
-_OBJECT = "None.__class__.__base__"
-"""The class `object`. Frozen code has only the names that its source has used."""
 
 
 def untyped_receives(trees: Iterable[ast.AST]) -> list[ast.Call]:
@@ -33,7 +31,7 @@ def untyped_receives(trees: Iterable[ast.AST]) -> list[ast.Call]:
 def annotate_as_any(calls: Iterable[ast.Call]) -> None:
     """Makes these calls of `receive` accept and return any value."""
     for call in calls:
-        call.args.append(expression(_OBJECT, call))
+        call.args.append(expression(ANY_CONTENT, call))
 
 
 def _discarded_parts(discarded: ast.expr) -> Iterator[ast.expr]:
