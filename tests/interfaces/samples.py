@@ -10,6 +10,8 @@ from random import Random
 from typing import NamedTuple
 from uuid import UUID
 
+SEEDS_PER_PROGRAM = 20
+
 
 class Value(NamedTuple):
     """The same value as Python source, and as the JSON that a user would write."""
@@ -36,6 +38,11 @@ class Sample(NamedTuple):
     is_omitted: bool
 
     @property
+    def is_naive_time(self) -> bool:
+        """Whether the whole value is a time without a zone."""
+        return self.value.source.startswith("datetime") and not datetime.fromisoformat(self.text).tzinfo
+
+    @property
     def text(self) -> str:
         """The value on a command line."""
         data = self.value.json
@@ -57,6 +64,11 @@ def _time(random: Random) -> Value:
     return Value(f"datetime.fromisoformat({text!r})", text.replace("+00:00", random.choice(["Z", "+00:00"])))
 
 
+def _naive_time(random: Random) -> Value:
+    text = (datetime(2027, 7, 1) + timedelta(minutes=random.randint(-900, 900))).isoformat()
+    return Value(f"datetime.fromisoformat({text!r})", text)
+
+
 def _bytes(random: Random) -> Value:
     data = random.randbytes(random.randint(1, 5))
     return Value(repr(data), base64.b64encode(data).decode())
@@ -65,7 +77,7 @@ def _bytes(random: Random) -> Value:
 TEXT = Kind("str", _plain("tea", "Grüße", "007", "true", "[1]", " a=b ", "2027-03-01T00:30:00+01:00"), True)
 WHOLE = Kind("int", _plain(0, -3, 4900, 2**53 + 1))
 AMOUNT = Kind("Decimal", _parsed("Decimal", "49.00", "-0.10", "1.123456789012345678", "7"), True)
-TIME = Kind("datetime", _time, True)
+TIME = Kind("datetime", lambda random: random.choice([_time, _time, _naive_time])(random), True)
 COLOR = Kind("Color", _parsed("Color", "red", "dark-blue"), True)
 FLAG = Kind("bool", _plain(True, False))
 SCALARS = [
@@ -78,7 +90,7 @@ SCALARS = [
     Kind("bytes", _bytes, True),
     Kind("int | str", _plain(7, "7", "seven")),
 ]
-ANYTHING = Kind("Any", _plain("fraud", "7", 7, 0.5, False, [1, "a"], {"a": {"b": None}}))
+ANYTHING = Kind("Any", _plain("fraud", "7", 7, 0.5, False, [1, "a"], {"a": {"b": None}}, {"value": 5}))
 
 
 def _record(cls: str, fields: dict[str, Kind], aliases: dict[str, str], required: int = 1) -> Kind:
@@ -137,9 +149,20 @@ def _kind(random: Random, depth: int) -> Kind:
     )
 
 
+# Each program has these values, which an interface can easily take for other values.
+AMBIGUOUS = [
+    Kind("datetime", _naive_time, True),
+    _items("list[datetime]", "list", lambda random: [_naive_time(random), _time(random)]),
+    Kind("dict[str, int] | str", _plain({"value": 5}, {"value": 0})),
+]
+
+
 def sample_of(seed: int) -> Sample:
     """Returns the sample of a seed."""
     random = Random(seed)
+    if seed % SEEDS_PER_PROGRAM < len(AMBIGUOUS):
+        kind = AMBIGUOUS[seed % SEEDS_PER_PROGRAM]
+        return Sample(f"v{seed}", kind, kind.draw(random), kind.draw(random), is_omitted=False)
     kind = ANYTHING if seed % 10 == 9 else _kind(random, 2)
     return Sample(f"v{seed}", kind, kind.draw(random), kind.draw(random), random.random() < 0.2)
 

@@ -41,6 +41,29 @@ async def review(group: str) -> int:
     return (await ask(Refund, group=group)).cents
 
 
+@dataclass
+class Remarks:
+    """Texts, of which two are optional."""
+
+    name: str
+    note: str | None = "urgent"
+    word: str | None = None
+
+
+@workflow
+async def remark() -> Remarks:
+    return await ask(Remarks, group="office")
+
+
+def test_null_empties_an_optional_text(lh_server: Server, lh: Callable[[str], Result]) -> None:
+    """06/E-5320."""
+    with served(lh_server, remark) as client:
+        run = client.start(remark)
+        results = """--result name=null --result note=null --result 'word="null"'"""
+        assert lh(f"user-tasks complete {open_task(run).id} --user ada {results}").exit_code == 0
+        assert run.result(timeout=DEADLINE_SECONDS) == Remarks("null", None, "null")
+
+
 def test_masked_and_required_fields_keep_their_prefill(lh_server: Server) -> None:
     """06/E-5320, 06/U-92: the request can be repeated, although its task no longer shows the other fields."""
     with served(lh_server, refund) as client, serving(lh_server.address) as api:

@@ -7,8 +7,10 @@ import json
 import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 from types import ModuleType
+from unittest.mock import patch
 
 import httpx
 import mcp
@@ -17,17 +19,23 @@ import pytest
 from littlehorse.client import Client, Run
 from littlehorse.config import LHConfig
 from littlehorse.mcp_server.server import WorkflowServer
+from littlehorse.outbox import OutboxWriter
+from littlehorse.outbox.message import Message
+from littlehorse.outbox.sender import Sender
 from littlehorse.testing import Server
+from littlehorse.web.dashboard import writes
+from littlehorse.web.dashboard.query import Query
+from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
+from littlehorse.web.dashboard.views.run import view
 from tests.cli.conftest import Result
 from tests.dashboard.forms.conftest import open_task
 from tests.durable.background_workers import served
 from tests.durable.values.modules import module_of
 from tests.http_api.conftest import serving
-from tests.interfaces.samples import ANYTHING, Sample, Value, program_of, sample_of
+from tests.interfaces.samples import ANYTHING, SEEDS_PER_PROGRAM, Sample, Value, program_of, sample_of
 from tests.mcp_server.test_tools import call
 from tests.support.driver import DEADLINE_SECONDS, eventually
 
-SEEDS_PER_PROGRAM = 20
 YEARLY = "0 0 1 1 *"
 
 Ways = Iterator[tuple[str, Run[object]]]
@@ -90,6 +98,18 @@ class Interfaces:
             for way in ("by-name", "var", "input", "http", "tool"):
                 yield f"{name} {way}", self.client.run(f"{name}-{way}")
 
+    def without_functions(self) -> Ways:
+        """The ways of a program that knows only names."""
+        messages: list[Message] = []
+        outbox = OutboxWriter(messages.append)
+        sender = Sender(None, DEADLINE_SECONDS)
+        with closing(sender.connection), patch("littlehorse.client.job_call.known_task", return_value=None):
+            self.client.run_task("job", key="job-by-name", **self.values)
+            outbox.workflow("started", key="outbox-start")(**self.values)
+            outbox.run_task("job", key="outbox-job", **self.values)
+            assert sender.send(dict(enumerate(messages)), {}).refused == {}
+        return ((way, self.client.run(way)) for way in ("job-by-name", "outbox-start", "outbox-job"))
+
     def schedules(self) -> Ways:
         self.client.schedule(self.program.started, YEARLY, key="client", inputs=self.values)
         self.lh("schedules create started --id lh", YEARLY, *self.flags("--var", self.given))
@@ -104,6 +124,13 @@ class Interfaces:
             name, value = sample.name, self.program.VALUES[sample.name]
             runs["client"].send_event(name, value)
             self.client.send_event(name, 0, value)
+            if sample.is_naive_time:  # as the whole content, its text needs a zone (03/E-1358)
+                refusal = self.api.post(f"/runs/{runs['http'].id}/events/{name}", json={"content": sample.value.json})
+                assert "zone" in refusal.json()["detail"]
+                for key, way in enumerate(("lh", "http"), 1):
+                    runs[way].send_event(name, value)
+                    self.client.send_event(name, key, value)
+                continue
             self.lh("events send --", runs["lh"].id, name, sample.text)
             self.lh("correlated-events send -- 1", name, sample.text)
             self.http(f"/runs/{runs['http'].id}/events/{name}", {"content": sample.value.json})
@@ -140,6 +167,19 @@ class Interfaces:
         eventually(lambda: run.waits_for("go"), "the wait")
         return run
 
+    def correction_in_dashboard(self) -> Ways:
+        run = self.waiting("corrected", **self.program.OTHERS)
+        with closing(ServerClient(ServerTarget(LHConfig().bootstrap_server))) as pages:
+            for sample in self.samples:
+                if sample.is_naive_time:  # the label of its field names a zone
+                    run.set_variable(sample.name, self.program.VALUES[sample.name])
+                    continue
+                texts = {sample.name: None if sample.value.json is None else sample.text}
+                form = {"request": {"wfRunId": {"id": run.id}, "name": sample.name}, "texts": texts}
+                writes.submit(pages, "SetVariable", json.dumps(form).encode(), "ada")
+        run.send_event("go")
+        yield "corrected dashboard", run
+
     def corrections(self) -> Ways:
         for workflow, inputs in (("corrected", self.program.OTHERS), ("with_locals", {})):
             runs = {way: self.waiting(workflow, **inputs) for way in ("client", "lh")}
@@ -158,9 +198,15 @@ class Interfaces:
     "first", [pytest.param(seed, marks=pytest.mark.slow if seed else ()) for seed in range(0, 1000, SEEDS_PER_PROGRAM)]
 )
 def test_every_way_gives_the_workflow_the_same_value(
-    first: int, lh_server: Server, lh: Callable[[str], Result], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    first: int,
+    lh_server: Server,
+    lh: Callable[[str], Result],
+    clocks: Callable[[str], None],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """03/E-5300, 03/E-5301, 03/E-5310, 05/E-5311, 06/E-5320. The oracle is the value as CPython evaluates it."""
+    clocks("UTC" if first // SEEDS_PER_PROGRAM % 2 else "Europe/Berlin")
     samples = [sample_of(seed) for seed in range(first, first + SEEDS_PER_PROGRAM)]
     program = module_of(program_of(samples), tmp_path)
     monkeypatch.setitem(sys.modules, program.__name__, program)
@@ -170,11 +216,13 @@ def test_every_way_gives_the_workflow_the_same_value(
         send = Interfaces(samples, program, client, api, lh)
         for operation in (
             send.starts_and_jobs,
+            send.without_functions,
             send.schedules,
             send.events,
             send.requests,
             send.answers,
             send.corrections,
+            send.correction_in_dashboard,
         ):
             for way, run in operation():
                 got = run.result(dict[str, str], timeout=DEADLINE_SECONDS)
@@ -198,4 +246,9 @@ def test_an_object_with_the_key_value_stays_an_object(
     ):
         send = Interfaces(samples, program, client, api, lh)
         ways = [*send.starts_and_jobs(), *send.schedules(), *send.corrections()]
+        ways += [*send.without_functions(), *send.correction_in_dashboard()]
         assert [way for way, run in ways if run.result(timeout=DEADLINE_SECONDS) != {"reading": reading.source}] == []
+        with closing(ServerClient(ServerTarget(lh_server.address))) as pages:
+            page = view(pages, Query({"id": [send.waiting("corrected", reading=reading.json).id]}))
+        (offered_for_editing,) = page["threads"][0]["variables"]
+        assert json.loads(offered_for_editing["value"]["text"]) == reading.json

@@ -2,16 +2,24 @@
 
 import json
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from datetime import UTC, date, datetime, time, timedelta
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pytest
+from pydantic import AwareDatetime
 
 from littlehorse import create_struct_def
+from littlehorse.client.values import read, timestamp
 from littlehorse.config import LHConfig
 from littlehorse.durable import task, workflow
 from littlehorse.lh_struct import lh_struct_def
+from littlehorse.model import ExternalEventDef, ScheduleWfRequest, VariableValue
 from littlehorse.testing import Server
+from littlehorse.web.api.interfaces import EventInterface
+from littlehorse.web.dashboard import writes
+from littlehorse.web.dashboard.server_client import ServerClient, ServerTarget
 from tests.cli.conftest import Result
 from tests.durable.background_workers import served
 from tests.http_api.conftest import ok, serving
@@ -43,6 +51,27 @@ async def book(at: datetime) -> str:
     return (await check_year(at)).isoformat()
 
 
+@task(retries=0)
+async def plan_deliveries() -> list[Delivery]:
+    raise ValueError("no courier")
+
+
+@workflow
+async def dispatch() -> str:
+    return (await plan_deliveries())[0].due_at.isoformat()
+
+
+@task(retries=0)
+async def confirm_delivery(at: datetime, delivery: Delivery) -> list[str]:
+    assert at.year == 2027
+    return [at.isoformat(), delivery.due_at.isoformat()]
+
+
+@workflow
+async def remind(aware: AwareDatetime, days: set[datetime], by_id: dict[UUID, datetime]) -> list[str]:
+    return [aware.isoformat(), *sorted(day.isoformat() for day in [*days, *by_id.values()])]
+
+
 @workflow
 async def report() -> None:
     pass
@@ -54,8 +83,9 @@ def test_typed_times_have_the_offset_of_their_zone(
     """03/E-5301."""
     clocks("Europe/Berlin")
     expected = {
-        "2027-03-01 00:30": MARCH,
-        "2027-07-01": "2027-07-01T00:00:00+02:00",
+        "2027-03-01 00:30": "2027-03-01T00:30:00",
+        "2027-03-01 00:30 CET": MARCH,
+        "2027-07-01": "2027-07-01T00:00:00",
         "1 March 2027 9:00 Asia/Kolkata": "2027-03-01T09:00:00+05:30",
         "1803857400": "2027-02-28T23:30:00+00:00",
     }
@@ -94,6 +124,77 @@ def test_repairs_keep_offsets(repair: str, lh_server: Server, lh: Callable[[str]
         assert done.exit_code == 0, done.err
         (repaired,) = eventually(lambda: list(client.runs(book, status="COMPLETED")), "the repaired run")
         assert repaired.result() == MARCH
+
+
+def register_delivery() -> None:
+    with LHConfig() as config:
+        create_struct_def(Delivery, config)
+
+
+def test_a_supplied_struct_keeps_its_offset(lh_server: Server, lh: Callable[[str], Result]) -> None:
+    """03/E-5301."""
+    with served(lh_server, dispatch, prepare=register_delivery) as client:
+        runs = [client.start(dispatch) for _ in range(2)]
+        assert [run.wait(timeout=DEADLINE_SECONDS) for run in runs] == ["ERROR"] * 2
+        runs[0].rescue(result=[Delivery(due_at=datetime.fromisoformat(MARCH))])
+        done = lh(f"runs rescue {runs[1].id} --result '{json.dumps([{'dueAt': MARCH}])}'")
+        assert done.exit_code == 0, done.err
+        assert [run.result(timeout=DEADLINE_SECONDS) for run in runs] == [MARCH] * 2
+
+
+@pytest.mark.parametrize("way", ["lh", "dashboard"])
+def test_bulk_reruns_of_jobs_keep_offsets(way: str, lh_server: Server, lh: Callable[[str], Result]) -> None:
+    """03/E-5301."""
+    early = datetime(2000, 1, 1, tzinfo=UTC)
+    jobs = "task-confirm-delivery"
+    texts = {"at": MARCH, "delivery": json.dumps({"dueAt": MARCH})}
+    with served(lh_server, confirm_delivery, prepare=register_delivery) as client:
+        failed = client.run_task(confirm_delivery, early, Delivery(due_at=early))
+        assert failed.wait(timeout=DEADLINE_SECONDS) == "ERROR"
+        if way == "lh":
+            flags = " ".join(f"--set '{name}={text}'" for name, text in texts.items())
+            done = lh(f"repairs rerun {jobs} --status failed --from confirm-delivery {flags}")
+            assert done.exit_code == 0, done.err
+        else:
+            runs = {"workflow": jobs, "status": "ERROR"}
+            step = failed.story().threads[0].steps[-1].node
+            form = {"does": "rerun", "filter": runs, "step": step, "texts": texts}
+            with closing(ServerClient(ServerTarget(lh_server.address))) as pages:
+                writes.write(pages, "CreateRepair", json.dumps(form).encode(), "ada")
+        (repaired,) = eventually(lambda: list(client.runs(jobs, status="COMPLETED")), "the repaired job")
+        assert repaired.result() == [MARCH] * 2
+
+
+def test_naive_times_in_values_that_the_server_checks_or_changes(
+    lh_server: Server, lh: Callable[[str], Result], clocks: Callable[[str], None]
+) -> None:
+    """03/E-5301: a required zone, a repeated item of a set, and a key in another spelling."""
+    clocks("Europe/Berlin")
+    naive = "1880-07-01T09:00:00"  # when the offset of Berlin had seconds
+    inputs = {"aware": MARCH[:19], "days": [naive, naive, MARCH], "by_id": {str(UUID(int=10)).upper(): naive}}
+    with served(lh_server, remind) as client, serving(lh_server.address) as api:
+        assert lh(f"runs start remind --id lh --input '{json.dumps(inputs)}'").exit_code == 0
+        assert "must have a time zone" in api.post("/workflows/remind/runs", json=inputs).text
+        for status in (201, 200):
+            ok(api.post("/workflows/remind/runs?key=http", json=inputs | {"aware": MARCH}), status)
+        for way in ("lh", "http"):
+            assert client.run(way).result(timeout=DEADLINE_SECONDS) == [MARCH, naive, naive, MARCH]
+
+
+def test_an_http_event_with_a_declared_type_keeps_its_offset() -> None:
+    """03/E-5301."""
+    event = EventInterface(ExternalEventDef(type_information={"return_type": {"primitive_type": "TIMESTAMP"}}), {})
+    assert read(event.read_content(MARCH), datetime).isoformat() == MARCH
+
+
+def test_a_schedule_without_notes_can_be_created_again(lh_server: Server, lh: Callable[[str], Result]) -> None:
+    """03/E-5301: 0.3.0 has stored only the instant."""
+    inputs = {"at": VariableValue(utc_timestamp=timestamp(datetime(2027, 3, 1, tzinfo=UTC)))}
+    with served(lh_server, book), LHConfig() as config:
+        request = ScheduleWfRequest(id="old", wf_spec_name="book", cron_expression="0 0 1 1 *", variables=inputs)
+        config.stub().ScheduleWf(request)
+        codes = [lh(f"schedules create book --id old '0 0 1 1 *' --var at=2027-03-0{day}").exit_code for day in (1, 2)]
+        assert [code == 0 for code in codes] == [True, False]
 
 
 @pytest.fixture(scope="module")

@@ -21,12 +21,14 @@ from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDef, VariableDef, VariableType, VariableValue
 from littlehorse.text.definition_names import definition_name
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.type_hints import has_type, value_writer
 from littlehorse.values.notes.annotations import accepts_anything, has_aliases, is_passable
 from littlehorse.values.notes.format import Kind, notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
 from littlehorse.values.passing.passage import is_checked
 from littlehorse.values.passing.sending import send_to_other_program
+from littlehorse.values.readers.schema_values import unambiguous_input
 from littlehorse.worker.task_arguments import in_order_of, misplaced_parameters
 from littlehorse.worker.task_definition import (
     default_name,
@@ -105,6 +107,8 @@ class JobCall:
     """Those of the task's workflow. They apply unless this program has the decorated function."""
     is_deployed: bool = False
     """Whether a deployment has stored the options of the task. Those in this program may then be outdated."""
+    input_schema: Schema = field(default_factory=dict)
+    """The stored schema of the inputs, for the arguments whose annotations this program does not know."""
 
     def __post_init__(self) -> None:
         self.task = _declared_task(self.task)
@@ -244,6 +248,8 @@ class JobCall:
         annotation = Any if parameter is None else parameter.annotation
         definition = self._definition()
         is_external = definition is not None and definition.is_external
+        if annotation is Any and not isinstance(value, VariableValue):
+            return unambiguous_input(_to_value(value, annotation, declared), declared.name, self.input_schema)
         if parameter is None or is_external or isinstance(value, VariableValue) or accepts_anything(annotation):
             return _to_value(value, annotation, declared, is_external)
         if definition is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import threading
 import time
 from typing import NamedTuple
@@ -15,6 +16,7 @@ from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import OPTIONS, Job, JobWorkflow, job_call_rules, register_job_workflow
 from littlehorse.model import RunWfRequest, TaskDef, TaskDefId
 from littlehorse.runs.story.run_data import Call
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.worker.task_registration import put_task_def
 
 PINNED_SECONDS = 5
@@ -24,6 +26,7 @@ PINNED_SECONDS = 5
 class _Cached(NamedTuple):
     workflow: JobWorkflow
     is_deployed: bool
+    input_schema: Schema
     read_at: float
 
 
@@ -46,6 +49,7 @@ class JobRegistry:
             return None
         workflow = cached.workflow
         job_call.is_deployed = cached.is_deployed
+        job_call.input_schema = cached.input_schema
         job_call.rules_by_name = workflow.call_rules
         try:
             job = job_call.to_job(workflow.task_def)
@@ -66,9 +70,12 @@ class JobRegistry:
                 job_call.rules_by_name = job_call_rules(call, task_def)
             schemas = find(call, "GetTaskDefSchema", task_def.id, *ABSENT_CODES)
             job_call.is_deployed = bool(schemas and schemas.json)
+            job_call.input_schema = json.loads(schemas.json).get("inputs", {}) if job_call.is_deployed else {}
             job = job_call.to_job(task_def)
             workflow, request = register_job_workflow(call, task_def, job)
-            self._workflows[job_call.name] = _Cached(workflow, job_call.is_deployed, time.monotonic())
+            self._workflows[job_call.name] = _Cached(
+                workflow, job_call.is_deployed, job_call.input_schema, time.monotonic()
+            )
             return request
 
     def forget(self, task: str) -> None:

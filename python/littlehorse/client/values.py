@@ -20,7 +20,7 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.type_hints import to_typed_value
 from littlehorse.values.notes.format import notes_of, with_notes
 from littlehorse.values.passing.booleans import written_with_numbers
-from littlehorse.values.passing.sending import send_content
+from littlehorse.values.passing.sending import has_timestamps, send_content
 from littlehorse.values.passing.unions import has_validators
 
 T = TypeVar("T")
@@ -65,8 +65,11 @@ def _as_native_container(written: VariableValue, name: str, definition: TypeDefi
     if written.WhichOneof("value") not in ("json_arr", "json_obj"):
         return written
     converted = to_request_value(read(written), name, definition)
+    notes = notes_of(written)
+    if notes and has_timestamps(definition) and (zones := notes_of(converted)):  # JSON had them in its text
+        notes += b"\n" + zones[1:]
     converted.DiscardUnknownFields()
-    return with_notes(converted, notes_of(written))
+    return with_notes(converted, notes)
 
 
 @lru_cache(256)

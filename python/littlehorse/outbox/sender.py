@@ -18,6 +18,7 @@ from littlehorse.client.keys import id_of_key
 from littlehorse.client.other_versions import Receiver, StoredSchema
 from littlehorse.client.start_options import StartOptions
 from littlehorse.client.synchronous.bulk_start import CONCURRENCY_DEFAULT, BulkStart
+from littlehorse.client.synchronous.named_inputs import wrapped_inputs
 from littlehorse.client.synchronous.prepared import JobStart, NamedStart, PreparedStart
 from littlehorse.client.synchronous.run_of_key import latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, post_to_run, send_to_key, warn_if_lost
@@ -37,6 +38,7 @@ from littlehorse.model import (
 )
 from littlehorse.outbox.message import Message, now_ms
 from littlehorse.outbox.writer import written_tasks
+from littlehorse.values.readers.schema_values import unambiguous_input
 
 Holds = dict[str, int]
 """For each key whose run is missing: the id of the refused row behind which the events to that run wait."""
@@ -115,7 +117,8 @@ class Sender:
         if delay := _remaining_delay(message):
             options["delay"] = delay
         if message.is_untyped:
-            return NamedStart(self.connection, message.key, message.name, message.values)._with(options)
+            values = message.values | wrapped_inputs(self.connection, message.name, message.values)
+            return NamedStart(self.connection, message.key, message.name, values)._with(options)
         return _StoredStart(self.connection, message)._with(options)
 
     def _send_event(self, message: Message) -> None:
@@ -226,5 +229,6 @@ class _StoredJobCall(JobCall):
         new_names = dict(zip(unknown_names, free_names, strict=False))
         inputs = {new_names.get(name, name): value for name, value in message.values.items()}
         if message.is_untyped:
+            inputs = {name: unambiguous_input(value, name, self.input_schema) for name, value in inputs.items()}
             return {name: to_request_value(value, name, declared[name]) for name, value in inputs.items()}
         return inputs

@@ -54,6 +54,7 @@ from littlehorse.runs.display.spelling import word
 from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.replays import lines_of, refusal_of
 from littlehorse.runs.story import describe_run, fetch_current_steps
+from littlehorse.runs.story.event_schema import fetch_result_schema
 from littlehorse.runs.story.outcome import cancellation_of
 from littlehorse.runs.story.rescue_target import planned_request, refusal_of_request, rescue_plan
 from littlehorse.runs.story.run_data import find_run
@@ -306,7 +307,10 @@ def _dismiss(connection: Connection, wf_run_id: WfRunId) -> None:
 def _supply_result(connection: Connection, wf_run_id: WfRunId, arguments: argparse.Namespace) -> RescuePlan:
     """Returns the plan that it has followed."""
     plan = rescue_plan(connection.call, wf_run_id, force=arguments.force, migrate=arguments.migrate)
-    write = partial(parse_result, arguments.result, task=plan.task_def, struct_defs=connection.struct_def)
+    schema = fetch_result_schema(connection.call, plan.task_def) if plan.task_def else {}
+    write = partial(
+        parse_result, arguments.result, task=plan.task_def, struct_defs=connection.struct_def, schema=schema
+    )
     try:
         supply_result(connection.call, plan, write, force=arguments.force, migrate=arguments.migrate)
     except Conflict as error:

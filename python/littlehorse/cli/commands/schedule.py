@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import copy
 import uuid
 from collections.abc import Iterable, Mapping
 from datetime import date
@@ -140,7 +141,10 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         cron_expression=change.cron,
     )
     unknown = PERMISSION_DENIED, UNIMPLEMENTED
-    is_known = is_plain and id and find(connection.call, "GetScheduledWfRun", ScheduledWfRunId(id=id), *unknown)
+    existing = find(connection.call, "GetScheduledWfRun", ScheduledWfRunId(id=id), *unknown) if id else None
+    is_known = is_plain and existing
+    if existing and not arguments.update:
+        _keep_inputs_without_notes(request, existing)
     try:
         if is_plain:
             reply: ScheduledWfRun = connection.call("ScheduleWf", request)
@@ -158,6 +162,15 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     blocks = _blocks(reply, _details(connection, reply))
     remark = "The schedule already existed, and keeps its time zone and policies: --update resets them. "
     return CommandResult(reply, blocks, f"{remark if is_known else ''}To stop it: lh schedules delete {reply.id.id}")
+
+
+def _keep_inputs_without_notes(request: ScheduleWfRequest, existing: ScheduledWfRun) -> None:
+    """Lets a command be repeated whose times an earlier release has stored without notes on their zones."""
+    for name, value in request.variables.items():
+        plain = copy.deepcopy(value)
+        plain.DiscardUnknownFields()
+        if plain == existing.variables.get(name):
+            value.DiscardUnknownFields()
 
 
 def _change_request(id: str, when: list[str], arguments: argparse.Namespace) -> ChangeScheduleRequest:

@@ -151,6 +151,8 @@ def _answer(found: InboxTask, name: str, text: str, declared: TypeDefinition) ->
     is_text = declared.primitive_type == VariableType.STR
     if text == "null" and not is_text:  # the server knows whether the field allows it
         return VariableValue()
+    if is_text and text in ("null", '"null"') and _is_emptied_by_null(found, name):
+        return VariableValue() if text == "null" else VariableValue(str="null")
     value = parse_value(text, declared, name, role="field")
     if not (is_text and found.form_schema):
         return value
@@ -160,6 +162,19 @@ def _answer(found: InboxTask, name: str, text: str, declared: TypeDefinition) ->
     form = Answers(found)
     with refusing(name, f"{quoted(text)} is not a value for field {name!r}"):
         return form.value_of(name, typed_content(value.str, form.schema["properties"][name], form.schema))
+
+
+def _is_emptied_by_null(found: InboxTask, name: str) -> bool:
+    """Returns whether a field is an optional text, and `null` is none of its choices (06/E-5320)."""
+    from littlehorse.client.catalog.answers import Answers  # these are slow to import
+    from littlehorse.values.readers.schema_values import is_text, members_of
+
+    form = Answers(found)
+    if not form.is_checked:
+        return name not in form.schema["required"]
+    schema = form.schema["properties"][name]
+    is_choice = any("null" in member.get("enum", ()) for member in members_of(schema, form.schema))
+    return form.takes_null(name) and is_text(schema, form.schema) and not is_choice
 
 
 def _change(connection: Connection, rpc: str, request: Any) -> CommandResult:

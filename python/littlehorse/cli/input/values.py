@@ -85,7 +85,7 @@ def parse_annotated(
         value = parse_value(text, declared, name, role, struct_defs)
         return expected.read_typed(text) if is_time else value
     with refusing(name, f"{quoted(text)} is not a value for {role} {name!r}"):
-        return expected.read_typed(without_wrapper(typed_content(text, schema, schema), schema))
+        return expected.read_typed(without_wrapper(typed_content(text, schema, schema), schema, schema))
 
 
 @contextmanager
@@ -101,7 +101,9 @@ def refusing(name: str, subject: str) -> Iterator[None]:
         raise CliError(f"{subject}: {error}.") from error
 
 
-def parse_result(text: str, declared: TypeDefinition, task: str, struct_defs: StructDefs) -> VariableValue:
+def parse_result(
+    text: str, declared: TypeDefinition, task: str, struct_defs: StructDefs, schema: Schema | None = None
+) -> VariableValue:
     """Parses the result of a task. A string may be written as JSON, as `lh runs result` prints it. Raises CliError."""
     is_untyped = declared.WhichOneof("defined_type") is None
     if text.lstrip().startswith('"') and (is_untyped or declared.primitive_type in _QUOTED_TYPES):
@@ -109,4 +111,5 @@ def parse_result(text: str, declared: TypeDefinition, task: str, struct_defs: St
             text = json.loads(text)
             if is_untyped:
                 declared = TypeDefinition(primitive_type=VariableType.STR)
-    return parse_annotated(text, {}, declared, task, "the result of task", struct_defs)
+                schema = None
+    return parse_annotated(text, schema or {}, declared, task, "the result of task", struct_defs)

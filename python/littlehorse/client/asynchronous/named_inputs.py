@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.values import to_request_value
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
-from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import GetLatestWfSpecRequest, VariableDef, VariableValue, WfRunId, WfSpec
 from littlehorse.runs.story.declared_variables import declared_variables
-from littlehorse.runs.story.event_schema import fetch_task_schemas, fetch_version
+from littlehorse.runs.story.event_schema import fetch_input_schema, fetch_version
+from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.converter.unions import WRAPPER
-from littlehorse.values.readers.schema_values import is_wrapped_any, is_wrapper
+from littlehorse.values.readers.schema_values import is_wrapper, looks_wrapped, unambiguous_input
 
 
 async def corrections(
@@ -31,26 +30,28 @@ async def corrections(
 async def unambiguous(
     connection: AsyncConnection, receiver: str | WfRunId, inputs: Mapping[str, object]
 ) -> Mapping[str, object]:
-    """Protects the dicts among some inputs from being taken for the stored form of another value (03/E-5301).
-
-    The contract has no type for `Any`, so such an input is stored as `{"value": ...}`. The server adds that object
-    around a value, unless the value already looks like it. Only then does this function read the receiver's schemas.
-    """
-    if not any(map(is_wrapper, inputs.values())):
-        return inputs
-    protected = dict(inputs)
-    for name in await connection.fetch_with(lambda call: _untyped_inputs(call, receiver)):
-        if is_wrapper(inputs.get(name)):
-            value = to_request_value(inputs[name], name)
-            value.json_obj = f'{{"{WRAPPER}": {value.json_obj}}}'
-            protected[name] = value
-    return protected
+    """Protects the dicts and records among some inputs from being taken for the stored form of a union (03/E-5301)."""
+    written = {
+        name: to_request_value(value, name)
+        for name, value in inputs.items()
+        if is_wrapper(value) or hasattr(value, WRAPPER)
+    }
+    return {**inputs, **await wrapped_inputs(connection, receiver, written)} if written else inputs
 
 
-def _untyped_inputs(call: Call, receiver: str | WfRunId) -> list[str]:
+async def wrapped_inputs(
+    connection: AsyncConnection, receiver: str | WfRunId, written: Mapping[str, VariableValue]
+) -> dict[str, VariableValue]:
+    """Returns the inputs that `unambiguous_input` changes. It reads the receiver's schema only if there may be any."""
+    if not any(map(looks_wrapped, written.values())):
+        return {}
+    schema = await connection.fetch_with(lambda call: _input_schema(call, receiver))
+    values = {name: unambiguous_input(value, name, schema) for name, value in written.items()}
+    return {name: value for name, value in values.items() if value is not written[name]}
+
+
+def _input_schema(call: Call, receiver: str | WfRunId) -> Schema:
     if isinstance(receiver, WfRunId):
-        schemas = schemas_of(fetch_version(call, receiver))
-    else:
-        latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=receiver), *ABSENT_CODES) or WfSpec()
-        schemas = schemas_of(latest) or json.loads(fetch_task_schemas(call, latest) or "{}")
-    return [name for name, schema in schemas.get("inputs", {}).get("properties", {}).items() if is_wrapped_any(schema)]
+        return fetch_input_schema(call, fetch_version(call, receiver))
+    latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=receiver), *ABSENT_CODES)
+    return fetch_input_schema(call, latest or WfSpec())

@@ -6,6 +6,7 @@
 | `readers.py` | checks JSON against a schema that the server does not know |
 | `plain_schemas.py` | simplifies schemas for assistants |
 | `expected.py` | the meaning of JSON for a Python workflow or task, in every interface |
+| `time_notes.py` | keeps the offset of a time, or its lack of a zone, when it becomes a TIMESTAMP |
 | `workflow.py` | the inputs of one version of a workflow |
 | `answers.py` | the form of a user task |
 | `catalog.py` | finds workflows on the server |

@@ -6,18 +6,20 @@ syntax into JSON, and words the errors. The server then checks the value against
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Any
+from datetime import UTC, datetime
 
-from littlehorse.client.catalog.schemas import converted_with, jsonable, struct_ids, time_in, to_exact_json
-from littlehorse.definitions.spec_schemas import schemas_of
-from littlehorse.model import TypeDefinition, VariableValue, WfSpec
-from littlehorse.values.converter.json_schema import Schema
-from littlehorse.values.notes.format import notes_of
-from littlehorse.values.passing.sending import send_content
+from littlehorse.client.catalog.readers import reader_of
+from littlehorse.client.catalog.schemas import converted_with, time_in
+from littlehorse.client.catalog.time_notes import TimeDescriber, may_have_times, with_time_note
+from littlehorse.model import TypeDefinition, VariableValue
+from littlehorse.values.converter.json_schema import UNCHECKED, Schema
 from littlehorse.values.readers.composites import StructDefs
 from littlehorse.values.readers.schema_values import has_several_types, screened, sent_value
+from littlehorse.values.readers.timestamps import WrittenTime, local_zone, parse_time
+
+_ISO_DATE = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}([Tt ]|$)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +34,20 @@ class ExpectedValue:
 
     def read(self, content: object, drops_unknown: bool = False) -> VariableValue:
         """Converts JSON that a program has written. Raises ValueMismatch, for example for an unknown field."""
-        return sent_value(screened(content, [self.schema], self.schema, drops_unknown), self.schema, self.schema)
+        content = screened(content, [self.schema], self.schema, drops_unknown)
+        if may_have_times(self.declared):
+            times = TimeDescriber(_iso_time, self.schema, self.struct_defs)
+            with_zones, note = times.describe(content, self.declared, self.schema)
+            if times.has_naive_times:  # the server keeps offsets by itself (03/E-5300)
+                return with_time_note(sent_value(with_zones, self.schema, self.schema), note)
+        return sent_value(content, self.schema, self.schema)
+
+    def read_declared(self, content: object, drops_unknown: bool = False) -> VariableValue:
+        """Like `read`, for a schema that is derived from the declared type, and that the server therefore lacks.
+
+        The receiver may be written in any language, so a time needs a zone. Raises ValueError.
+        """
+        return self._converted(reader_of(self.schema, drops_unknown)(content))
 
     def read_typed(self, content: object) -> VariableValue:
         """Converts JSON that a person or an assistant has written. Raises ValueError that contains only the reason.
@@ -43,45 +58,42 @@ class ExpectedValue:
             return self.read(content)
         content = screened(content, [self.schema], self.schema)
         try:
-            value = converted_with(content, self.declared, self.struct_defs)
+            return self._converted(content)
         except ValueError:
-            if not self.schema.keys() - {"$defs", "default"}:
+            if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default"}:
                 raise
             return self.read(content)  # the server names the wrong part in the terms of the schema
-        times: list[datetime] = []
-        with_times = _with_times(value, content, times)
-        if not any(time.utcoffset() for time in times):
+
+    def _converted(self, content: object) -> VariableValue:
+        value = converted_with(content, self.declared, self.struct_defs)
+        if not may_have_times(self.declared):
             return value
-        if self.schema and not isinstance(with_times, datetime):
-            return self.read(jsonable(with_times))  # the server keeps the offsets in a container (03/E-5300)
-        # Without a schema, nothing says which attributes of a Struct the notes would have to name.
-        return value if struct_ids(self.declared) else send_content(with_times, self.declared)
+        _, note = TimeDescriber(time_in, self.schema, self.struct_defs).describe(content, self.declared, self.schema)
+        return with_time_note(value, note)
 
 
-def for_repair(correction: VariableValue, version: WfSpec) -> VariableValue:
-    """Returns a value for a bulk repair, which stores no type notes. Times with an offset therefore become text."""
-    if notes_of(correction) and schemas_of(version):
-        return sent_value(to_exact_json(correction), {}, {})
-    return correction
+def aware_time_json(text: str) -> str:
+    """Returns the JSON of a time that a person has typed into a field with the local zone. Raises ValueError."""
+    instant = time_in(text, needs_zone=True).instant
+    # Unlike a `datetime`, a TIMESTAMP has nanoseconds.
+    return instant.isoformat() if instant.utcoffset() else parse_time(text).ToJsonString()
 
 
-def _with_times(value: VariableValue, content: Any, times: list[datetime]) -> Any:
-    """Returns a value that was converted from `content` as Python data, with the offsets that its times had there.
+def naive_time_json(text: str) -> str:
+    """Returns the JSON of a time that a person has typed, and that must have no zone. Raises ValueError."""
+    with local_zone(UTC):  # its clocks skip no hour
+        time = time_in(text)
+    if not time.is_naive:
+        raise ValueError("write it without a time zone")
+    return time.as_written.isoformat()
 
-    The times are also appended to `times`.
-    """
-    match value.WhichOneof("value"):
-        case "utc_timestamp":
-            times.append(time_in(str(content)))
-            return times[-1]
-        case "array":
-            return [_with_times(item, given, times) for item, given in zip(value.array.items, content, strict=True)]
-        case "map":
-            return {
-                _with_times(entry.key, key, times): _with_times(entry.value, given, times)
-                for entry, (key, given) in zip(value.map.entries, content.items(), strict=True)
-            }
-        case "struct":
-            fields = value.struct.struct.fields
-            return {name: _with_times(fields[name].value, given, times) for name, given in content.items()}
-    return to_exact_json(value)
+
+def _iso_time(text: str, needs_zone: bool) -> WrittenTime:
+    """Parses a time that a program has written. The instant of a naive time does not depend on the server's zone."""
+    time = datetime.fromisoformat(text.upper())
+    if not _ISO_DATE.match(text) or (needs_zone and time.tzinfo is None):
+        raise ValueError("it is not a time with a zone")
+    instant = time.replace(tzinfo=time.tzinfo or UTC)
+    if not datetime.min.replace(tzinfo=UTC) <= instant <= datetime.max.replace(tzinfo=UTC):
+        raise ValueError("it is not within the years 1 to 9999 of UTC")
+    return WrittenTime(instant, is_naive=time.tzinfo is None)

@@ -30,7 +30,7 @@ from littlehorse.values.converter.json_values import require_supported
 from littlehorse.values.notes.format import notes_of
 from littlehorse.values.readers.composites import typed_value
 from littlehorse.values.readers.json_text import read_json, write_json
-from littlehorse.values.readers.timestamps import parse_datetime
+from littlehorse.values.readers.timestamps import WrittenTime, parse_datetime
 from littlehorse.values.readers.variables import read_value
 
 StructDefs = Mapping[tuple[str, int], StructDef]
@@ -160,9 +160,10 @@ def _primitive(text: str, kind: VariableType) -> VariableValue:
     return read_value(text, TypeDefinition(primitive_type=kind))
 
 
-def time_in(text: str) -> datetime:
-    """Returns the time that `converted` reads from a text, with its offset. Raises ValueError."""
-    return _iso_time(text) or parse_datetime(text)
+def time_in(text: str, needs_zone: bool = False) -> WrittenTime:
+    """Returns the time that `converted` reads from a text. With `needs_zone`, it is never naive. Raises ValueError."""
+    moment = _iso_time(text)
+    return WrittenTime(moment) if moment else parse_datetime(text, needs_zone)
 
 
 def _iso_time(text: str) -> datetime | None:

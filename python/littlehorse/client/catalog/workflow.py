@@ -272,7 +272,7 @@ class Workflow:
 
     def unwrapped(self, name: str, content: Any) -> Any:
         """Returns the value of an input that may be written in its stored form, `{"value": ...}`."""
-        return without_wrapper(content, self.schema["properties"].get(name, {}))
+        return without_wrapper(content, self.schema["properties"].get(name, {}), self.schema)
 
     def read_values(self, arguments: dict[str, Any]) -> dict[str, VariableValue]:
         """Converts JSON to values of the declared types, by variable. Raises InvalidRequest."""

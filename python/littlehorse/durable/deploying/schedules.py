@@ -22,9 +22,11 @@ from littlehorse.durable.discovery import module_level_definitions
 from littlehorse.durable.schedule import Schedule
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import GetLatestWfSpecRequest, TypeDefinition, VariableValue, WfSpec
+from littlehorse.runs.story.event_schema import fetch_input_schema
 from littlehorse.text.keys import id_of_key
 from littlehorse.utils import with_escaped_json
 from littlehorse.values.passing.sending import send_content
+from littlehorse.values.readers.schema_values import unambiguous_input
 from littlehorse.worker.task_definition import input_name
 
 
@@ -144,8 +146,9 @@ def _request(call: Call, schedule: Schedule, definition: AnyDefinition) -> admin
     request.application = definition.application
     request.target.wf_spec_name = workflow
     wf_spec = call("GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow))
+    schema = fetch_input_schema(call, wf_spec)
     for name, value in _inputs(schedule, definition, wf_spec).items():
-        request.target.variables[name].CopyFrom(value)
+        request.target.variables[name].CopyFrom(unambiguous_input(value, name, schema))
     return request
 
 

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
+import json
+from typing import TYPE_CHECKING, Any
 
 from littlehorse.connection.reads import ABSENT_CODES, Call, find
 from littlehorse.definitions.spec_schemas import schemas_of, task_of_jobs
-from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, WfRunId, WfSpec
+from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDefId, WfRunId, WfSpec
+
+if TYPE_CHECKING:
+    from littlehorse.values.converter.json_schema import Schema
 
 _VERSIONS_MAX = 1000
 """Number of versions of workflows among which the receivers of an event are sought."""
@@ -44,6 +48,26 @@ def fetch_task_schemas(call: Call, wf_spec: WfSpec) -> str:
     return str(stored.json) if stored else ""
 
 
+def fetch_input_schema(call: Call, wf_spec: WfSpec) -> Schema:
+    """Returns the schema of all inputs of a workflow or a job; an empty one if the caller can read none."""
+    schemas: dict[str, Schema] = schemas_of(wf_spec) or json.loads(fetch_task_schemas(call, wf_spec) or "{}")
+    return schemas.get("inputs", {})
+
+
+def fetch_result_schema(call: Call, task: str) -> Schema:
+    """Returns the schema by which a supplied result of a task is read; an empty one if the caller can read none."""
+    stored = find(call, "GetTaskDefSchema", TaskDefId(name=task), *ABSENT_CODES)
+    result = json.loads(stored.json).get("result", {}) if stored and stored.json else {}
+    return _unchecked(result, result)
+
+
+def _unchecked(part: Schema, root: Schema) -> Schema:
+    """Returns a part of a TaskDef's schema that only says how to read a value. An open run may expect other fields."""
+    from littlehorse.values.converter.json_schema import UNCHECKED  # slow to import
+
+    return part | {"$defs": root.get("$defs", {}), UNCHECKED: True} if part else {}
+
+
 def fetch_variable_schema(call: Call, run: WfRunId, name: str) -> dict[str, Any] | None:
     """Like `fetch_event_schema`, for an input or a local."""
     return variable_schema(call, fetch_version(call, run), name)
@@ -53,7 +77,8 @@ def variable_schema(call: Call, wf_spec: WfSpec, name: str) -> dict[str, Any] | 
     """Does the same for all runs of a version."""
     schemas: dict[str, dict[str, dict[str, dict[str, Any]]]] = schemas_of(wf_spec)
     if not schemas:
-        return {} if fetch_task_schemas(call, wf_spec) else None  # the server does not check a job's corrections
+        of_job = fetch_input_schema(call, wf_spec)
+        return _unchecked(of_job["properties"].get(name, {}), of_job) if of_job else None
     inputs = schemas.get("inputs", {})
     own = inputs.get("properties", {}).get(name)
     return schemas.get("variables", {}).get(name, {}) if own is None else own | {"$defs": inputs.get("$defs", {})}

@@ -139,6 +139,8 @@ class RepairJob:
     preview: Preview | None = None
     # If an on-call engineer has created it: the workflows whose runs it may rescue (08/E-5422).
     own_workflows: list[str] = field(default_factory=list)
+    # The type notes of `variables` in base64, because protobuf's JSON form omits them.
+    type_notes: dict[str, str] = field(default_factory=dict)
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
@@ -159,6 +161,7 @@ class RepairJob:
             "parts",
             "step",
             "variables",
+            "type_notes",
             "principal",
             "force",
             "pending",

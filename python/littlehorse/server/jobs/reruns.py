@@ -6,6 +6,7 @@ lost, starts no second run.
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import itertools
 from collections import deque
@@ -21,6 +22,7 @@ from littlehorse.server.internal.command_pb2 import Command, RerunWfRun
 from littlehorse.server.jobs.failures import FailurePoint, failure_of
 from littlehorse.server.jobs.repair_job import RepairJob
 from littlehorse.server.search.run_index import RunWithNodes
+from littlehorse.values.notes.format import with_notes
 
 
 def new_run_id(keys: KeyLayout, tenant: str, repair: str, run: str) -> str:
@@ -53,6 +55,8 @@ def relatives_of(run: str, links: Callable[[str], tuple[str | None, list[str]]])
 def rerun_command(id: WfRunId, new_id: str, repair: RepairJob, step: NodeRun | None) -> RerunWfRun:
     """Returns the command that reruns a WfRun from the step that a repair names, or else from this one."""
     values = {name: ParseDict(value, VariableValue()) for name, value in repair.variables.items()}
+    for name, notes in repair.type_notes.items():
+        with_notes(values[name], base64.b64decode(notes))
     return RerunWfRun(
         wf_run_id=id,
         id=new_id,

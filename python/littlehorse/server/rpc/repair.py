@@ -5,6 +5,7 @@ They are administrative RPCs, and `jobs.repairs` runs the repairs. The response 
 
 from __future__ import annotations
 
+import base64
 import json
 import uuid
 from dataclasses import asdict, replace
@@ -53,6 +54,7 @@ from littlehorse.server.search.store_views import refuse_if_stopped
 from littlehorse.server.search.wf_run_search import RunSelection, WfRunSearch
 from littlehorse.server.services import Services
 from littlehorse.text.run_ids import is_run_name
+from littlehorse.values.notes.format import notes_of
 
 # A higher rate would leave no time to notice a mistake.
 RATE_MAX = 100
@@ -64,6 +66,8 @@ DONE_KEPT = 100
 OPEN_MAX = 100
 # Each step writes the whole repair.
 BYTES_MAX = 16 << 10
+# First machine version whose servers can read a repair with type notes.
+TYPE_NOTES_VERSION = 21
 # First machine version with forced rescues and cleanups (`has_repair_choices` in version/).
 CHOICES_SINCE = 18
 # First one that leaves a run as it is if it cannot use the latest version (`replays_fixes`).
@@ -114,6 +118,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         step=request.step,
         force=request.force,
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
+        type_notes=_type_notes(services, request),
         principal=call.principal if does == RERUN else "",
         migrates=request.migrates,
         cleanup=request.cleanup,
@@ -224,6 +229,14 @@ def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskS
     return TaskSelection(task.name, task.since_ms, task.until_ms, list(task.where))
 
 
+def _type_notes(services: Services, request: CreateRepairRequest) -> dict[str, str]:
+    """Returns the notes of the new values. Until a cluster is upgraded, it drops them like its earlier members."""
+    notes = {name: notes_of(value) for name, value in request.variables.items()}
+    if not any(notes.values()) or earlier_members(services, TYPE_NOTES_VERSION):
+        return {}
+    return {name: base64.b64encode(data).decode() for name, data in notes.items() if data}
+
+
 def _select_old_version(services: Services, call: Call, request: CreateRepairRequest) -> None:
     """Adds the version from which the plan migrates to the filters. Raises NOT_FOUND if there is no such plan."""
     if request.runs:
@@ -297,6 +310,7 @@ def _to_message(repair: RepairJob) -> Repair:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
+    del fields["type_notes"]
     fields |= {name: fields[name] or None for name in ("pending", "is_ended_early", "force", "migrates", "cleanup")}
     if repair.task is not None:
         del fields["task"]["where"]

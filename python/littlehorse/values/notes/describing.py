@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import abc
-from datetime import datetime, time
+from datetime import UTC, datetime, time
 from decimal import Decimal
 from enum import Enum
 from types import NoneType
@@ -224,13 +224,14 @@ class Describer:
 
     def _struct(self, struct: object, part: Part) -> Note:
         """Describes the times in a Struct, which has them in UTC. Its StructDef decides about everything else."""
-        if not is_lh_struct(type(part.current)):
+        if not (self._gives_hints or is_lh_struct(type(part.current))):
             return None
         notes: dict[str, Note] = {}
         for field in struct_fields(type(struct)):
             value = getattr(struct, field.python_name, None)
             arrived = getattr(part.current, field.python_name, None)
-            if isinstance(value, datetime) and isinstance(arrived, datetime) and value.tzinfo != arrived.tzinfo:
+            zone = arrived.tzinfo if isinstance(arrived, datetime) else UTC
+            if isinstance(value, datetime) and value.tzinfo != zone:
                 notes[field.python_name] = {"with": Describer()._embedded(form_named("datetime").details(value))}
             elif is_lh_struct(type(value)):
                 notes[field.python_name] = self._struct(value, Part(MISSING, ANYTHING, arrived))

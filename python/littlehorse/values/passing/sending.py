@@ -237,17 +237,18 @@ def default_value(value: object, annotation: object, declared: TypeDefinition) -
 def workflow_default(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
     """Like `default_value`, but a time keeps its zone. Those notes are optional, because earlier releases had none."""
     stored = default_value(value, annotation, declared)
-    if notes_of(stored) or not _has_timestamps(declared):
+    if notes_of(stored) or not has_timestamps(declared):
         return stored
     notes = notes_of(Sender(annotation, "it", Border.PARAMETER).send(value))
     return with_notes(stored, notes and Kind.OPTIONAL.value + notes[1:])
 
 
-def _has_timestamps(declared: TypeDefinition) -> bool:
+def has_timestamps(declared: TypeDefinition) -> bool:
+    """Returns whether a type contains a TIMESTAMP outside its Structs."""
     if declared.HasField("inline_array_def"):
-        return _has_timestamps(declared.inline_array_def.array_type)
+        return has_timestamps(declared.inline_array_def.array_type)
     if declared.HasField("inline_map_def"):
-        return _has_timestamps(declared.inline_map_def.key_type) or _has_timestamps(declared.inline_map_def.value_type)
+        return has_timestamps(declared.inline_map_def.key_type) or has_timestamps(declared.inline_map_def.value_type)
     return declared.primitive_type == VariableType.TIMESTAMP
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -15,6 +16,7 @@ from littlehorse.values.converter.unions import WRAPPER
 from littlehorse.values.readers.json_text import WrittenFloat, read_json, write_json
 
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
+_WRAPPER_START = re.compile(rf'\s*\{{\s*"{WRAPPER}"')
 _PYTHON_CONSTANTS = {"True": True, "False": False, "None": None}
 _FIELD_TYPES = {
     VariableType.BOOL: {"boolean"},
@@ -60,14 +62,51 @@ def unwrapped(content: Any) -> Any:
     return content[WRAPPER] if is_wrapper(content) else content
 
 
-def is_wrapped_any(schema: Schema) -> bool:
-    """Returns whether a parameter takes any value, which is stored like that of such a union."""
-    return bool(schema.get(WRAPPED)) and schema.keys().isdisjoint(("anyOf", "enum", "$ref", "type"))
+def without_wrapper(content: Any, schema: Schema, root: Schema) -> Any:
+    """Returns the value of a union that a user may have written in its stored form (03/E-5301)."""
+    is_stored_form = schema.get(WRAPPED) and is_wrapper(content) and not _takes_object(content[WRAPPER], schema, root)
+    return content[WRAPPER] if is_stored_form else content
 
 
-def without_wrapper(content: Any, schema: Schema) -> Any:
-    """Returns the value of a union that a user may have written in its stored form. `Any` takes an object as it is."""
-    return unwrapped(content) if schema.get(WRAPPED) and not is_wrapped_any(schema) else content
+def _takes_object(item: object, schema: Schema, root: Schema) -> bool:
+    """Returns whether `{"value": item}` is itself a value of an annotation, as far as the types of JSON tell."""
+    objects = [member for member in members_of(schema, root) if member.get("type") == "object"]
+    complete = [member for member in objects if set(member.get("required", ())) <= {WRAPPER}]
+    parts = [part for member in complete for part in parts_at(member, WRAPPER)]
+    return "any" in json_types(schema, root) or any(_takes_type_of(item, part, root) for part in parts)
+
+
+def _takes_type_of(content: object, schema: Schema, root: Schema) -> bool:
+    accepted = json_types(schema, root)
+    if "number" in accepted or any(member.get("format") == "decimal" for member in members_of(schema, root)):
+        accepted |= {"integer", "number"}
+    own = {**_JSON_TYPES, dict: "object", list: "array"}.get(type(content), "number")
+    return own in accepted or "any" in accepted
+
+
+def looks_wrapped(value: VariableValue) -> bool:
+    """Like `is_wrapper`, for a value of the contract."""
+    try:
+        return bool(_WRAPPER_START.match(value.json_obj)) and is_wrapper(read_json(value.json_obj))
+    except ValueError:  # the server does not validate JSON
+        return False
+
+
+def unambiguous_input(value: VariableValue, name: str, inputs: Schema) -> VariableValue:
+    """Returns an input that was written without its annotation, in a form that its receiver cannot misread.
+
+    The contract has no type for `Any` or a union, so such an input is stored as `{"value": ...}`. The server adds that
+    object around a value, unless the value already looks like it. In that case, this function adds it.
+    """
+    schema = inputs.get("properties", {}).get(name, {})
+    if not (schema.get(WRAPPED) and looks_wrapped(value)):
+        return value
+    if not _takes_object(read_json(value.json_obj)[WRAPPER], schema, inputs):
+        return value
+    wrapped = VariableValue()
+    wrapped.CopyFrom(value)  # with its type notes
+    wrapped.json_obj = f'{{"{WRAPPER}": {value.json_obj}}}'
+    return wrapped
 
 
 def sent_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
@@ -150,7 +189,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
         return content
     kept: dict[Any, Any] = {}
     for name, item in content.items() if kind == "object" else enumerate(content):
-        parts = [part for each in containers for part in _parts_at(each, name)]
+        parts = [part for each in containers for part in parts_at(each, name)]
         if not parts and drops_unknown and any(_is_misspelled(str(name), each, content) for each in containers):
             parts = [{}]  # the server refuses it (03/E-1242)
         if not (parts or drops_unknown):
@@ -168,7 +207,7 @@ def _is_misspelled(name: str, record: Schema, content: object) -> bool:
     return folded_name(name) in map(folded_name, record["properties"].keys() - content)
 
 
-def _parts_at(container: Schema, name: str | int) -> list[Schema]:
+def parts_at(container: Schema, name: str | int) -> list[Schema]:
     """Returns the schemas of what a container has at a position, under a name, or under an alias."""
     if isinstance(name, int):
         return container.get("prefixItems", [])[name : name + 1] or [container.get("items", {})]

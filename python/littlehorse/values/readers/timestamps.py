@@ -10,10 +10,11 @@ import argparse
 import re
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
+from typing import NamedTuple
 from zoneinfo import ZoneInfo, available_timezones
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -100,6 +101,20 @@ class TimeSpan:
     last_ns: int
     zone: tzinfo | None = field(default=UTC, compare=False)
     """The zone in which it was written; None for that of the machine."""
+    is_naive: bool = field(default=False, compare=False)
+    """Whether the text names no zone."""
+
+
+class WrittenTime(NamedTuple):
+    """An instant with the offset of its text. If the text `is_naive`, the offset is that of local time."""
+
+    instant: datetime
+    is_naive: bool = False
+
+    @property
+    def as_written(self) -> datetime:
+        """The value that Python reads from the text."""
+        return self.instant.replace(tzinfo=None) if self.is_naive else self.instant
 
 
 def parse_time(text: str) -> Timestamp:
@@ -107,15 +122,19 @@ def parse_time(text: str) -> Timestamp:
     return _timestamp(parse_span(text).first_ns)
 
 
-def parse_datetime(text: str) -> datetime:
+def parse_datetime(text: str, needs_zone: bool = False) -> WrittenTime:
     """Like `parse_time`, with the offset of the zone that the text names, or else with that of local time.
 
-    A number of seconds since 1970 is in UTC.
+    A number of seconds since 1970 is in UTC. With `needs_zone`, the result is never naive.
     """
     span = parse_span(text)
     instant = _timestamp(span.first_ns).ToDatetime(tzinfo=UTC)
     local = _in_zone(instant, span.zone)
-    return local.replace(tzinfo=timezone(local.utcoffset() or timedelta(0)), fold=0)
+    is_naive = span.is_naive and not needs_zone
+    if is_naive:  # it needs the time on the clock, even if the offset has seconds
+        with suppress(OverflowError, OSError):  # as in `_in_zone`
+            local = instant.astimezone(span.zone)
+    return WrittenTime(local.replace(tzinfo=timezone(local.utcoffset() or timedelta(0)), fold=0), is_naive)
 
 
 def parse_date(text: str) -> date:
@@ -210,10 +229,10 @@ def _timestamp(nanoseconds: int) -> Timestamp:
 def _number(digits: str) -> TimeSpan:
     """Parses digits: a compact date (and time), or a number of seconds, milliseconds and so on since the epoch."""
     if len(digits) == 8:
-        return _day(datetime.strptime(digits, "%Y%m%d").date(), _local_zone.get())
+        return replace(_day(datetime.strptime(digits, "%Y%m%d").date(), _local_zone.get()), is_naive=True)
     if len(digits) == 14:
         zone = _local_zone.get()
-        return _from(_instant_ns(datetime.strptime(digits, "%Y%m%d%H%M%S"), zone), "", zone)
+        return replace(_from(_instant_ns(datetime.strptime(digits, "%Y%m%d%H%M%S"), zone), "", zone), is_naive=True)
     if len(digits) == 12 and (compact := _compact(digits)) is not None:
         raise _AmbiguousTime(
             f"is either {compact:%Y-%m-%dT%H:%M} or a number of milliseconds since 1970, "
@@ -240,7 +259,7 @@ def _date_and_time(text: str) -> TimeSpan:
     if clock is None:
         named = _ZONE_OF_DAY.search(text)
         zone = _zone((named[1] or named[2]).upper() if named else "")
-        return _day(_date(text[: named.start()] if named else text), zone)
+        return replace(_day(_date(text[: named.start()] if named else text), zone), is_naive=not named)
     rest = f"{text[: clock.start()]} {text[clock.end() :]}".strip(" ,")
     if not rest:
         raise _AmbiguousTime("has no date: write e.g. '2026-12-20 14:30'")
@@ -257,7 +276,7 @@ def _date_and_time(text: str) -> TimeSpan:
     is_short_name = name.isalpha() and name not in ("Z", "UTC", "GMT")
     zone = _zone("" if is_short_name else name)
     first = _named_instant_ns(local, name) if is_short_name else _instant_ns(local, zone)
-    return _from(first, clock["fraction"] or "", zone)
+    return replace(_from(first, clock["fraction"] or "", zone), is_naive=not name)
 
 
 def _from(second_ns: int, fraction: str, zone: tzinfo | None) -> TimeSpan:

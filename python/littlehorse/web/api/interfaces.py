@@ -7,13 +7,13 @@ import json
 import time
 from collections.abc import Awaitable, Callable
 from decimal import Decimal
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Generic, TypeVar
 
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.expected import ExpectedValue
 from littlehorse.client.catalog.readers import Reader, reader_of
-from littlehorse.client.catalog.schemas import StructDefs, from_json, invalid_value, schema_of
+from littlehorse.client.catalog.schemas import StructDefs, invalid_value, schema_of, struct_def_in
 from littlehorse.client.catalog.workflow import Workflow, changed_variables
 from littlehorse.client.errors import InvalidRequest, NotAllowed
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
@@ -192,9 +192,14 @@ class EventInterface:
             with mismatches_in("content"):
                 return _ANY_VALUE.read(data)
         declared = self.definition.type_information.return_type
-        with mismatches_in("content"):
-            content = reader_of(schema_of(declared, self._struct_defs), drops_unknown)(data)
-        return from_json(content, declared, "content", self._struct_defs)
+        schema = schema_of(declared, self._struct_defs)
+        expected = ExpectedValue(schema, declared, partial(struct_def_in, self._struct_defs))
+        try:
+            return expected.read_declared(data, drops_unknown)
+        except ValueMismatch as mismatch:
+            raise mismatch.inside("content") from None
+        except ValueError as error:
+            raise invalid_value("content", error) from error
 
 
 async def fetch_workflow(connection: CallerConnection, name: str) -> WorkflowInterface:

@@ -24,6 +24,8 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
         return False
     if case != stored.WhichOneof("value"):
         return bool(to_json(sent) != to_json(stored))
+    if case == "utc_timestamp":  # earlier releases have stored no offset
+        return sent.utc_timestamp != stored.utc_timestamp
     if case == "struct":
         fields = stored.struct.struct.fields
         given = sent.struct.struct.fields.items()

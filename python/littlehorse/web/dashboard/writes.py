@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from collections.abc import Mapping
 from typing import Any
 
 from google.protobuf import json_format
@@ -73,10 +74,13 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
         )
         logger.info("%s asks for %s of %s", user, rpc, ascii(summary)[1:-1][:_LOG_LENGTH_MAX])
         try:
-            reply = client.call_admin(rpc, from_struct(request, request_class(rpc), is_strict=True))
+            message = from_struct(request, request_class(rpc), is_strict=True)
         except InvalidStruct as error:
             raise RequestError(400, "INVALID_ARGUMENT", str(error)) from error
-        return as_json(MessageToDict(to_struct(reply)))
+        if "variables" in request:  # a Struct cannot carry their type notes
+            for name, value in _rerun_values(client, MessageToDict(_parse(body, Struct()))).items():
+                message.variables[name].CopyFrom(value)
+        return as_json(MessageToDict(to_struct(client.call_admin(rpc, message))))
     if rpc not in RPCS:
         raise RequestError(404, "not found", f"The dashboard cannot call {rpc[:50]!r}.")
     if rpc == "RescueThreadRun":
@@ -185,13 +189,20 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
         request.update({"search": search})
     if arguments.get("does") == "rerun":
         spec = chosen_version(client, query.text("workflow"), query.text("version"))
-        declared = (variable.var_def for variable in inputs_of(spec))
-        values = bulk_corrections(client, declared, spec, FormInput.from_json(arguments))
+        values = _rerun_values(client, arguments)
         variables = {name: MessageToDict(value) for name, value in values.items()}
         request.update({"search": search, "variables": variables})
         if arguments.get("step") or "task" not in arguments:
             request.update({"step": _step_name(spec, str(arguments.get("step")))})
     return request
+
+
+def _rerun_values(client: ServerClient, arguments: Mapping[str, Any]) -> dict[str, VariableValue]:
+    """Returns the new values in the arguments of `repair_of`."""
+    query = Query({name: [value] for name, value in arguments["filter"].items()})
+    spec = chosen_version(client, query.text("workflow"), query.text("version"))
+    declared = (variable.var_def for variable in inputs_of(spec))
+    return bulk_corrections(client, declared, spec, FormInput.from_json(arguments))
 
 
 def _task_filter(client: ServerClient, form: object) -> dict[str, Any]:

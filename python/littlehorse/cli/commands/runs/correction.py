@@ -210,9 +210,7 @@ def _parse(
 
 def parse_bulk_correction(connection: Connection, wf_spec: WfSpec, assignment: str) -> tuple[str, VariableValue]:
     """Parses the argument of `--set`, which corrects many runs of a workflow. Raises CliError."""
-    from littlehorse.client.catalog.expected import for_repair  # slow to import
-
     name, text = split_assignment(assignment, "--set")
     declared = find_variable(wf_spec, name).var_def.type_def
     schema = variable_schema(connection.call, wf_spec, name)
-    return name, for_repair(parse_annotated(text, schema, declared, name, "variable", connection.struct_def), wf_spec)
+    return name, parse_annotated(text, schema, declared, name, "variable", connection.struct_def)

@@ -21,7 +21,6 @@ from typing import Any
 
 import grpc
 
-from littlehorse.client.catalog.expected import for_repair
 from littlehorse.client.errors import Conflict
 from littlehorse.client.repairs import start_rerun
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask
@@ -217,7 +216,7 @@ def bulk_corrections(
 ) -> dict[str, VariableValue]:
     """Like `changed_values`, for a repair that reruns the runs of a workflow."""
     values = Reading(correction_form(client, declared, version, given.texts), given, {}).values
-    return {name: for_repair(values.get(name, VariableValue()), version) for name in given.texts}
+    return {name: values.get(name, VariableValue()) for name in given.texts}
 
 
 def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> Any:

@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import UTC, time, timedelta, timezone
+from datetime import UTC, time, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
 import grpc
 
+from littlehorse.client.catalog.expected import aware_time_json, naive_time_json
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.model import TypeDefinition, VariableValue
 from littlehorse.runs.fallback.refusals import refused_value
@@ -21,7 +22,8 @@ from littlehorse.values.converter.json_values import duration_of, duration_text
 from littlehorse.values.readers.durations import read_seconds
 from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.values.readers.numbers import read_decimal, read_double
-from littlehorse.values.readers.timestamps import date_order, local_zone, parse_date, parse_datetime, parse_time
+from littlehorse.values.readers.schema_values import typed_content
+from littlehorse.values.readers.timestamps import date_order, local_zone, parse_date
 from littlehorse.values.readers.variables import read_value
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
 from littlehorse.web.dashboard.forms.sources import Form
@@ -212,10 +214,9 @@ class Reading:
                 return parse_date(text).isoformat()
             case "TIMESTAMP":
                 with local_zone(self._time_zone()):
-                    moment = parse_datetime(text)
-                    return moment.isoformat() if moment.utcoffset() else parse_time(text).ToJsonString()
+                    return aware_time_json(text)
             case "LOCAL_TIME":
-                return _local_time(text)
+                return naive_time_json(text)
             case "TIME":
                 return _time_of_day(plain(text))
             case "DURATION":
@@ -266,22 +267,9 @@ def _reason_of(error: Exception) -> str:
 
 def _json(text: str, field: FormField) -> Any:
     """Parses JSON. Where any value is allowed, text needs no quotes."""
-    try:
-        return read_json(text, is_file=True)
-    except ValueError:
-        if "any" not in field.json_types or trimmed(text)[:1] in '{["':
-            raise
-        return text
-
-
-def _local_time(text: str) -> str:
-    """Returns a date and a time as they were typed. A text that means the same moment in any zone has its own."""
-    with local_zone(UTC):
-        moment = parse_time(text)
-    with local_zone(timezone(timedelta(hours=1))):
-        if parse_time(text) == moment:
-            raise ValueError("write it without a time zone")
-    return moment.ToDatetime().isoformat()
+    if "any" in field.json_types and trimmed(text)[:1] not in '{["':
+        return typed_content(text, {}, {})
+    return read_json(text, is_file=True)
 
 
 def _time_of_day(text: str) -> str:

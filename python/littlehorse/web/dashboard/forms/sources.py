@@ -33,11 +33,11 @@ from littlehorse.model import (
 )
 from littlehorse.runs.story.event_schema import fetch_event_schema, fetch_task_schemas, variable_schema
 from littlehorse.runs.story.run_data import fetch_source
-from littlehorse.values.converter.json_schema import WRAPPED, Schema, record_schema
+from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.values.readers.schema_values import (
     has_several_types,
     typed_content,
-    unwrapped,
+    without_wrapper,
 )
 from littlehorse.web.dashboard.forms.fields import FormField, fields_of
 from littlehorse.web.dashboard.server_client import ServerClient
@@ -123,8 +123,7 @@ def correction_form(
         type = declared_type(variables[name])
         expected = ExpectedValue(schema, type, partial(struct_def_in, _struct_defs(client, [type])))
         if name in unions and content:
-            content = typed_content(content, schema, schema)
-            content = unwrapped(content) if schema.get(WRAPPED) else content  # the user edits the stored form
+            content = without_wrapper(typed_content(content, schema, schema), schema, schema)
         return expected.read_typed(content)
 
     return Form({**form.fields, **{it: replace(form.fields[it], type="STR", parts=None) for it in unions}}, value_of)

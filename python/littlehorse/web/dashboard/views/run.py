@@ -48,7 +48,7 @@ from littlehorse.web.dashboard.run_inputs import inputs_of_run
 from littlehorse.web.dashboard.server_client import ServerClient
 from littlehorse.web.dashboard.source_graph import lines_of
 from littlehorse.web.dashboard.views.child_waits import child_wait
-from littlehorse.web.dashboard.views.run_history import run_history
+from littlehorse.web.dashboard.views.run_history import editable_value, run_history
 
 # Of a run with more steps, the page has only the newest ones, except in the tree of calls.
 STEPS_MAX = 3000
@@ -80,7 +80,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         "handlers": [wait_reason_row(it) for it in handled_events(story)[:_WAITS_MAX]],
         "rescue": _rescue(client, run) if story.status in ("ERROR", "EXCEPTION") else None,
         "others": max(0, len(waits) - _WAITS_MAX),
-        "threads": [_thread(thread, program) for thread in story.threads],
+        "threads": [_thread(_with_editable_values(client, run, thread), program) for thread in story.threads],
         "positions": [
             {"thread": it.thread, "position": it.position, "state": it.state, "lines": lines_of(program, it.frames)}
             for it in positions(story)
@@ -176,6 +176,14 @@ def view_step(client: ServerClient, query: Query) -> dict[str, Any]:
 def _with_titles(problem: Problem) -> Problem:
     """Returns a problem for the page of its step, which already says where it comes from."""
     return replace(problem, message=titled(problem.name, problem.message), told=in_own_words(problem.told))
+
+
+def _with_editable_values(client: ServerClient, run: WfRun, thread: Thread) -> Thread:
+    variables = tuple(
+        replace(variable, value=editable_value(client, run.wf_spec_id, variable.name, variable.value))
+        for variable in thread.variables
+    )
+    return replace(thread, variables=variables)
 
 
 def _thread(thread: Thread, program: Program | None) -> dict[str, Any]:

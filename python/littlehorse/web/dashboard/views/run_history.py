@@ -6,13 +6,17 @@ from typing import Any
 
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
-from littlehorse.model import NodeRunId, WfRunId
+from littlehorse.model import NodeRunId, VariableValue, WfRunId, WfSpecId
 from littlehorse.runs.failed_handlers import state_of
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
 from littlehorse.runs.story.corrections import describe_tasks, unreached
+from littlehorse.runs.story.event_schema import variable_schema
 from littlehorse.runs.story.program import variable_title
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
+from littlehorse.values.converter.json_schema import WRAPPED
+from littlehorse.values.readers.json_text import read_json, write_json
+from littlehorse.values.readers.schema_values import looks_wrapped, unwrapped
 from littlehorse.web.dashboard.json_view import DETAIL_TEXT_MAX, LIST_TEXT_MAX, to_json_value, truncate
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rescue_choices import is_outdated
@@ -58,6 +62,14 @@ def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[s
     }
 
 
+def editable_value(client: ServerClient, version: WfSpecId, name: str, stored: VariableValue) -> VariableValue:
+    """Returns a variable as a user would type it in a correction: a union as JSON without its wrapper."""
+    schema = variable_schema(client.call, client.wf_spec(version), name) if looks_wrapped(stored) else None
+    if not (schema and schema.get(WRAPPED)):
+        return stored
+    return VariableValue(json_obj=write_json(unwrapped(read_json(stored.json_obj))))
+
+
 def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
     """Returns how the run `id` was when `thread` entered the step `position`: variables, and where its threads were."""
     step = NodeRunId(
@@ -66,13 +78,14 @@ def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
         position=query.number("position", 0),
     )
     moment: WfRunMoment = client.call_admin("GetWfRunMoment", step)
-    program = client.program(client.call("GetNodeRun", step).wf_spec_id)
+    version = client.call("GetNodeRun", step).wf_spec_id
+    program = client.program(version)
     return {
         "variables": [
             {
                 "name": name,
                 "thread": variable.id.thread_run_number,
-                "value": to_json_value(variable.value, DETAIL_TEXT_MAX),
+                "value": to_json_value(editable_value(client, version, name, variable.value), DETAIL_TEXT_MAX),
             }
             for variable in moment.variables
             if (name := variable_title(program, variable.id.name)) is not None
