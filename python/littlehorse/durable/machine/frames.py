@@ -22,7 +22,7 @@ from types import CellType, CoroutineType, FunctionType, GeneratorType
 from typing import Any, NoReturn, Self
 
 from littlehorse.durable.machine.catchers import could_handle_cancellation
-from littlehorse.durable.machine.scope import Fault, scope
+from littlehorse.durable.machine.scope import Fault, ScopeState, scope
 from littlehorse.durable.machine.starts import note_failure
 from littlehorse.durable.machine.tracking import Tracked, touch
 from littlehorse.text.forgotten_awaits import task_line
@@ -76,7 +76,7 @@ class Frame(Tracked):
         """Ends a handler, and returns the action that it has interrupted."""
         action: Action = self.blocks[-1][1]
         self.blocks = self.blocks[:-1]
-        _count_handlers(-1)
+        _count_handlers(scope.current, -1)
         return action
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
@@ -90,24 +90,24 @@ class Frame(Tracked):
             return ("return", None) if error is None else throw(error)
         if self.pc == 0 and value is not None:
             raise TypeError(f"can't send non-None value to a just-started {self.noun}")
-        is_closing = isinstance(error, GeneratorExit)
+        is_closing = error is not None and isinstance(error, GeneratorExit)
         stack = [self._entered()]
         while isinstance(inner := stack[-1].inner, _Delegate) and not is_closing:
             stack.append(inner._entered())
         if (inner is None or is_closing) and (self.blocks or len(stack) > 1):
-            _count_open_handlers(stack, 1)
+            _count_open_handlers(current, stack, 1)
         if self.inner is None:
             current.begun.add(id(self))
         stacks = current.stacks
         stacks.append(stack)
         try:
-            suspension = _run(stack, value, error)
+            suspension = _run(current, stack, value, error)
         finally:
             stacks.pop()
             for frame in stack:
                 frame.is_running = False
         if stack[-1].inner is None and (self.blocks or len(stack) > 1):
-            _count_open_handlers(stack, -1)
+            _count_open_handlers(current, stack, -1)
         return suspension
 
     def _entered(self) -> Frame:
@@ -117,16 +117,15 @@ class Frame(Tracked):
         touch(self.step)
         return self
 
-    def _advance(self, value: Any, error: BaseException | None, is_in_handler: bool) -> Action:
+    def _advance(self, current: ScopeState, value: Any, error: BaseException | None, is_in_handler: bool) -> Action:
         """Gives a value to what it waits for, and executes blocks unless that is suspended again.
 
         It follows the jumps that leave no `try` statement, except in a handler, which any block may end.
         """
-        current = scope.current
         if (inner := self.inner) is not None:
             self.inner = None
             try:
-                if isinstance(inner, Resumable) and not isinstance(error, GeneratorExit):
+                if isinstance(inner, Resumable) and (error is None or not isinstance(error, GeneratorExit)):
                     kind, value = inner.resume(value, error)
                 else:
                     kind, value = "await", _send(inner, value, error)
@@ -143,36 +142,38 @@ class Frame(Tracked):
             host = getattr(scope, "host", None)
             frames = host.traceback(self.step.__code__, self.pc or 0, error.__traceback__) if host else None
             return "raise", error.with_traceback(frames)
+        step = self.step
         try:
-            action: Action = self.step(self, value)
+            action: Action = step(self, value)
             while action[0] == "jump" and len(self.blocks) <= action[2] and not is_in_handler and current.fault is None:
                 self.pc = action[1]
-                action = self.step(self, None)
+                action = step(self, None)
         except BaseException as raised:
             if isinstance(raised, Exception):
                 current.raised[current.task] = raised
             return "raise", self._as_in_cpython(raised.with_traceback(_without_machine(raised)))
         return action
 
-    def _unwind(self, action: Action) -> bool:
+    def _unwind(self, current: ScopeState, action: Action) -> bool:
         """Leaves `try` statements for a jump, a return or an exception. Returns whether the frame continues."""
         while len(self.blocks) > (action[2] if action[0] == "jump" else 0):
-            (kind, label), self.blocks = self.blocks[-1], self.blocks[:-1]
+            kind, label = self.blocks[-1]
+            self.blocks = self.blocks[:-1]
             if kind == "except" and action[0] != "raise":
-                action = self._cancellation_for(label) or action
+                action = self._cancellation_for(current, label) or action
             if kind == "finally" or (kind == "except" and action[0] == "raise"):
                 self.blocks += (("interrupted", action),)
                 self.pc = label
-                _count_handlers(1)
+                _count_handlers(current, 1)
                 return True
             if kind == "interrupted":
-                _count_handlers(-1)
+                _count_handlers(current, -1)
         self.pc = action[1] if action[0] == "jump" else None
         return self.pc is not None
 
-    def _cancellation_for(self, handler: int) -> Action | None:
+    def _cancellation_for(self, current: ScopeState, handler: int) -> Action | None:
         """Returns the action that raises a postponed cancellation, if a handler would otherwise miss it (03/E-2901)."""
-        task = scope.task
+        task = current.task
         if task is None or task.deferral != 0 or not could_handle_cancellation(self, handler):
             return None
         task.deferral = None
@@ -195,18 +196,16 @@ class Frame(Tracked):
 gc.get_referents(vars(Frame))[0]["__qualname__"] = property(lambda self: self.step.__code__.co_qualname)
 
 
-def _count_handlers(change: int) -> None:
+def _count_handlers(current: ScopeState, change: int) -> None:
     """Records that the current task enters or leaves a handler."""
-    current = scope.current
     if (task := current.task) is not None and (task.deferral is not None or current.new_handlers is not None):
         task.count_handlers(change)
 
 
-def _count_open_handlers(stack: list[Frame], sign: int) -> None:
+def _count_open_handlers(current: ScopeState, stack: list[Frame], sign: int) -> None:
     """Does the same for the handlers around a `yield`, which the task leaves until it resumes the generator."""
-    current = scope.current
     if (task := current.task) is not None and (task.deferral is not None or current.new_handlers is not None):
-        _count_handlers(sign * sum(kind == "interrupted" for frame in stack for kind, _ in frame.blocks))
+        _count_handlers(current, sign * sum(kind == "interrupted" for frame in stack for kind, _ in frame.blocks))
 
 
 def _without_machine(error: BaseException) -> Any:
@@ -243,17 +242,16 @@ def _advance_in_handler(frame: Frame, handled: BaseException, value: Any, error:
         raise handled
     except BaseException:
         handled.__traceback__, handled.__context__ = before
-        return frame._advance(value, error, True)
+        return frame._advance(scope.current, value, error, True)
 
 
-def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[str, Any]:
+def _run(current: ScopeState, stack: list[Frame], value: Any, error: BaseException | None) -> tuple[str, Any]:
     """Executes frames that await each other, without recursion."""
-    current = scope.current
     while True:
         frame = stack[-1]
         handled = _handled(stack) if frame.blocks or len(stack) > 1 else None
         if handled is None:
-            action = frame._advance(value, error, False)
+            action = frame._advance(current, value, error, False)
         else:
             action = _advance_in_handler(frame, handled, value, error)
         kind = action[0]
@@ -272,7 +270,7 @@ def _run(stack: list[Frame], value: Any, error: BaseException | None) -> tuple[s
             frame.pc = action[2]
             frame.is_awaiting = False
             return "await" if stack[0].is_awaiting else "yield", action[1]
-        elif not frame._unwind(action):
+        elif not frame._unwind(current, action):
             if kind == "return":
                 value = action[1]
             else:

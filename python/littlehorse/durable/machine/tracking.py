@@ -105,7 +105,11 @@ def _is_plain_model(cls: Any) -> bool:
 def receiver(value: Any, name: str) -> Any:
     """Returns an object, or a stand-in for it, whose method is about to be called."""
     if type(value) in _CONTAINERS:
-        return _Receiver(value) if len(value) >= VIEWED_LENGTH_MIN else touch(value)
+        if len(value) < VIEWED_LENGTH_MIN:
+            return touch(value)
+        stand_in = _Receiver()
+        stand_in._items = value
+        return stand_in
     method = getattr(type(value), name, None)
     if reports_receiver(method) and name not in getattr(value, "__dict__", ()):
         touch(method)
@@ -125,16 +129,18 @@ def reports_receiver(method: Any) -> bool:
 @while_recording
 def view(value: Any) -> Any:
     """Returns an object, or a stand-in for it, of which one item is about to be used."""
-    return _View(value) if type(value) in _CONTAINERS and len(value) >= VIEWED_LENGTH_MIN else touch(value)
+    if type(value) not in _CONTAINERS or len(value) < VIEWED_LENGTH_MIN:
+        return touch(value)
+    stand_in = _View()
+    stand_in._items = value
+    return stand_in
 
 
 class _View:
-    """A large container for the duration of one expression."""
+    """A large container for the duration of one expression. An `__init__` would double the cost of creating it."""
 
     __slots__ = ("_items",)
-
-    def __init__(self, items: Any) -> None:
-        self._items = items
+    _items: Any
 
     def _edits(self) -> list[Any]:
         return scope.current.edited.setdefault(id(self._items), [])
