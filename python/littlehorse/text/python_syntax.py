@@ -9,6 +9,7 @@ functions try again.
 from __future__ import annotations
 
 import ast
+import contextlib
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -29,9 +30,6 @@ def parse_expression(source: str) -> ast.expr:
 
 def _with_retries(parse: Callable[[], _Tree]) -> _Tree:
     for _ in range(_RETRIES):
-        try:
+        with contextlib.suppress(SystemError):  # if it has another cause, the last attempt raises it
             return parse()
-        except SystemError as error:
-            if "recursion depth mismatch" not in str(error):
-                raise
     return parse()
