@@ -243,7 +243,7 @@ fuzz-edge: build $(STAMPS)/fuzz ## the same for the Python edge, with atheris (S
 	@mkdir -p tests/fuzz/corpus
 	$(PY) -m tests.fuzz tests/fuzz/corpus tests/fuzz/inputs -max_total_time=$(SECONDS) -timeout=20 -rss_limit_mb=2048 -max_len=4096
 
-sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run many (SEEDS=500); of a cluster with SERVERS=3, with three copies that move by SERVERS=5 MOVES=1, with runs that move between shards by SLOTS=1, with Python's activations by SCRIPTS=1, with late words by LATE=1
+sim: $(STAMPS)/requirements ## replay a seed of the simulator (SEED=7), or run many (SEEDS=500); of a cluster with SERVERS=3, with three copies that move by SERVERS=5 MOVES=1, with runs that move between shards by SLOTS=1, with Python's activations by SCRIPTS=1, with late reports by LATE=1
 	@cargo run --locked --profile sim --quiet -p lh_sim -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),500)) \
 		--servers $(or $(SERVERS),1) $(if $(MOVES),--moves) $(if $(SLOTS),--slots) $(if $(SCRIPTS),--scripts) $(if $(LATE),--late)
 

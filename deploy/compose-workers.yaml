@@ -18,7 +18,7 @@ services:
   workers:
     <<: *program
     command: [lh, work, shop]
-    # They do not start if the release would harm open runs.
+    # They do not start if the release would break open runs.
     depends_on:
       deploy:
         condition: service_completed_successfully

@@ -57,7 +57,7 @@ def _release(folder: Path, number: int, field: str = "cents") -> Any:
 
 
 def deploy_check(setting: Setting) -> Summary:
-    """Spreads open runs over 50 versions, and measures the check of an edit that harms all of them."""
+    """Spreads open runs over 50 versions, and measures the check of an edit that breaks all of them."""
     runs, out, seconds = max(setting.sizes.open_runs // VERSIONS, 1), setting.out, []
     with (
         running_server(out / "versions-data", setting.shards, out / "versions-server.log", setting.lh) as server,
@@ -72,9 +72,9 @@ def deploy_check(setting: Setting) -> Summary:
         deployment = Deployment([_release(out, VERSIONS, "amount")])
         for _ in range(setting.effort.rounds):
             start = time.perf_counter()
-            harms = deployment.check(config, is_required=True).harms
+            breaking_changes = deployment.check(config, is_required=True).breaking_changes
             seconds.append(time.perf_counter() - start)
-    found = sum({each.version: each.open_runs for each in harms}.values())
+    found = sum({each.version: each.open_runs for each in breaking_changes}.values())
     problems = [] if found == runs * VERSIONS else [f"the check has found {found} of {runs * VERSIONS} runs"]
     progress(f"deploy_check: {statistics.median(seconds):.2f} s for {found:,} runs")
     figures = {"check_s": round(statistics.median(seconds), 3), "runs": found, "errors": len(problems)}

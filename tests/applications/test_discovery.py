@@ -102,7 +102,7 @@ def apps(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("command", ["work", "deploy"])
-def test_namesakes_are_refused(command: str, apps: Path) -> None:
+def test_name_collisions_are_refused(command: str, apps: Path) -> None:
     """09/E-2502."""
     write(apps, {"shop.py": "from carts import *\nfrom invoices import *"})
     refused = subprocess.run([LH, command, "shop.py"], cwd=apps, capture_output=True, text=True, timeout=SECONDS)
@@ -117,7 +117,7 @@ def test_a_source_may_replace_a_task(apps: Path) -> None:
         assert "shop.cleanup replaces carts.cleanup" in work.log.read_text()
 
 
-def test_a_module_with_two_names_is_no_namesake(tmp_path: Path) -> None:
+def test_a_module_with_two_names_does_not_collide_with_itself(tmp_path: Path) -> None:
     """09/E-2502."""
     jobs = "import carts\nfrom shop.carts import cleanup"
     write(tmp_path, {"shop/__init__.py": "", "shop/carts.py": CLEANUP.format(name="cleanup"), "shop/jobs.py": jobs})

@@ -95,7 +95,7 @@ def test_a_schedule_has_the_time_zone_of_the_project(shop: Project, lh_server: S
     assert "Europe/Oslo" in shop.manage(*create, "--time-zone", "Europe/Oslo")
 
 
-def test_namesakes_in_two_apps_are_refused(shop: Project, lh_server: Server) -> None:
+def test_a_name_collision_between_two_apps_is_refused(shop: Project, lh_server: Server) -> None:
     """09/E-2530."""
     (app := shop.scratch / "carts").mkdir()
     (app / "tasks.py").write_text("from littlehorse.durable import task\n@task\ndef record() -> None: ...")

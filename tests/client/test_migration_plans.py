@@ -50,7 +50,7 @@ def tasks(text: str) -> Steps:
         ("poll a poll", "poll a poll poll", {1: 1, 2: 2}),
     ],
 )
-def test_steps_of_one_task_differ_by_arguments_and_place(old: str, new: str, expected: dict[int, int]) -> None:
+def test_steps_of_one_task_differ_by_arguments_and_position(old: str, new: str, expected: dict[int, int]) -> None:
     """Their order decides only if nothing else does."""
     assert pairs(plan(tasks(old), tasks(new))) == expected
 

@@ -10,7 +10,7 @@ from littlehorse.client import Client as RunClient
 from littlehorse.durable import deploy
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
-from tests.durable.versions.test_misfits import IN_YEN, PAYMENTS
+from tests.durable.versions.test_incompatible_tasks import IN_YEN, PAYMENTS
 from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, ServerProcess
 
 

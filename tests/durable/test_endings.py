@@ -123,5 +123,5 @@ async def drops_a_lock() -> str:
     return await note(text)
 
 
-def test_an_unstorable_value_that_is_not_read_again_does_no_harm() -> None:
+def test_an_unstorable_value_that_is_not_read_again_is_harmless() -> None:
     assert simulate(drops_a_lock, mode=Mode.RELOADED) == "False"

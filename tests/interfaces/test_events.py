@@ -64,7 +64,7 @@ def test_a_receive_without_annotation_returns_the_content(content: object, lh_se
 @pytest.mark.locked
 def test_workers_still_serve_the_version_that_ignored_the_content() -> None:
     """03/E-5310. The digests are those that 0.3.0 compiles."""
-    newest, *earlier = (form.bundle.code_digest[:12] for form in payout.compile().code.forms)
+    newest, *earlier = (variant.bundle.code_digest[:12] for variant in payout.compile().code.variants)
     assert earlier == ["53451acc7388"] != [newest]
     assert only_waits.compile().code.bundle.code_digest[:12] == "7850a75236b1"
 

@@ -1,4 +1,4 @@
-"""Rescues the runs that have failed under a real older build, which has recorded no tape (03/E-3005).
+"""Rescues the runs that have failed under a real older build, which has recorded no values (03/E-3005).
 
     python -m tests.released.rescue_upgrade ../older/.venv/bin/lh
 

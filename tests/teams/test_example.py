@@ -24,7 +24,7 @@ from tests.durable.background_workers import served
 from tests.security.certificates import Authority
 from tests.support.driver import DEADLINE_SECONDS, ROOT, ServerProcess, eventually
 from tests.teams.company import IMPORTS, Company, Release, started_forker
-from tests.teams.test_borders import DEFAULTS, PRICES
+from tests.teams.test_boundaries import DEFAULTS, PRICES
 from tests.wire.conftest import no_client_settings as no_client_settings
 
 EXAMPLE = ROOT / "examples" / "teams"

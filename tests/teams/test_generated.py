@@ -141,7 +141,7 @@ class History:
             assert self._stored() == before
             if "differs on the server" in command.text:
                 return
-            assert "would harm" in command.text
+            assert "would break" in command.text
             if not self._may_force or "exception" in command.text:  # no worker can tell that a handler is missed
                 return
             release.deploy("--force --prune", **settings)

@@ -119,7 +119,7 @@ def parent(name: str, options: str, awaited: str) -> str:
     return tasks("workflow", **{name: options}).replace("...", f"await {awaited}()")
 
 
-def test_a_workflow_shares_no_places_with_a_child_that_it_awaits(company: Company) -> None:
+def test_a_workflow_shares_no_permits_with_a_child_that_it_awaits(company: Company) -> None:
     """04/E-4264."""
     child = NAME + tasks("workflow", child=BANK)
     post = BANK.replace("bank", "post")

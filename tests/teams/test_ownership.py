@@ -123,7 +123,7 @@ def test_a_refusal_names_the_flag_that_prunes(company: Company) -> None:
     smaller.deploy("--prune")
 
 
-def test_a_worker_does_not_serve_the_namesake_of_another_application(company: Company) -> None:
+def test_a_worker_does_not_serve_another_applications_task_of_the_same_name(company: Company) -> None:
     """09/E-4231."""
     company.release(shipping=SHIPPING).deploy()
     stub = company.release(orders=SHIPPING.replace("shipping", "orders"))

@@ -158,7 +158,7 @@ def cancel(server: Server) -> str:
 
 
 @pytest.mark.parametrize("options", [{}, {"autospec": True}, {"new_callable": mock.Mock}])
-def test_a_mock_accepts_each_spelling_of_its_call(options: dict[str, Any], lh_server: Server) -> None:
+def test_a_mock_accepts_each_argument_binding_of_its_call(options: dict[str, Any], lh_server: Server) -> None:
     with mock.patch(f"{__name__}.refund", return_value="fake", **options) as replaced:
         assert cancel(lh_server) == "fake"
     for call in (mock.call("ada", cents=5), mock.call("ada", 5, "EUR"), mock.call(cents=5, customer=mock.ANY)):

@@ -96,7 +96,7 @@ LAYERS: dict[str, Sequence[str]] = {
         "readers",
         "schemas",
         "passing",
-        "borders",
+        "boundaries",
         "notes",
         "registry",
         "converter",

@@ -85,7 +85,7 @@ def running(folder: Path, environment: Mapping[str, str], *flags: str) -> Iterat
 
 
 def test_without_a_collector_nothing_is_traced(tmp_path: Path) -> None:
-    """The header does no harm."""
+    """The header is harmless."""
     with running(tmp_path, {}) as server:
         assert server.trace_of(("traceparent", SAMPLED)) == ""
 

@@ -80,9 +80,9 @@ INTEGRATION_TESTS = (
     "tests/durable/activation/test_library_exceptions.py",
     "tests/durable/compiler/test_decorators.py",
     "tests/durable/language/test_contexts.py",
-    "tests/durable/values/all_borders/test_all_borders.py",
+    "tests/durable/values/all_boundaries/test_all_boundaries.py",
     "tests/durable/values/library_types",
-    "tests/durable/values/test_held_objects.py",
+    "tests/durable/values/test_retained_objects.py",
     "tests/durable/values/test_libraries.py",
     "tests/durable/values/test_rows.py",
 )

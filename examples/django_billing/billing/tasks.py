@@ -1,4 +1,4 @@
-"""The steps that change something. Each can be repeated without harm, so each has retries."""
+"""The steps that change something. Each can be repeated safely, so each has retries."""
 
 from datetime import date
 from uuid import UUID

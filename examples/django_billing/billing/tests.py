@@ -62,4 +62,4 @@ class StoryTests(test.TestCase):
             world.skip(days=30)
             counts = [Invoice.objects.count(), len({effect.key for effect in world.done(tasks.charge)})]
             self.assertIn(counts, [[0, 0], [1, 0], [1, 1]] if run.is_cancelled else [[1, 1]])
-            transaction.set_rollback(True)  # each story begins with an empty database
+            transaction.set_rollback(True)  # each scenario begins with an empty database

@@ -12,7 +12,7 @@ from littlehorse.agents.steps import Step, Steps
 from littlehorse.model import VariableValue
 from littlehorse.text.keys import Key
 from littlehorse.worker import CheckpointContext, WorkerContext
-from littlehorse.worker.calling.checkpoint_values import restore, return_annotation, stored_form
+from littlehorse.worker.calling.checkpoint_values import encode_checkpoint, restore, return_annotation
 
 current_context: ContextVar[WorkerContext] = ContextVar("context")
 
@@ -60,7 +60,7 @@ class StepContext(WorkerContext):
         result = callable(context)
         if inspect.isawaitable(result):
             result = await result
-        value, kind = stored_form(result, return_annotation(callable), self._scheduled_task, keeps_secrets=False)
+        value, kind = encode_checkpoint(result, return_annotation(callable), self._scheduled_task, keeps_secrets=False)
         record = {"value": value.SerializeToString().hex(), **({"kind": kind} if kind else {})}
         await self._in_worker_loop(self._steps.write(context.log_output, {"end": key, "record": record}))
         return result

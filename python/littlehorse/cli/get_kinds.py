@@ -45,14 +45,14 @@ class Kind:
     """A kind of object: the form of its id, the RPC, its request, and the function that formats the response."""
 
     text: str
-    form: str
+    id_format: str
     rpc: str
     request: Callable[..., Message]
     show: Callable[..., Sequence[Block]] = message_blocks
 
     def get(self, connection: Connection, arguments: argparse.Namespace) -> CommandResult:
         """Fetches the object with the given id, whose parts may be separate or joined with `/`."""
-        reply = connection.call(self.rpc, self.request(*id_parts(arguments.id, self.form)))
+        reply = connection.call(self.rpc, self.request(*id_parts(arguments.id, self.id_format)))
         return CommandResult(reply, self.show(reply))
 
 

@@ -79,7 +79,7 @@ def add_decorated_tasks(deployment: Deployment, values: Iterable[object], listed
             raise CliError(_both_named(known, task))
 
 
-def require_no_namesakes(module: ModuleType, deployment: Deployment, listed: Collection[str]) -> None:
+def require_unique_names(module: ModuleType, deployment: Deployment, listed: Collection[str]) -> None:
     """Raises CliError if a job or a run of one function would execute another one with the same name (09/E-2502)."""
     for other in _definitions_of_import.get(module, ()):
         served = _served_under_name(deployment, other)

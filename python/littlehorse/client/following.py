@@ -52,7 +52,7 @@ def next_channel() -> str:
 _FINAL = (COMPLETED, ERROR, EXCEPTION)
 _SILENT_KINDS = ("entrypoint", "exit", "nop")
 
-Place = tuple[int, int]
+StepKey = tuple[int, int]
 """Thread and position of a step."""
 
 
@@ -100,7 +100,7 @@ class Progress:
 
 def progress_of(message: TaskProgress) -> Progress:
     """Converts a message."""
-    thread, position = place_of(message)
+    thread, position = step_key_of(message)
     return Progress(
         task=message.task_def_name,
         value=read(message.value, Any) if message.HasField("value") else None,
@@ -118,7 +118,7 @@ def has_run_changed(before: bytes, after: bytes) -> bool:
     return before[:8] != after[:8] or before[LOG_POSITION_BYTES:] != after[LOG_POSITION_BYTES:]
 
 
-def place_of(message: TaskProgress) -> Place:
+def step_key_of(message: TaskProgress) -> StepKey:
     """Returns the step of a task: its guid begins with thread and position (04/TW-76)."""
     thread, position, *_ = message.task_run_id.task_guid.removeprefix("ut-").split("-")
     return int(thread), int(position)
@@ -165,7 +165,7 @@ class StepTracker:
 
     def _begin(self, seen: SeenSteps) -> None:
         self._seen = seen
-        self._statuses: dict[Place, int] = {}
+        self._statuses: dict[StepKey, int] = {}
         self._first_open: dict[int, int] = {}
         self._thread_count = 0
         self._latest_ms = 0
@@ -184,15 +184,15 @@ class StepTracker:
         started = range(self._thread_count, run.greatest_threadrun_number + 1)
         known = {*threads, *run.thread_run_queue}
         has_archived = any(number not in known for number in (*self._first_open, *started))
-        places = [
+        step_keys = [
             NodeRunId(wf_run_id=run.id, thread_run_number=number, position=position)
             for number, current in threads.items()
             for position in range(self._first_open.get(number, 0), current + 1)
         ]
         is_new = not self._thread_count or _generation_of(run) != self._seen.generation
-        if is_new or has_archived or len(places) > FETCHED_STEPS_MAX:
+        if is_new or has_archived or len(step_keys) > FETCHED_STEPS_MAX:
             return None
-        return places
+        return step_keys
 
     def changes(self, nodes: Sequence[NodeRun], run: WfRun) -> list[StepChange]:
         """Returns the changes since the last call, in the order in which the steps started."""
@@ -219,8 +219,8 @@ class StepTracker:
     def _summarize(self, numbers: Sequence[int]) -> bytes:
         """`numbers` are those of the open threads."""
         count = min(numbers[OPEN_THREADS_MAX:], default=self._thread_count)
-        places = [(number, self._first_open.get(number, 0)) for number in numbers[:OPEN_THREADS_MAX]]
-        threads = (SeenSteps.THREAD.pack(*place, self._statuses.get(place, -1)) for place in places)
+        step_keys = [(number, self._first_open.get(number, 0)) for number in numbers[:OPEN_THREADS_MAX]]
+        threads = (SeenSteps.THREAD.pack(*step_key, self._statuses.get(step_key, -1)) for step_key in step_keys)
         return SeenSteps.HEAD.pack(self._seen.generation, self._latest_ms, count) + b"".join(threads)
 
     def _changes(self, nodes: Iterable[NodeRun]) -> list[StepChange]:
@@ -228,16 +228,16 @@ class StepTracker:
         ordered = sorted(nodes, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position))
         self._is_python |= any(is_internal(node.node_name) for node in ordered)
         for node in ordered:
-            place = node.id.thread_run_number, node.id.position
-            if self._statuses.get(place) == node.status:
+            step_key = node.id.thread_run_number, node.id.position
+            if self._statuses.get(step_key) == node.status:
                 continue
-            is_repeated = place not in self._statuses and self._seen.has(node)
-            self._statuses[place] = node.status
+            is_repeated = step_key not in self._statuses and self._seen.has(node)
+            self._statuses[step_key] = node.status
             self._latest_ms = max(self._latest_ms, _time_of(node).ToMilliseconds())
             if (kind := visible_kind(node)) not in _SILENT_KINDS and not is_repeated:
                 changes.append(_change(node, kind, self._is_python))
             if node.status in _FINAL:
-                self._first_open[place[0]] = max(self._first_open.get(place[0], 0), place[1] + 1)
+                self._first_open[step_key[0]] = max(self._first_open.get(step_key[0], 0), step_key[1] + 1)
         return changes
 
 
@@ -265,12 +265,12 @@ def _change(node: NodeRun, kind: str, is_python: bool) -> StepChange:
 
 def in_order(changes: Iterable[StepChange], progress: Iterable[Progress]) -> Iterator[StepChange | Progress]:
     """Yields the progress of each task after the start of its step and before its end."""
-    of_step: defaultdict[Place, list[Progress]] = defaultdict(list)
+    of_step: defaultdict[StepKey, list[Progress]] = defaultdict(list)
     for each in progress:
         of_step[each.thread, each.position].append(each)
     changes = list(changes)
-    for place in sorted(of_step.keys() - {(change.thread, change.position) for change in changes}):
-        yield from of_step[place]
+    for step_key in sorted(of_step.keys() - {(change.thread, change.position) for change in changes}):
+        yield from of_step[step_key]
     for change in changes:
         reports = of_step[change.thread, change.position]
         if change.status == "RUNNING":

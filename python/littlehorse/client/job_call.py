@@ -11,8 +11,8 @@ from typing import Any, Protocol
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
-from littlehorse.client.workflow_call import checked_input, require_valid, spelled_inputs
-from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, USUAL_SPELLING, Arguments, CallRules, as_omitted
+from littlehorse.client.workflow_call import checked_input, inputs_with_binding, require_valid
+from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING, Arguments, CallRules, as_omitted
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
 from littlehorse.durable.discovery import is_mock, task_below
@@ -159,10 +159,12 @@ class JobCall:
             for text in misplaced_parameters(list(map(input_name, ordered)), task_def):
                 raise TypeError(f"The declaration of {self.name} differs from its TaskDef: {text}")
         rules = self.call_rules
-        inputs, options = self._spelled_inputs(task_def, rules) if rules.is_spelled else self._inputs(task_def, rules)
+        inputs, options = (
+            self._inputs_with_binding(task_def, rules) if rules.needs_binding else self._inputs(task_def, rules)
+        )
         options.pop("key", None)  # it determines the id of the run only
         job = _job(inputs, self._own_options(), **options)
-        return replace(job, masks_spelling=True) if rules.is_masked else job
+        return replace(job, masks_binding=True) if rules.is_masked else job
 
     def _own_options(self) -> Job:
         """Returns the options that the task object sets, instead of leaving them to the server (09/E-4233)."""
@@ -181,8 +183,10 @@ class JobCall:
             backoff=task.options.backoff if "backoff" in given else None,
         )
 
-    def _spelled_inputs(self, task_def: TaskDef, rules: CallRules) -> tuple[dict[str, VariableValue], dict[str, Any]]:
-        """Returns the inputs with the spelling, and the options."""
+    def _inputs_with_binding(
+        self, task_def: TaskDef, rules: CallRules
+    ) -> tuple[dict[str, VariableValue], dict[str, Any]]:
+        """Returns the inputs with the argument binding, and the options."""
         declared = task_def.input_vars
         own = self._parameters()[: len(declared)]
         parameters = own or list(map(_parameter_for, declared))
@@ -196,15 +200,19 @@ class JobCall:
         def write(parameter: Parameter, value: object) -> VariableValue:
             return self._input(value, parameter if own else None, variables[parameter.name])
 
-        given, spelling = spelled_inputs(definition, rules, parameters, Arguments(self.positional, named), write)
+        given, argument_binding = inputs_with_binding(
+            definition, rules, parameters, Arguments(self.positional, named), write
+        )
         inputs = {variables[name].name: value for name, value in given.items()}
         for parameter in (parameter for parameter in parameters if parameter.name not in given):
             variable = variables[parameter.name]
             if own or parameter.default is Parameter.empty:
                 inputs[variable.name] = self._omitted(parameter, variable, rules)
-            elif spelling != USUAL_SPELLING:  # it may have this argument, which the server's default would replace
+            elif (
+                argument_binding != USUAL_BINDING
+            ):  # it may have this argument, which the server's default would replace
                 inputs[variable.name] = as_omitted(variable.default_value)
-        return inputs | {SPELLING: spelling}, options
+        return inputs | {BINDING_INPUT: argument_binding}, options
 
     def _omitted(self, parameter: Parameter, declared: VariableDef, rules: CallRules) -> VariableValue:
         """Returns the input for an argument that the call lacks."""

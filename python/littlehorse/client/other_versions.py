@@ -11,7 +11,7 @@ from typing import Any, Self
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation, read
-from littlehorse.definitions.calls import SPELLING, has_arguments, is_omitted, rules_by_name
+from littlehorse.definitions.calls import BINDING_INPUT, has_arguments, is_omitted, rules_by_name
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.exceptions import SerdeException
@@ -30,7 +30,7 @@ from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.schemas import any_schema, parameters_schema, schema_of
 from littlehorse.values.schemas.comparison import Kind, differences
 from littlehorse.values.schemas.renaming import Renaming
-from littlehorse.worker.calling.written_calls import read_spelling
+from littlehorse.worker.calling.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
 
 
@@ -109,14 +109,14 @@ def _named(schema: Schema, name: str) -> Schema:
     return {"type": "object", "properties": {name: schema}, "$defs": schema.get("$defs", {})}
 
 
-def drop_needless_spelling(request: RunWfRequest, latest: WfSpec) -> bool:
-    """Adapts a start to a version without spellings, if its inputs are all its arguments. Returns whether it has."""
-    is_needed = has_arguments(read_spelling(request.variables[SPELLING])) or any(
+def drop_needless_binding(request: RunWfRequest, latest: WfSpec) -> bool:
+    """Adapts a start to a version without bindings, if its inputs are all its arguments. Returns whether it has."""
+    is_needed = has_arguments(read_binding(request.variables[BINDING_INPUT])) or any(
         map(is_omitted, request.variables.values())
     )
-    if is_needed or rules_by_name(latest).is_spelled:
+    if is_needed or rules_by_name(latest).needs_binding:
         return False
-    del request.variables[SPELLING]
+    del request.variables[BINDING_INPUT]
     return True
 
 

@@ -50,7 +50,7 @@ class StepMatcher:
         )
         while any(rule() for rule in rules):
             pass
-        self._require_same_places()
+        self._require_same_order()
         # The target of a jump keeps its own counterpart (02/M-23).
         for before, after in given.items():
             own = [it for it in self._open_steps()[0] if self._old[it] == self._new[after]]
@@ -86,7 +86,7 @@ class StepMatcher:
             return frozenset(self.pairs.values()).intersection(before)
         return frozenset(self.pairs[it] for it in before if it in self.pairs)
 
-    def _require_same_places(self) -> None:
+    def _require_same_order(self) -> None:
         """Raises ValueError if a step without a pair may have moved past one with a pair: a run could repeat it."""
         for old, new in self._groups(lambda *_: None):
             places = {self._pairs_before(False, it) for it in old} | {self._pairs_before(True, it) for it in new}

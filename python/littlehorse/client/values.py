@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.definitions.calls import SPELLING, checked_spelling, keywords_as_inputs
+from littlehorse.definitions.calls import BINDING_INPUT, checked_binding, keywords_as_inputs
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.utils import with_escaped_json
@@ -114,8 +114,8 @@ def inputs_as_declared(inputs: Mapping[str, Any], wf_spec: WfSpec) -> dict[str, 
         for variable in wf_spec.thread_specs[wf_spec.entrypoint_thread_name].variable_defs
     }
     given = keywords_as_inputs(inputs, wf_spec)
-    if SPELLING in given.keys() - inputs.keys():  # the outbox has converted each keyword by itself
-        further = checked_spelling(given[SPELLING])["kwargs"]
+    if BINDING_INPUT in given.keys() - inputs.keys():  # the outbox has converted each keyword by itself
+        further = checked_binding(given[BINDING_INPUT])["kwargs"]
         further |= {name: read(value) for name, value in further.items() if isinstance(value, VariableValue)}
     return {name: to_request_value(value, name, declared.get(name, _ANY_TYPE)) for name, value in given.items()}
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import by_annotation
-from littlehorse.definitions.calls import SPELLING, SPELLING_ANNOTATION, Arguments, CallRules, as_omitted
+from littlehorse.definitions.calls import BINDING_ANNOTATION, BINDING_INPUT, Arguments, CallRules, as_omitted
 from littlehorse.durable.definitions import AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import VariableValue
@@ -55,7 +55,7 @@ class _PositionalInput(NamedTuple):
 def _positional_inputs(workflow: WorkflowDefinition[..., Any]) -> list[_PositionalInput] | None:
     """Returns the inputs of a call that gives every argument by position; None if such a call needs more than that."""
     parameters = workflow.signature.parameters.values()
-    if workflow.call_rules.is_spelled or any(each.kind > Parameter.POSITIONAL_OR_KEYWORD for each in parameters):
+    if workflow.call_rules.needs_binding or any(each.kind > Parameter.POSITIONAL_OR_KEYWORD for each in parameters):
         return None
     return [_PositionalInput(input_name(each), each, has_own_code(each)) for each in parameters]
 
@@ -77,9 +77,11 @@ def inputs_of_call(
         return inputs
     parameters = workflow.signature.parameters
     rules = workflow.call_rules
-    if rules.is_spelled:
+    if rules.needs_binding:
         call = Arguments(positional, named)
-        given, inputs[SPELLING] = spelled_inputs(workflow, rules, list(parameters.values()), call, _valid_input)
+        given, inputs[BINDING_INPUT] = inputs_with_binding(
+            workflow, rules, list(parameters.values()), call, _valid_input
+        )
     else:
         bound = _bound(workflow.name, workflow.signature, positional, named)
         given = {name: _valid_input(parameters[name], value) for name, value in bound.items()}
@@ -106,21 +108,21 @@ def inputs_with_aliases(
     return inputs
 
 
-def spelled_inputs(
+def inputs_with_binding(
     definition: AnyDefinition | None,
     rules: CallRules,
     parameters: Sequence[Parameter],
     call: Arguments,
     write: Callable[[Parameter, object], VariableValue],
 ) -> tuple[dict[str, VariableValue], VariableValue]:
-    """Returns the inputs of a call by their parameters, and its spelling. Raises as `inputs_of_call`."""
+    """Returns the inputs of a call by their parameters, and its argument binding. Raises as `inputs_of_call`."""
     if definition is not None:
         try:
             definition.check_call(*call)
         except TypeError as error:
             raise TypeError(f"{definition.name}: {error}") from None
-    given, spelling = rules.split(parameters, call, write)
-    return given, checked_input(spelling, SPELLING_ANNOTATION, "An argument")
+    given, argument_binding = rules.split(parameters, call, write)
+    return given, checked_input(argument_binding, BINDING_ANNOTATION, "An argument")
 
 
 def _bound(name: str, signature: Signature, positional: Sequence[Any], named: Mapping[str, Any]) -> Mapping[str, Any]:

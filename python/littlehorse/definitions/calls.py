@@ -7,11 +7,11 @@
     await scan(provider="aws", tenant_id="acme")
 
 The TaskDef has the inputs `provider` and `depth`. This call gives `provider` its value, and marks `depth` as *omitted*.
-What remains is its *spelling*, which travels as one further input:
+What remains is its *argument binding*, which travels as one further input:
 
     {"positional": 0, "keywords": ["provider", "tenant_id"], "kwargs": {"tenant_id": "acme"}}
 
-Only decorators, `*args` and `**kwargs` can tell two spellings apart, so the calls of other functions have none.
+Only decorators, `*args` and `**kwargs` can tell two argument bindings apart, so the calls of other functions have none.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ from littlehorse.values.notes.format import notes_of, with_notes
 
 T = TypeVar("T")
 
-SPELLING: Final = "call-spelling"
-"""Name of the input with the spelling. No parameter of a Python function can have it."""
+BINDING_INPUT: Final = "call-spelling"
+"""Name of the input with the argument binding. No parameter of a Python function can have it."""
 
-SPELLING_FUNCTION: Final = "spelling"
-"""The server's function that tells the spelling in a TASK node from the inputs of the TaskDef."""
+BINDING_FUNCTION: Final = "spelling"
+"""The server's function that tells the argument binding in a TASK node from the inputs of the TaskDef."""
 
-SPELLING_ANNOTATION: Final = dict[str, Any]
-"""The annotation by which a spelling is written and read."""
+BINDING_ANNOTATION: Final = dict[str, Any]
+"""The annotation by which an argument binding is written and read."""
 
-USUAL_SPELLING: Final = VariableValue(json_obj="{}")
+USUAL_BINDING: Final = VariableValue(json_obj="{}")
 
 WORKER_DEFAULT: Final = "<the default of the worker>"
 """Makes a parameter optional in stored code. No call passes it."""
@@ -59,8 +59,8 @@ OMITTED: Final = _Omitted.OMITTED
 """What a worker has read for an argument that the call has left out."""
 
 
-class Spelling(TypedDict, total=False):
-    """How a call was written. An empty spelling is the *usual* call, which passes all that it can by position."""
+class ArgumentBinding(TypedDict, total=False):
+    """How a call was written. An empty binding is the *usual* call, which passes all that it can by position."""
 
     positional: int
     """The number of inputs that were passed by position."""
@@ -91,10 +91,10 @@ class Arguments(NamedTuple):
 
 
 class SplitCall(NamedTuple, Generic[T]):
-    """The inputs that a call gives, by the names of their parameters, and its spelling."""
+    """The inputs that a call gives, by the names of their parameters, and its argument binding."""
 
     inputs: dict[str, T]
-    spelling: Spelling
+    argument_binding: ArgumentBinding
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,14 +103,14 @@ class CallRules:
 
     worker_defaults: tuple[str, ...] = ()
     """The parameters whose defaults may differ between machines. They are neither stored nor sent."""
-    is_spelled: bool = False
-    """Whether its calls have a spelling."""
+    needs_binding: bool = False
+    """Whether its calls have an argument binding."""
     is_wrapped: bool = False
     """Whether a decorator gets the call, so that only making the call shows whether it is valid."""
     is_masked: bool = False
-    """Whether the arguments in a spelling are masked."""
+    """Whether the arguments in an argument binding are masked."""
     positions: int = 0
-    """The number of inputs to which the first positional arguments of a spelled call belong."""
+    """The number of inputs to which the first positional arguments of a call with a binding belong."""
     owner_defaults: tuple[str, ...] = ()
     """The parameters whose defaults a caller leaves to another application, of which it has only a copy."""
 
@@ -118,7 +118,7 @@ class CallRules:
         """Returns the rules as JSON."""
         stored = StoredCallRules(
             worker_defaults=list(self.worker_defaults),
-            is_spelled=self.is_spelled,
+            is_spelled=self.needs_binding,
             is_wrapped=self.is_wrapped,
             is_masked=self.is_masked,
             positions=self.positions,
@@ -153,20 +153,22 @@ class CallRules:
     def split(
         self, parameters: Sequence[Parameter], call: Arguments, write: Callable[[Parameter, object], T]
     ) -> SplitCall[T]:
-        """Divides a spelled call. Raises what `write` raises, unless a decorator may replace the argument."""
+        """Divides a call with a binding. Raises what `write` raises, unless a decorator may replace the argument."""
         count = self._matched_positions(parameters, call)
         inputs = self._written(parameters[:count], call.args[:count], write)
-        spelling = Spelling(positional=len(inputs))
+        argument_binding = ArgumentBinding(positional=len(inputs))
         if call.args[len(inputs) :]:
-            spelling["args"] = list(call.args[len(inputs) :])
+            argument_binding["args"] = list(call.args[len(inputs) :])
         named = _by_keyword(parameters[len(inputs) :])
         for keyword, value in call.kwargs.items():
             written = self._written([named[keyword]], [value], write) if keyword in named else {}
             inputs |= written
-            spelling.setdefault("keywords", []).append(keyword)
+            argument_binding.setdefault("keywords", []).append(keyword)
             if not written:
-                spelling.setdefault("kwargs", {})[keyword] = value
-        return SplitCall(inputs, Spelling() if self._is_usual(spelling, parameters) else spelling)
+                argument_binding.setdefault("kwargs", {})[keyword] = value
+        return SplitCall(
+            inputs, ArgumentBinding() if self._is_usual(argument_binding, parameters) else argument_binding
+        )
 
     def _matched_positions(self, parameters: Sequence[Parameter], call: Arguments) -> int:
         """Returns how many positional arguments are inputs. If a decorator adds or takes one, any may have moved."""
@@ -189,13 +191,13 @@ class CallRules:
         except Exception:
             if not self.is_wrapped:
                 raise
-            return {}  # the spelling takes them as they are, and its writer refuses what cannot be passed at all
+            return {}  # the binding takes them as they are, and its writer refuses what cannot be passed at all
 
-    def _is_usual(self, spelling: Spelling, parameters: Sequence[Parameter]) -> bool:
-        if has_arguments(spelling):
+    def _is_usual(self, argument_binding: ArgumentBinding, parameters: Sequence[Parameter]) -> bool:
+        if has_arguments(argument_binding):
             return False
         keyword_only = [parameter.name for parameter in parameters if parameter.kind is Parameter.KEYWORD_ONLY]
-        keywords = spelling.get("keywords", [])
+        keywords = argument_binding.get("keywords", [])
         return not self.is_wrapped or keywords == [name for name in keyword_only if name in keywords]
 
 
@@ -220,16 +222,18 @@ def _by_keyword(parameters: Sequence[Parameter]) -> dict[str, Parameter]:
     return {parameter.name: parameter for parameter in parameters if parameter.kind is not Parameter.POSITIONAL_ONLY}
 
 
-def has_arguments(spelling: Spelling) -> bool:
-    """Returns whether a spelling holds values."""
-    return "args" in spelling or "kwargs" in spelling
+def has_arguments(argument_binding: ArgumentBinding) -> bool:
+    """Returns whether an argument binding holds values."""
+    return "args" in argument_binding or "kwargs" in argument_binding
 
 
-def joined(parameters: Sequence[Parameter], values: Sequence[object], spelling: Spelling) -> Arguments:
+def joined(parameters: Sequence[Parameter], values: Sequence[object], argument_binding: ArgumentBinding) -> Arguments:
     """Reverses `CallRules.split`. `values` has one value, or OMITTED, for each parameter."""
     args: list[object] = []
     kwargs: dict[str, object] = {}
-    count = spelling.get("positional", sum(parameter.kind is not Parameter.KEYWORD_ONLY for parameter in parameters))
+    count = argument_binding.get(
+        "positional", sum(parameter.kind is not Parameter.KEYWORD_ONLY for parameter in parameters)
+    )
     for position, (parameter, value) in enumerate(zip(parameters, values, strict=True)):
         if value is OMITTED:
             continue
@@ -238,21 +242,21 @@ def joined(parameters: Sequence[Parameter], values: Sequence[object], spelling: 
             args.append(value)
         else:
             kwargs[parameter.name] = value
-    kwargs = spelling.get("kwargs", {}) | kwargs
-    ordered = {keyword: kwargs[keyword] for keyword in spelling.get("keywords", ()) if keyword in kwargs}
-    return Arguments([*args, *spelling.get("args", ())], ordered | kwargs)
+    kwargs = argument_binding.get("kwargs", {}) | kwargs
+    ordered = {keyword: kwargs[keyword] for keyword in argument_binding.get("keywords", ()) if keyword in kwargs}
+    return Arguments([*args, *argument_binding.get("args", ())], ordered | kwargs)
 
 
-def checked_spelling(data: object) -> Spelling:
-    """Returns what was read from the input SPELLING. Raises ValueError, since any client may have written it."""
+def checked_binding(data: object) -> ArgumentBinding:
+    """Returns what was read from the input BINDING_INPUT. Raises ValueError, since any client may have written it."""
     classes = {"positional": int, "args": list, "keywords": list, "kwargs": dict}
     if data is None:
-        return Spelling()
+        return ArgumentBinding()
     if not isinstance(data, dict) or any(type(part) is not classes.get(key) for key, part in data.items()):
-        raise ValueError(f"{SPELLING} must be an object with {', '.join(classes)}")
+        raise ValueError(f"{BINDING_INPUT} must be an object with {', '.join(classes)}")
     if not all(isinstance(keyword, str) for keyword in (*data.get("keywords", ()), *data.get("kwargs", ()))):
-        raise ValueError(f"the keywords in {SPELLING} must be strings")
-    return cast(Spelling, data)
+        raise ValueError(f"the keywords in {BINDING_INPUT} must be strings")
+    return cast(ArgumentBinding, data)
 
 
 def as_omitted(shown: VariableValue | None = None) -> VariableValue:
@@ -269,15 +273,15 @@ def is_omitted(value: VariableValue) -> bool:
     return notes_of(value) == _OMITTED_NOTES
 
 
-def is_spelling(assignment: VariableAssignment) -> bool:
-    """Returns whether an assignment of a TASK node is the spelling of its call."""
-    return assignment.format_string.format.literal_value.bytes == SPELLING_FUNCTION.encode()
+def is_binding(assignment: VariableAssignment) -> bool:
+    """Returns whether an assignment of a TASK node is the argument binding of its call."""
+    return assignment.format_string.format.literal_value.bytes == BINDING_FUNCTION.encode()
 
 
-def spelling_variable(is_masked: bool) -> ThreadVarDef:
-    """Returns the input SPELLING of a WfSpec. Schedules, `lh` and other programs omit it, and so pass keywords."""
+def binding_variable(is_masked: bool) -> ThreadVarDef:
+    """Returns the input BINDING_INPUT of a WfSpec. Schedules, `lh` and other programs omit it, and so pass keywords."""
     declared = ThreadVarDef(access_level=WfRunVariableAccessLevel.PRIVATE_VAR)
-    declared.var_def.name = SPELLING
+    declared.var_def.name = BINDING_INPUT
     declared.var_def.type_def.primitive_type = VariableType.JSON_OBJ
     declared.var_def.type_def.masked = is_masked
     declared.var_def.default_value.json_obj = '{"positional":0}'
@@ -288,30 +292,30 @@ def rules_by_name(spec: WfSpec) -> CallRules:
     """Returns the rules for a caller that has only the WfSpec. They keep any call intact, and check nothing."""
     variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
     for variable in variables:
-        if variable.var_def.name == SPELLING:
+        if variable.var_def.name == BINDING_INPUT:
             is_masked = variable.var_def.type_def.masked
-            return CallRules(is_spelled=True, is_wrapped=True, is_masked=is_masked, positions=len(variables))
+            return CallRules(needs_binding=True, is_wrapped=True, is_masked=is_masked, positions=len(variables))
     return PLAIN_CALLS
 
 
 def omitted_inputs(spec: WfSpec) -> dict[str, VariableValue]:
-    """Returns the required inputs of a spelled function as omitted, because its decorator may supply any of them."""
-    if not spec.thread_specs or not rules_by_name(spec).is_spelled:
+    """Returns the required inputs of a function that needs a binding as omitted: its decorator may supply them."""
+    if not spec.thread_specs or not rules_by_name(spec).needs_binding:
         return {}
     variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
     return {variable.var_def.name: as_omitted() for variable in variables if variable.required}
 
 
 def keywords_as_inputs(keywords: Mapping[str, object], spec: WfSpec) -> dict[str, object]:
-    """Returns the inputs of a start by name. If its function is spelled, it may have more or fewer keywords."""
-    if not rules_by_name(spec).is_spelled:
+    """Returns the inputs of a start by name. If its function needs a binding, it may have more or fewer keywords."""
+    if not rules_by_name(spec).needs_binding:
         return dict(keywords)
     variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
     inputs: dict[str, object] = {**omitted_inputs(spec)}
     declared = {variable.var_def.name for variable in variables if not _is_local(variable, spec)}
     inputs |= {name: value for name, value in keywords.items() if name in declared}
     if further := {name: value for name, value in keywords.items() if name not in declared}:
-        inputs[SPELLING] = Spelling(positional=0, keywords=list(keywords), kwargs=further)
+        inputs[BINDING_INPUT] = ArgumentBinding(positional=0, keywords=list(keywords), kwargs=further)
     return inputs
 
 
@@ -320,11 +324,11 @@ def _is_local(variable: ThreadVarDef, spec: WfSpec) -> bool:
 
 
 def needs_call_rules(request: PutWfSpecRequest) -> bool:
-    """Returns whether a WfSpec depends on a server that passes on spellings and omitted arguments."""
+    """Returns whether a WfSpec depends on a server that passes on argument bindings and omitted arguments."""
     for thread in request.thread_specs.values():
         if any(is_omitted(variable.var_def.default_value) for variable in thread.variable_defs):
             return True
         last_inputs = (given for node in thread.nodes.values() for given in node.task.variables[-1:])
-        if any(map(is_spelling, last_inputs)):
+        if any(map(is_binding, last_inputs)):
             return True
     return False

@@ -40,7 +40,7 @@ class Program:
 
 
 def discover() -> Program:
-    """Imports the modules of all apps, and returns their definitions. Raises ImproperlyConfigured for namesakes."""
+    """Imports the modules of all apps, and returns their definitions. Raises ImproperlyConfigured if names collide."""
     program = Program()
     for module in _import_modules():
         for name, value in vars(module).items():

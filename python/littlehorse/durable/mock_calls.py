@@ -1,4 +1,4 @@
-"""Lets the replacement of a task treat all spellings of a call alike (09/E-2503).
+"""Lets the replacement of a task treat all argument bindings of a call alike (09/E-2503).
 
 A worker gets a value for each parameter, and cannot tell `charge(5)` from `charge(cents=5)` or `charge(5, "EUR")`.
 """
@@ -17,7 +17,7 @@ from unittest import mock
 from littlehorse.durable.discovery import is_mock
 from littlehorse.values.notes.describing import is_kept
 
-Spelling = tuple[tuple[Any, ...], dict[str, Any]]
+ArgumentBinding = tuple[tuple[Any, ...], dict[str, Any]]
 """The positional and the keyword arguments of a call."""
 
 _records_lock = threading.Lock()
@@ -33,13 +33,13 @@ def _bind(signature: Signature, args: tuple[Any, ...], kwargs: Mapping[str, Any]
     return bound
 
 
-def _spellings(bound: BoundArguments) -> Iterator[Spelling]:
+def _bindings(bound: BoundArguments) -> Iterator[ArgumentBinding]:
     """Yields ways to write a call, beginning with all arguments by position."""
     for count in range(len(bound.args), -1, -1):
         yield bound.args[:count], dict(list(bound.arguments.items())[count:])
 
 
-def spelling_for(replacement: Any, bound: BoundArguments) -> Spelling:
+def binding_for(replacement: Any, bound: BoundArguments) -> ArgumentBinding:
     """Returns the arguments in a form that a function, or the function behind a mock, accepts."""
     if is_mock(replacement):
         replacement = replacement.side_effect or _inner_mock(replacement)._mock_wraps
@@ -52,7 +52,7 @@ def spelling_for(replacement: Any, bound: BoundArguments) -> Spelling:
             del needed[name]
     for given in (bound, BoundArguments(bound.signature, needed)):
         has_same_names = given.arguments.keys() <= signature.parameters.keys()
-        for args, kwargs in _spellings(given):
+        for args, kwargs in _bindings(given):
             is_in_order = list(given.arguments)[: len(args)] == list(signature.parameters)[: len(args)]
             if (is_in_order or not has_same_names) and _bind(signature, args, kwargs) is not None:
                 return args, kwargs
@@ -78,13 +78,13 @@ class _Keywords(dict[str, Any]):
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, dict):
             return NotImplemented
-        return any(_bind(self.bound.signature, args, other) == self.bound for args, _ in _spellings(self.bound))
+        return any(_bind(self.bound.signature, args, other) == self.bound for args, _ in _bindings(self.bound))
 
     __ne__ = object.__ne__
 
 
 class _RecordedCall(mock._Call):
-    """A call that equals each of its spellings."""
+    """A call that equals each of its argument bindings."""
 
     def __new__(cls, parts: tuple[Any, ...]) -> Self:
         return tuple.__new__(cls, parts)
@@ -138,7 +138,7 @@ def _convert_latest(calls: list[Any], name: str, signature: Signature) -> None:
             calls[index] = _RecordedCall((*head, bound.args, _Keywords(bound)))
 
 
-def accept_any_spelling(replacement: object, signature: Signature) -> None:
+def accept_any_binding(replacement: object, signature: Signature) -> None:
     """Makes the calls that a mock and its parents have recorded so far compare by a task's signature."""
     if not is_mock(replacement):
         return

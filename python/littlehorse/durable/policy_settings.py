@@ -27,18 +27,18 @@ from littlehorse.integrations import RETRY_ENGINE
 
 _log = logging.getLogger("littlehorse.workflow")
 
-Place = tuple[str, ...]
+OptionsPath = tuple[str, ...]
 """The stable name of a module, a global in it, and the attributes that lead from there to an object of a library."""
 
 _SCALARS = (type(None), Number, str, bytes, timedelta, re.Pattern, logging.Logger)
 
 
-def apply_with_settings(apply: Callable[..., object], stored: object, place: Place, /, *args: object) -> object:
+def apply_with_settings(apply: Callable[..., object], stored: object, place: OptionsPath, /, *args: object) -> object:
     """Calls a function whose first parameter is a policy."""
     return apply(with_settings(stored, place), *args)
 
 
-def with_settings(stored: object, place: Place) -> object:
+def with_settings(stored: object, place: OptionsPath) -> object:
     """Returns a policy, or a part of one, with the data of the worker's object at a place."""
     module, *path = place
     renamed = (loaded for name, loaded in sys.modules.copy().items() if stable_module_name(name) == module)

@@ -213,7 +213,7 @@ def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dic
 
     if issubclass(type(replacement), TaskDefinition):
         replacement = replacement.function
-    if task.call_rules.is_spelled and not _gives_only_inputs(task, args, kwargs):
+    if task.call_rules.needs_binding and not _gives_only_inputs(task, args, kwargs):
         yield partial(replacement, *args, **kwargs)
         return
     wanted = {*task.signature.parameters, *(() if is_mock(replacement) else inspect.signature(replacement).parameters)}
@@ -221,12 +221,12 @@ def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dic
     bound.apply_defaults()
     for name in bound.arguments.keys() - wanted:
         del bound.arguments[name]
-    mock_calls.accept_any_spelling(replacement, task.signature)  # a test may assert while a side effect waits
-    args, kwargs = mock_calls.spelling_for(replacement, bound)
+    mock_calls.accept_any_binding(replacement, task.signature)  # a test may assert while a side effect waits
+    args, kwargs = mock_calls.binding_for(replacement, bound)
     try:
         yield partial(replacement, *args, **kwargs)
     finally:
-        mock_calls.accept_any_spelling(replacement, task.signature)
+        mock_calls.accept_any_binding(replacement, task.signature)
 
 
 def _gives_only_inputs(task: AnyTask, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:

@@ -137,7 +137,7 @@ def masked_fields(signature: Signature, masked: Collection[str]) -> dict[str, li
 def inputs_of(
     function: Callable[..., Any], signature: Signature, has_masks: bool, find_defaults: FindDefaults
 ) -> Inputs:
-    """Selects the inputs of a function that a Python worker calls. Any other argument travels in the spelling."""
+    """Selects the inputs of a function that a Python worker calls. Any other argument travels in the binding."""
     has_wrapper = is_wrapped(function)
 
     def is_input(parameter: Parameter) -> bool:
@@ -156,7 +156,7 @@ def inputs_of(
         return Inputs(signature, CallRules(defaults), leading)
     rules = CallRules(
         defaults,
-        is_spelled=True,
+        needs_binding=True,
         is_wrapped=has_wrapper,
         is_masked=has_masks or any(map(_has_mask, parameters)),
         positions=min(leading, len(given)) if _begins_with(function, [*signature.parameters]) else 0,

@@ -6,9 +6,9 @@ library itself. Data can have nothing else imported.
 To support a further library:
 
 1. Add its row to `LIBRARIES`. `make test-versions` then tests both ends of its range.
-2. Write the module that has the name of its package; `stripe.py` is a short example. It registers a form for each
-   class (`values/registry/forms.py`), its context variables (`contexts.py`), and any other hooks (`hooks.py`).
-3. Add its values to `tests/durable/values/all_borders/samples.py`.
+2. Write the module that has the name of its package; `stripe.py` is a short example. It registers an encoding for each
+   class (`values/registry/encodings.py`), its context variables (`contexts.py`), and any other hooks (`hooks.py`).
+3. Add its values to `tests/durable/values/all_boundaries/samples.py`.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ LIBRARIES = {
     "structlog": Library("structlog", "23.1.0", "28", has_contexts=True),
     "tenacity": Library("tenacity", "8.4.2", "10", has_decorators=True, retry_factories=("retry",)),
 }
-"""By the names of their packages, with which the names of their forms begin."""
+"""By the names of their packages, with which the names of their encodings begin."""
 
 FAKE_DATES_MODULE = "freezegun.api"
 """Its subclasses replace `date` and `datetime` during a test, also in the annotations that are resolved meanwhile."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from dateutil import relativedelta, rrule, tz
 
-from littlehorse.values.registry.forms import register_type
+from littlehorse.values.registry.encodings import register_type
 
 _ZONE_NAME = re.compile(r"[A-Za-z0-9_+-]{1,40}(/[A-Za-z0-9_+-]{1,40}){0,2}")
 _RELATIVE_FIELDS = ("years", "months", "days", "leapdays", "hours", "minutes", "seconds", "microseconds")

@@ -2,6 +2,6 @@
 
 import httpx
 
-from littlehorse.integrations.httpx_family import add_forms
+from littlehorse.integrations.httpx_family import add_encodings
 
-add_forms(httpx)
+add_encodings(httpx)

@@ -2,6 +2,6 @@
 
 import httpx2
 
-from littlehorse.integrations.httpx_family import add_forms
+from littlehorse.integrations.httpx_family import add_encodings
 
-add_forms(httpx2)
+add_encodings(httpx2)

@@ -1,4 +1,4 @@
-"""Has the forms that httpx and its fork httpx2 share."""
+"""Has the encodings that httpx and its fork httpx2 share."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from littlehorse.values.notes.responses import (
     url_text,
 )
 from littlehorse.values.notes.stand_ins import refuse_withheld, withheld
-from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form, add_state_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding, add_state_encoding
 
 _URL_PARTS = (
     "path", "raw_path", "query", "params", "fragment", "userinfo", "username", "password", "raw", "join", "copy_with",
@@ -138,24 +138,24 @@ def _request_data(request: Any) -> list[str]:
     return [request.method, shown_url(request.url, "/")]
 
 
-def add_forms(httpx: ModuleType) -> None:
+def add_encodings(httpx: ModuleType) -> None:
     """Registers the responses of a package, and the parts of them that a run may hold."""
     name = httpx.__name__
-    add_later_form(f"{name}.Response", httpx.Response, _response_data, partial(_response, httpx), dict[str, Any])
-    add_later_form(f"{name}.URL", httpx.URL, format, partial(_url, httpx), str)
-    add_state_form(f"{name}.Request", httpx.Request, _request_data, partial(_request, httpx))
+    add_later_encoding(f"{name}.Response", httpx.Response, _response_data, partial(_response, httpx), dict[str, Any])
+    add_later_encoding(f"{name}.URL", httpx.URL, format, partial(_url, httpx), str)
+    add_state_encoding(f"{name}.Request", httpx.Request, _request_data, partial(_request, httpx))
     build = partial(_headers, httpx)
-    held = TypeForm(f"{name}.Headers", httpx.Headers, lambda headers: headers.raw, build, is_passed=False)
-    add_form(held)
-    add_form(
-        TypeForm(
+    retained = TypeEncoding(f"{name}.Headers", httpx.Headers, lambda headers: headers.raw, build, is_passed=False)
+    add_encoding(retained)
+    add_encoding(
+        TypeEncoding(
             f"{name}.HeaderMap",
             httpx.Headers,
             lambda headers: dict(httpx.Headers.items(headers)),
             build,
             dict[str, Any],
             _repeated_headers,
-            held_as=held,
+            retained_as=retained,
             is_later_addition=True,
         )
     )

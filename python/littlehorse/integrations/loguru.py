@@ -13,7 +13,7 @@ from littlehorse.durable.policies import (
     closure_of,
 )
 from littlehorse.values.registry.contexts import add_scope, register_context_variable
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 from littlehorse.values.registry.hooks import Hooks
 
 _LOGURU_OPTIONS = ("exception", "level", "reraise", "onerror", "exclude", "message")
@@ -41,10 +41,10 @@ def _entered(outer: dict[str, Any]) -> _Contextualized:
     return scope
 
 
-add_state_form(
+add_state_encoding(
     "loguru.Logger", Logger, lambda logger: list(logger._options), lambda options: Logger(_ROOT._core, *options)
 )
-add_state_form("loguru.Contextualized", _Contextualized, lambda scope: scope.outer, _entered)
+add_state_encoding("loguru.Contextualized", _Contextualized, lambda scope: scope.outer, _entered)
 register_context_variable(context, "loguru.context")
 add_scope("loguru", "contextualize", _Contextualized)
 

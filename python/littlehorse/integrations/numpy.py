@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy
 
-from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
 
 _ITEM_BYTES_MAX = 1 << 20
 _ARRAY_BYTES_MAX = 256 << 20
@@ -48,8 +48,8 @@ def _array_details(array: Any) -> list[Any]:
     return [array.dtype.str, list(array.shape)]
 
 
-add_form(TypeForm("numpy.ndarray", numpy.ndarray, _items, _array, list, _array_details))
-add_later_form("numpy.dtype", numpy.dtype, str, _dtype, str)
+add_encoding(TypeEncoding("numpy.ndarray", numpy.ndarray, _items, _array, list, _array_details))
+add_later_encoding("numpy.dtype", numpy.dtype, str, _dtype, str)
 for _cls, _annotation in (
     (numpy.generic, Any),
     (numpy.integer, int),
@@ -57,4 +57,4 @@ for _cls, _annotation in (
     (numpy.bool_, bool),
 ):
     _name = f"numpy.{_cls.__name__.rstrip('_')}"
-    add_form(TypeForm(_name, _cls, _items, _scalar, _annotation, lambda number: number.dtype.str))
+    add_encoding(TypeEncoding(_name, _cls, _items, _scalar, _annotation, lambda number: number.dtype.str))

@@ -15,7 +15,7 @@ from littlehorse.durable.policies import (
     SpanPolicy,
 )
 from littlehorse.values.registry.contexts import add_scope, register_context_variable
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 from littlehorse.values.registry.hooks import Hooks
 
 _OPTIONS = ("end_on_exit", "record_exception", "set_status_on_exception")
@@ -128,16 +128,18 @@ def _recorded_span(data: dict[str, Any]) -> Any:
     return span
 
 
-add_state_form("opentelemetry.SpanContext", trace.SpanContext, _ids_data, _ids)
-add_state_form(
+add_state_encoding("opentelemetry.SpanContext", trace.SpanContext, _ids_data, _ids)
+add_state_encoding(
     "opentelemetry.Span",
     trace.Span,
     lambda span: _ids_data(span.get_span_context()),
     lambda data: trace.NonRecordingSpan(_ids(data)),
 )
-add_state_form("opentelemetry.Context", context.Context, _context_data, _context)
-add_state_form("opentelemetry.Tracer", trace.Tracer, _tracer_data, lambda data: trace.get_tracer(*data))
-add_state_form("opentelemetry.UsedSpan", _UsedSpan, lambda used: [used.span, used.options, used.outer], _entered_span)
+add_state_encoding("opentelemetry.Context", context.Context, _context_data, _context)
+add_state_encoding("opentelemetry.Tracer", trace.Tracer, _tracer_data, lambda data: trace.get_tracer(*data))
+add_state_encoding(
+    "opentelemetry.UsedSpan", _UsedSpan, lambda used: [used.span, used.options, used.outer], _entered_span
+)
 add_scope("opentelemetry", "use_span", _UsedSpan)
 add_scope("opentelemetry", "start_as_current_span", _started_span)
 
@@ -148,7 +150,7 @@ if (_variable := getattr(context._RUNTIME_CONTEXT, "_current_context", None)) is
 if importlib.util.find_spec("opentelemetry.sdk") is not None:
     from opentelemetry.sdk import trace as sdk
 
-    add_state_form("opentelemetry.RecordedSpan", sdk.Span, _recorded_data, _recorded_span)
+    add_state_encoding("opentelemetry.RecordedSpan", sdk.Span, _recorded_data, _recorded_span)
 
 
 def _wrapper_policy(closure: Mapping[str, Any]) -> SpanPolicy | None:

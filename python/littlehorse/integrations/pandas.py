@@ -8,7 +8,7 @@ from typing import Any
 
 import pandas
 
-from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
 
 _DTYPE = re.compile(
     r"(?i:u?int|float|complex)\d{1,3}|bool(ean)?|object|str(ing)?|(datetime|timedelta)64\[[\w/+, :-]{1,60}\]"
@@ -103,10 +103,10 @@ def _plain_timedelta(span: Any) -> timedelta:
     return timedelta(span.days, span.seconds, span.microseconds)
 
 
-add_form(TypeForm("pandas.DataFrame", pandas.DataFrame, _rows, _frame, list, _frame_details))
-add_form(TypeForm("pandas.Series", pandas.Series, pandas.Series.tolist, _series, list, _series_details))
-add_form(
-    TypeForm(
+add_encoding(TypeEncoding("pandas.DataFrame", pandas.DataFrame, _rows, _frame, list, _frame_details))
+add_encoding(TypeEncoding("pandas.Series", pandas.Series, pandas.Series.tolist, _series, list, _series_details))
+add_encoding(
+    TypeEncoding(
         "pandas.Timestamp",
         pandas.Timestamp,
         lambda moment: moment.to_pydatetime(warn=False),
@@ -115,8 +115,8 @@ add_form(
         lambda moment: moment.nanosecond or None,
     )
 )
-add_form(
-    TypeForm(
+add_encoding(
+    TypeEncoding(
         "pandas.Timedelta",
         pandas.Timedelta,
         _plain_timedelta,
@@ -125,10 +125,10 @@ add_form(
         lambda span: span.nanoseconds or None,
     )
 )
-add_form(TypeForm("pandas.NaT", type(pandas.NaT), lambda _: None, lambda _: pandas.NaT))
-add_form(TypeForm("pandas.NA", type(pandas.NA), lambda _: None, lambda _: pandas.NA))
-add_later_form("pandas.Index", pandas.Index, lambda index: index.tolist(), _passed_index, list, _index_details)
-add_later_form(
+add_encoding(TypeEncoding("pandas.NaT", type(pandas.NaT), lambda _: None, lambda _: pandas.NaT))
+add_encoding(TypeEncoding("pandas.NA", type(pandas.NA), lambda _: None, lambda _: pandas.NA))
+add_later_encoding("pandas.Index", pandas.Index, lambda index: index.tolist(), _passed_index, list, _index_details)
+add_later_encoding(
     "pandas.dtype",
     pandas.api.extensions.ExtensionDtype,
     _dtype_data,

@@ -7,7 +7,7 @@ from typing import Any
 
 import pendulum
 
-from littlehorse.values.registry.forms import TypeForm, add_form, register_type
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, register_type
 
 
 def _clock(value: datetime | time) -> dict[str, Any]:
@@ -58,9 +58,11 @@ register_type(
     pendulum.Date, _plain_date, lambda value: pendulum.Date(value.year, value.month, value.day), name="pendulum.Date"
 )
 register_type(pendulum.Time, _plain_time, lambda value: pendulum.Time(**_clock(value)), name="pendulum.Time")
-add_form(TypeForm("pendulum.Duration", pendulum.Duration, _plain_timedelta, _duration, timedelta, _calendar_part))
+add_encoding(
+    TypeEncoding("pendulum.Duration", pendulum.Duration, _plain_timedelta, _duration, timedelta, _calendar_part)
+)
 register_type(pendulum.Interval, _ends, lambda ends: pendulum.Interval(*ends), name="pendulum.Interval")
-add_form(TypeForm("pendulum.Timezone", pendulum.Timezone, lambda zone: zone.name, pendulum.Timezone, str))
+add_encoding(TypeEncoding("pendulum.Timezone", pendulum.Timezone, lambda zone: zone.name, pendulum.Timezone, str))
 register_type(
     pendulum.FixedTimezone, _offset_data, lambda data: pendulum.FixedTimezone(*data), name="pendulum.FixedTimezone"
 )

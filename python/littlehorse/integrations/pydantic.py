@@ -9,7 +9,7 @@ import pydantic
 import pydantic.networks
 import pydantic_core
 
-from littlehorse.values.registry.forms import TypeForm, add_form, form_named, register_type
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, encoding_named, register_type
 from littlehorse.values.registry.hooks import Hooks
 
 _HIDDEN = "*" * 10
@@ -24,7 +24,7 @@ def _add_secret(cls: Any, as_secret: Any) -> None:
     def shown(value: Any) -> str:
         return _HIDDEN if value.get_secret_value() else ""
 
-    add_form(TypeForm(f"pydantic.{cls.__name__}", cls, shown, build, str, cls.get_secret_value, is_secret=True))
+    add_encoding(TypeEncoding(f"pydantic.{cls.__name__}", cls, shown, build, str, cls.get_secret_value, is_secret=True))
 
 
 _add_secret(pydantic.SecretStr, str)
@@ -37,8 +37,8 @@ for _name, _cls in vars(pydantic.networks).items():
 register_type(pydantic_core.Url, str, pydantic_core.Url, name="pydantic_core.Url")
 register_type(pydantic.ByteSize, int, pydantic.ByteSize, name="pydantic.ByteSize")
 
-_timezone = form_named("timezone")
-add_form(TypeForm("pydantic_core.TzInfo", pydantic_core.TzInfo, _timezone.to_data, _timezone.from_data, float))
+_timezone = encoding_named("timezone")
+add_encoding(TypeEncoding("pydantic_core.TzInfo", pydantic_core.TzInfo, _timezone.to_data, _timezone.from_data, float))
 
 
 def _wrapper_policy(closure: Mapping[str, Any]) -> Mapping[str, object] | None:

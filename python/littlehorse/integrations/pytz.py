@@ -6,7 +6,7 @@ from typing import Any
 
 import pytz
 
-from littlehorse.values.registry.forms import TypeForm, add_form, register_type
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, register_type
 
 
 def _offset_of(zone: Any) -> list[Any] | None:
@@ -22,5 +22,5 @@ def _minutes(zone: Any) -> int:
     return int(zone.utcoffset(None).total_seconds() // 60)
 
 
-add_form(TypeForm("pytz.timezone", pytz.BaseTzInfo, lambda zone: zone.zone, _zone, str, _offset_of))
+add_encoding(TypeEncoding("pytz.timezone", pytz.BaseTzInfo, lambda zone: zone.zone, _zone, str, _offset_of))
 register_type(type(pytz.FixedOffset(1)), _minutes, pytz.FixedOffset, name="pytz.FixedOffset")

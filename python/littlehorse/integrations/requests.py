@@ -16,7 +16,7 @@ from littlehorse.values.notes.responses import (
     url_text,
 )
 from littlehorse.values.notes.stand_ins import withheld
-from littlehorse.values.registry.forms import add_later_form, add_state_form
+from littlehorse.values.registry.encodings import add_later_encoding, add_state_encoding
 
 
 class _PartialHeaders(CaseInsensitiveDict):  # type: ignore[type-arg]
@@ -94,6 +94,6 @@ def _request(data: list[str | None]) -> requests.PreparedRequest:
     return request
 
 
-add_later_form("requests.Response", requests.Response, _response_data, _response, dict[str, Any])
-add_state_form("requests.PreparedRequest", requests.PreparedRequest, _request_data, _request)
-add_later_form("requests.CaseInsensitiveDict", CaseInsensitiveDict, _header_data, _headers, dict[str, Any])
+add_later_encoding("requests.Response", requests.Response, _response_data, _response, dict[str, Any])
+add_state_encoding("requests.PreparedRequest", requests.PreparedRequest, _request_data, _request)
+add_later_encoding("requests.CaseInsensitiveDict", CaseInsensitiveDict, _header_data, _headers, dict[str, Any])

@@ -2,7 +2,7 @@
 
 from sqlite3 import Row
 
-from littlehorse.values.registry.forms import add_later_form
+from littlehorse.values.registry.encodings import add_later_encoding
 from littlehorse.values.registry.result_rows import ResultRow
 
-add_later_form("sqlite3.Row", Row, lambda row: ResultRow(row, row.keys()), None, tuple)
+add_later_encoding("sqlite3.Row", Row, lambda row: ResultRow(row, row.keys()), None, tuple)

@@ -7,7 +7,7 @@ from typing import Any
 
 import stripe
 
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding
 from littlehorse.values.registry.hooks import Hooks
 
 _CREDENTIALS = ("api_key", "headers")
@@ -45,8 +45,8 @@ def _error_attributes(value: object) -> dict[str, object] | None:
 
 
 HOOKS = Hooks(error_attributes=_error_attributes)
-add_form(
-    TypeForm(
+add_encoding(
+    TypeEncoding(
         "stripe.StripeObject",
         stripe.StripeObject,
         _data,

@@ -9,7 +9,7 @@ import structlog
 from structlog import contextvars as variables
 
 from littlehorse.values.registry.contexts import VariableFamily, add_scope, add_variable_family
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 
 _PREFIX = variables.STRUCTLOG_KEY_PREFIX
 
@@ -58,13 +58,13 @@ def _variable_of(key: str) -> ContextVar[Any]:
     return known.setdefault(_PREFIX + key, ContextVar(_PREFIX + key, default=Ellipsis))
 
 
-add_state_form(
+add_state_encoding(
     "structlog.BoundLogger",
     structlog.BoundLoggerBase,
     _bound_data,
     lambda data: structlog.get_logger(*data[0]).bind(**data[1]),
 )
-add_state_form("structlog.LazyLogger", type(structlog.get_logger()), _lazy_data, _lazy_logger)
-add_state_form("structlog.Binding", _Binding, lambda binding: [binding.values, binding.replaced], _binding)
+add_state_encoding("structlog.LazyLogger", type(structlog.get_logger()), _lazy_data, _lazy_logger)
+add_state_encoding("structlog.Binding", _Binding, lambda binding: [binding.values, binding.replaced], _binding)
 add_variable_family("structlog", VariableFamily(_key_of, _variable_of))
 add_scope("structlog", "bound_contextvars", _Binding)

@@ -21,7 +21,7 @@ from littlehorse.durable.policies import (
     source_name,
     tenacity_options,
 )
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 from littlehorse.values.registry.hooks import Hooks
 
 _TENACITY_OPTIONS = (
@@ -139,7 +139,7 @@ def _outcome_data(outcome: Future) -> list[object]:
     return [outcome.attempt_number, outcome.exception() if outcome.failed else outcome.result(), outcome.failed]
 
 
-add_state_form("tenacity.Future", Future, _outcome_data, lambda data: Future.construct(*data))
+add_state_encoding("tenacity.Future", Future, _outcome_data, lambda data: Future.construct(*data))
 HOOKS = Hooks(
     complete_error=_restore_last_attempt,
     wrapper_policy=_wrapper_policy,

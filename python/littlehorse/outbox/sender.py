@@ -24,7 +24,7 @@ from littlehorse.client.synchronous.run_of_key import latest_of_key
 from littlehorse.client.synchronous.sending import follow_event, post_to_run, send_to_key, warn_if_lost
 from littlehorse.client.values import read, to_request_value
 from littlehorse.config import LHConfig
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import Job
 from littlehorse.durable.options import Backoff
 from littlehorse.model import (
@@ -194,7 +194,7 @@ class _StoredJobCall(JobCall):
         self._message = message
 
     def exceeds(self, task_def: TaskDef) -> bool:
-        return len(self._message.values.keys() - {SPELLING}) > len(task_def.input_vars)
+        return len(self._message.values.keys() - {BINDING_INPUT}) > len(task_def.input_vars)
 
     def to_job(self, task_def: TaskDef) -> Job:
         message = self._message
@@ -216,14 +216,14 @@ class _StoredJobCall(JobCall):
     def _inputs_for(self, task_def: TaskDef) -> dict[str, VariableValue]:
         """Matches the values with the inputs by name, and by position where a parameter was renamed, as workers do."""
         message = self._message
-        if message.is_untyped and self.call_rules.is_spelled:
+        if message.is_untyped and self.call_rules.needs_binding:
             self.named = {name: read(value) for name, value in message.values.items()}
-            return self._spelled_inputs(task_def, self.call_rules)[0]
+            return self._inputs_with_binding(task_def, self.call_rules)[0]
         declared = {variable.name: variable.type_def for variable in task_def.input_vars}
         free_names: Sequence[str] = (
             [] if message.is_untyped else [name for name in declared if name not in message.values]
         )
-        unknown_names = [name for name in message.values if name not in declared and name != SPELLING]
+        unknown_names = [name for name in message.values if name not in declared and name != BINDING_INPUT]
         if len(unknown_names) > len(free_names):
             raise TypeError(f"{message.name} has no input {', '.join(unknown_names)}; it has {', '.join(declared)}")
         new_names = dict(zip(unknown_names, free_names, strict=False))

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 
-from littlehorse.definitions.calls import SPELLING, checked_spelling, is_omitted
+from littlehorse.definitions.calls import BINDING_INPUT, checked_binding, is_omitted
 from littlehorse.model import VariableValue
 
 Argument = tuple[str, VariableValue]
 
 
 def written_arguments(inputs: Iterable[Argument]) -> Iterator[Argument]:
-    """Yields the inputs that have a value, and the arguments in the spelling as `*args` and `**kwargs`."""
+    """Yields the inputs that have a value, and the arguments in the argument binding as `*args` and `**kwargs`."""
     for name, value in inputs:
-        if name == SPELLING:
+        if name == BINDING_INPUT:
             yield from _arguments_in(value)
         elif value.WhichOneof("value") or not is_omitted(value):
             yield name, value
@@ -22,11 +22,11 @@ def written_arguments(inputs: Iterable[Argument]) -> Iterator[Argument]:
 
 def _arguments_in(value: VariableValue) -> Iterator[Argument]:
     try:
-        spelling = checked_spelling(json.loads(value.json_obj))
+        argument_binding = checked_binding(json.loads(value.json_obj))
     except ValueError:  # it is masked, abridged, or not from the SDK
         yield "*args, **kwargs", value
         return
-    if "args" in spelling:
-        yield "*args", VariableValue(json_arr=json.dumps(spelling["args"], ensure_ascii=False))
-    if "kwargs" in spelling:
-        yield "**kwargs", VariableValue(json_obj=json.dumps(spelling["kwargs"], ensure_ascii=False))
+    if "args" in argument_binding:
+        yield "*args", VariableValue(json_arr=json.dumps(argument_binding["args"], ensure_ascii=False))
+    if "kwargs" in argument_binding:
+        yield "**kwargs", VariableValue(json_obj=json.dumps(argument_binding["kwargs"], ensure_ascii=False))

@@ -13,7 +13,7 @@ from littlehorse.text.run_ids import run_name
 class HandlerState(Enum):
     """What has become of a failed handler, in the words for an operator.
 
-    The server reports no handler of a failed run as held, although a rescue of the run continues it.
+    The server reports no handler of a failed run as blocked, although a rescue of the run continues it.
     """
 
     HELD = "It waits for a rescue."

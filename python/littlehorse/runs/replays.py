@@ -21,7 +21,7 @@ AWAITS_WORKER = (
 )
 
 _FORCE = (
-    "If that does no harm, force it. Nothing is undone, and a finished call that the new code makes only later is "
+    "If that is harmless, force it. Nothing is undone, and a finished call that the new code makes only later is "
     "executed again."
 )
 

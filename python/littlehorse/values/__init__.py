@@ -15,7 +15,7 @@ Results, events, checkpoints and progress take the same way. The answers to a fo
 
 | Also here | Contents |
 |---|---|
-| `borders.py` | how the borders differ |
+| `boundaries.py` | how the boundaries differ |
 | `classes.py` | whose class something is, and which fields it has |
 | `errors.py` | takes exceptions apart, and rebuilds them |
 | `raised/` | writes them into the report of a failure |

@@ -119,8 +119,8 @@ class RunningAttempt:
         """Whether its function continues after that time, because no other attempt could begin (04/E-2820)."""
         self.is_extra = False
         """Whether it has arrived in excess of the concurrency of its function."""
-        self.is_apart = False
-        """Whether it has the one turn of the attempts that are tried apart."""
+        self.is_quarantined = False
+        """Whether it has the one turn of the attempts that are quarantined."""
         self.turn_began: float | None = None
         self.ended = math.inf
         """Time at which its function returned, or at which it was cancelled as ENDED."""

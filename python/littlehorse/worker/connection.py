@@ -19,7 +19,7 @@ from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import PollTaskRequest, ScheduledTask
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
-from littlehorse.worker.calling.misfits import Misfits
+from littlehorse.worker.calling.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.dispatcher import Dispatcher
 from littlehorse.worker.session.problem_log import ProblemLog
 from littlehorse.worker.session.transport import Transport
@@ -71,7 +71,7 @@ class LHConnection:
         self._heartbeat_timeout = HeartbeatTimeouts(heartbeat_timeout, absence_timeout)
         self._dispatcher: Dispatcher | None = None
         self._transport: Transport | None = None
-        self._misfits = Misfits(task.schemas.id if task.schemas else "", self._replace_polls)
+        self._incompatible_tasks = IncompatibleTasks(task.schemas.id if task.schemas else "", self._replace_polls)
         self._request = self._poll()
 
     def _poll(self) -> PollTaskRequest:
@@ -81,7 +81,7 @@ class LHConnection:
             task_worker_version=self._config.worker_version,
             task_def_id=self._task.task_def.id,
         )
-        return self._misfits.added_to(for_workflow(poll, self._task.workflow))
+        return self._incompatible_tasks.added_to(for_workflow(poll, self._task.workflow))
 
     def _replace_polls(self) -> None:
         self._request.CopyFrom(self._poll())
@@ -105,7 +105,13 @@ class LHConnection:
                 session = WorkerSession.acquire(self.server, self._config)
                 cleanup.callback(session.release)
             dispatcher = self._dispatcher = Dispatcher(
-                self._task, self._config, self._servers, session, self._slots, self._misfits, self._heartbeat_timeout
+                self._task,
+                self._config,
+                self._servers,
+                session,
+                self._slots,
+                self._incompatible_tasks,
+                self._heartbeat_timeout,
             )
             # A response may be read in the context of any task, whose variables no other attempt must inherit.
             run_in_own_context: Callable[..., None] = contextvars.copy_context().run
@@ -122,7 +128,7 @@ class LHConnection:
             await self._poll_until_stopped(transport, dispatcher)
             self._polling_ended.set()
             await dispatcher.wait_for_reports()
-            await dispatcher.claims.wait_until_settled()
+            await dispatcher.claims.wait_until_reconciled()
 
     async def _poll_until_stopped(self, transport: Transport, dispatcher: Dispatcher) -> None:
         """Opens a new stream whenever the last one has ended, after a delay that grows."""

@@ -242,7 +242,7 @@ class WorkerContext(_Log):
             except BaseException:
                 self._calls.record_failure(call)
                 raise
-            value, kind = checkpoint_values.stored_form(result, annotation, self._scheduled_task)
+            value, kind = checkpoint_values.encode_checkpoint(result, annotation, self._scheduled_task)
             write = self._put(call, value, kind, context.log_output)
             await self._in_worker_loop(self._attempt.write_checkpoint(write))
             return result

@@ -33,15 +33,15 @@ from littlehorse.worker.calling.activations import (
     call_admin,
 )
 from littlehorse.worker.calling.heartbeat_timeout import HeartbeatTimeouts
-from littlehorse.worker.calling.misfits import Misfits
+from littlehorse.worker.calling.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.execution import await_activation, await_preview, run_task
 from littlehorse.worker.hand_back import has_retries, report_of_cancelled
 from littlehorse.worker.progress import ProgressSender
 from littlehorse.worker.reporting import ReportSender
 from littlehorse.worker.reports import encode_report
-from littlehorse.worker.session.apart import begin_apart, end_apart
 from littlehorse.worker.session.claims import Claims
 from littlehorse.worker.session.heartbeats import Heartbeats
+from littlehorse.worker.session.quarantine import begin_quarantine, end_quarantine
 from littlehorse.worker.session.worker_session import WorkerSession
 from littlehorse.worker.slots import PollStream, Slots
 from littlehorse.worker.task import LHTask
@@ -70,7 +70,7 @@ class Dispatcher:
         servers: Callable[[], Sequence[str]],
         session: WorkerSession | None,
         slots: Slots,
-        misfits: Misfits,
+        incompatible_tasks: IncompatibleTasks,
         heartbeat_timeout: HeartbeatTimeouts,
     ) -> None:
         self.slots = slots
@@ -78,7 +78,7 @@ class Dispatcher:
         self._task = task
         self._config = config
         self._servers = servers
-        self._misfits = misfits
+        self._incompatible_tasks = incompatible_tasks
         self._server = servers()[0]
         self._loop = asyncio.get_running_loop()
         self._input_count = len(task.task_def.input_vars)
@@ -142,14 +142,14 @@ class Dispatcher:
             if self._is_handing_back:
                 attempt.cancel(Cancellation.SHUTDOWN)
             if attempt.delivered.apart_claim:
-                self._spawn(self._start_apart(attempt))
+                self._spawn(self._start_quarantined(attempt))
             elif self._host is not None and len(attempt.delivered.variables) > self._input_count:
                 self._start_activation(attempt, self._host)
             else:
                 self._start_task(attempt)
 
-    async def _start_apart(self, attempt: RunningAttempt) -> None:
-        if not await begin_apart(attempt, self.claims):
+    async def _start_quarantined(self, attempt: RunningAttempt) -> None:
+        if not await begin_quarantine(attempt, self.claims):
             self.slots.release()
             self._on_reported(attempt)
             return
@@ -207,7 +207,7 @@ class Dispatcher:
                 await run_task(self._task, attempt, self._client, self._call_admin)
         except CannotExecute as error:
             attempt.work = None  # nothing is left to cancel
-            attempt.report = await self._misfits.decline(attempt.task, error, self._config.task_worker_id)
+            attempt.report = await self._incompatible_tasks.decline(attempt.task, error, self._config.task_worker_id)
         except GeneratorExit:  # the event loop was closed
             raise
         except BaseException:  # after a cancellation, functions may raise anything
@@ -281,8 +281,8 @@ class Dispatcher:
 
     def _on_reported(self, attempt: RunningAttempt) -> None:
         self._unreported.discard(attempt)
-        if attempt.is_apart:
-            end_apart(attempt)
+        if attempt.is_quarantined:
+            end_quarantine(attempt)
         if self._watch.is_draining:
             self._has_reported.set()
 
@@ -342,7 +342,7 @@ class Dispatcher:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self.wait_for_reports(ignores_running=True)
-                await self.claims.wait_until_settled()
+                await self.claims.wait_until_reconciled()
 
     async def _interrupt(self, attempt: RunningAttempt, waits: bool) -> bool:
         """Cancels an attempt, unless its task would fail by that and the worker `waits`. Returns whether it has."""
@@ -392,8 +392,8 @@ class Dispatcher:
         for attempt in self._unreported:
             for write in attempt.checkpoint_writes:
                 write.cancel()
-            if attempt.is_apart:
-                end_apart(attempt)
+            if attempt.is_quarantined:
+                end_quarantine(attempt)
             has_result = attempt.checkpoint_writes or (attempt.output, attempt.report) != (None, None)
             if attempt.has_begun and not attempt.is_activation and has_result:
                 undelivered_counts[self._task.task_name] += 1

@@ -27,7 +27,7 @@ from littlehorse.values.passing.sending import send_for_display
 from littlehorse.worker.attempt import RunningAttempt
 from littlehorse.worker.calling.activations import ActivationCall, ActivationPreview, CallFailed, CannotExecute
 from littlehorse.worker.calling.exception_details import describe, masked_details
-from littlehorse.worker.calling.expected_schemas import add_namesakes
+from littlehorse.worker.calling.expected_schemas import add_caught_names
 from littlehorse.worker.calling.masked_texts import MaskedTexts, has_secret
 from littlehorse.worker.calling.processes import RemoteTraceback
 from littlehorse.worker.calling.task_log import TaskLog, current_log
@@ -86,7 +86,7 @@ async def run_task(
         caller.adapt_result(output)
         attempt.output = output.SerializeToString()
     elif caller is not None and caller.caught and attempt.report is not None:
-        add_namesakes(attempt.report, caller.caught)
+        add_caught_names(attempt.report, caller.caught)
     log.owner = None  # its context has the log, so both would wait for the garbage collector, with the whole response
     if log.was_used and not log.is_empty:
         attempt.report = attempt.report or ReportTaskRun()

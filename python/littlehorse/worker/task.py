@@ -9,7 +9,7 @@ from inspect import Parameter, Signature
 from types import NoneType
 from typing import Any
 
-from littlehorse.definitions.calls import SPELLING_ANNOTATION, Arguments, Spelling
+from littlehorse.definitions.calls import BINDING_ANNOTATION, ArgumentBinding, Arguments
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.lh_struct import is_lh_struct
 from littlehorse.logs import FAILURES
@@ -32,7 +32,7 @@ from littlehorse.worker.calling.task_log import collect_records
 from littlehorse.worker.calling.traits import traits_of
 from littlehorse.worker.calling.written_calls import written_call
 from littlehorse.worker.context import WorkerContext
-from littlehorse.worker.task_arguments import SpelledValues, TaskArguments, in_order_of
+from littlehorse.worker.task_arguments import BoundValues, TaskArguments, in_order_of
 from littlehorse.worker.task_definition import (
     KnownTask,
     contract_type,
@@ -91,8 +91,8 @@ class LHTask:
         _check_result(task_def, signature.return_annotation, is_decorated)
         self.inputs = TaskArguments(inputs, task_def, is_decorated)
         annotations = [parameter.annotation for parameter in inputs]
-        if traits.call_rules.is_spelled:
-            annotations.append(SPELLING_ANNOTATION)
+        if traits.call_rules.needs_binding:
+            annotations.append(BINDING_ANNOTATION)
         self.may_get_rows = is_decorated and may_have_rows(annotations)
         self.schemas = None if traits.schemas is None else OwnSchemas(traits.schemas(), self.inputs.names)
         """Those of a function with the decorator `littlehorse.durable.task`."""
@@ -109,7 +109,7 @@ class LHTask:
         self.hooks = hooks
         self.checked_versions: set[tuple[str, int, int]] = set()
         self._function = TaskFunction(callable, parameters, hooks, processes)
-        self._spelled_function = TaskFunction(callable, None, hooks, processes)
+        self._function_with_binding = TaskFunction(callable, None, hooks, processes)
         self._outermost = inspect.unwrap(callable, stop=lambda layer: traits_of(layer).schemas is None)
         self._parameters = parameters
         self._leading = traits.leading_parameters
@@ -159,14 +159,14 @@ class LHTask:
             attempt.arguments = self.inputs.by_name(arguments, attempt.task.variables)
         if type(arguments) is list and self._leading is None:
             return self._function.call(arguments, threads, attempt)
-        return self._spelled_function.call(list(self._as_written(arguments)), threads, attempt)
+        return self._function_with_binding.call(list(self._as_written(arguments)), threads, attempt)
 
     def _as_written(self, values: list[Any]) -> Arguments:
         """Returns the call with these values of the parameters. Raises as `written_call`."""
-        spelling = values.spelling if isinstance(values, SpelledValues) else Spelling()
+        argument_binding = values.argument_binding if isinstance(values, BoundValues) else ArgumentBinding()
         if self._leading is not None:
-            spelling.setdefault("positional", self._leading)
-        return written_call(self._outermost, self._parameters, values, spelling)
+            argument_binding.setdefault("positional", self._leading)
+        return written_call(self._outermost, self._parameters, values, argument_binding)
 
 
 def _without_quoting(write: Writer) -> Writer:

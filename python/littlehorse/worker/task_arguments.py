@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import grpc
 
 import littlehorse.worker.settings as settings
-from littlehorse.definitions.calls import OMITTED, SPELLING, Spelling, is_omitted
+from littlehorse.definitions.calls import BINDING_INPUT, OMITTED, ArgumentBinding, is_omitted
 from littlehorse.exceptions import SerdeException, TaskSchemaMismatchException
 from littlehorse.logs import Log
 from littlehorse.model.common_wfspec_pb2 import VariableDef
@@ -27,7 +27,7 @@ from littlehorse.values.passing.factories import with_varying_defaults
 from littlehorse.values.schemas.builder import is_completed_by_reader
 from littlehorse.worker.calling.activations import CannotExecute
 from littlehorse.worker.calling.masked_texts import MASK, MaskedTexts
-from littlehorse.worker.calling.written_calls import read_spelling
+from littlehorse.worker.calling.written_calls import read_binding
 from littlehorse.worker.task_definition import input_name
 
 if TYPE_CHECKING:
@@ -65,12 +65,12 @@ def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Para
     return ordered + others
 
 
-class SpelledValues(list[Any]):
+class BoundValues(list[Any]):
     """The value of each parameter, or OMITTED, in a task that says how its call was written."""
 
-    def __init__(self, values: list[Any], spelling: Spelling) -> None:
+    def __init__(self, values: list[Any], argument_binding: ArgumentBinding) -> None:
         super().__init__(values)
-        self.spelling = spelling
+        self.argument_binding = argument_binding
 
 
 class TaskArguments:
@@ -98,9 +98,9 @@ class TaskArguments:
 
         Raises SerdeException for a value that cannot be converted, and ValueError if their number is wrong.
         """
-        spelling = None
-        if variables and variables[-1].var_name == SPELLING:
-            *variables, spelling = variables
+        argument_binding = None
+        if variables and variables[-1].var_name == BINDING_INPUT:
+            *variables, argument_binding = variables
         if (count := len(variables)) > self.checked_count:
             if unusable := self._unusable(variables):
                 raise ValueError(f"The function has no parameter for the input {', '.join(unusable)}")
@@ -109,22 +109,24 @@ class TaskArguments:
         for position in range(count):
             variable = variables[position]
             try:
-                is_given = spelling is None or not is_omitted(variable.value)
+                is_given = argument_binding is None or not is_omitted(variable.value)
                 arguments.append(self._readers[position](variable.value) if is_given else OMITTED)
             except Exception as error:
                 _raise_unreadable(variable, error)
-        if spelling is None and count == self._usual_count:
+        if argument_binding is None and count == self._usual_count:
             return arguments
         for position in range(count, len(self._parameters)):
-            is_optional = spelling is not None and self._parameters[position].default is not Parameter.empty
+            is_optional = argument_binding is not None and self._parameters[position].default is not Parameter.empty
             arguments.append(OMITTED if is_optional else self._default(position))
         if self._positions is not None:
             arguments = [arguments[position] for position in self._positions]
         try:
-            return arguments if spelling is None else SpelledValues(arguments, read_spelling(spelling.value))
+            return (
+                arguments if argument_binding is None else BoundValues(arguments, read_binding(argument_binding.value))
+            )
         except Exception as error:
-            assert spelling is not None
-            _raise_unreadable(spelling, error)
+            assert argument_binding is not None
+            _raise_unreadable(argument_binding, error)
 
     def by_name(self, arguments: Sequence[Any], variables: Sequence[VarNameAndVal]) -> dict[str, Any]:
         """Returns the result of `read` by parameter, with MASK for each value that is masked or has a masked field."""
@@ -168,7 +170,7 @@ class TaskArguments:
         except grpc.RpcError as error:
             _log.about(task).warning("the TaskDef cannot be read again: %s", error)
         else:
-            if len(_without_spelling(task.variables)) > len(self._task_def.input_vars):
+            if len(_without_binding(task.variables)) > len(self._task_def.input_vars):
                 return
         if not (unusable := self._unusable(task.variables)):
             return
@@ -176,7 +178,7 @@ class TaskArguments:
 
     def _matching(self, variables: Sequence[VarNameAndVal]) -> int:
         """Returns the number of inputs that have a parameter. Those that were added later need one of their name."""
-        variables = _without_spelling(variables)
+        variables = _without_binding(variables)
         count, most = self.checked_count, min(len(variables), len(self._parameters))
         while count < most and variables[count].var_name == input_name(self._parameters[count]):
             count += 1
@@ -184,7 +186,7 @@ class TaskArguments:
 
     def _unusable(self, variables: Sequence[VarNameAndVal]) -> list[str]:
         """Returns the names of the inputs without a parameter, except those that have their default."""
-        variables = _without_spelling(variables)
+        variables = _without_binding(variables)
         if len(variables) <= self.checked_count:
             return []
         declared = self._task_def.input_vars
@@ -204,8 +206,8 @@ class TaskArguments:
         return self._readers[position](declared[0].default_value)
 
 
-def _without_spelling(variables: Sequence[VarNameAndVal]) -> Sequence[VarNameAndVal]:
-    return variables[:-1] if variables and variables[-1].var_name == SPELLING else variables
+def _without_binding(variables: Sequence[VarNameAndVal]) -> Sequence[VarNameAndVal]:
+    return variables[:-1] if variables and variables[-1].var_name == BINDING_INPUT else variables
 
 
 def _raise_unreadable(variable: VarNameAndVal, error: Exception) -> NoReturn:

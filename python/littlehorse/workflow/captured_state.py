@@ -13,23 +13,23 @@ from collections.abc import Callable, Iterator
 from types import CellType
 from typing import Any
 
-_PLACES_MAX = 200
+_CONTAINERS_MAX = 200
 """Maximum number of variables and containers that are examined for one function. The nearest ones come first."""
 
-_Place = CellType | list[Any] | dict[Any, Any] | set[Any]
+_Container = CellType | list[Any] | dict[Any, Any] | set[Any]
 
 
 class CapturedState:
     """The variables and containers that a function can reach through its closure, with their contents at creation."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
-        self._early = [(place, _content(place)) for place in _places(function)]
-        self._changes: list[tuple[_Place, Any, Any]] = []
+        self._early = [(container, _content(container)) for container in _containers(function)]
+        self._changes: list[tuple[_Container, Any, Any]] = []
 
     def close(self) -> None:
         """Records what has changed since. Called when the thread that has named the function is complete."""
-        contents = ((place, early, _content(place)) for place, early in self._early)
-        self._changes = [(place, early, late) for place, early, late in contents if _is_progress(early, late)]
+        contents = ((container, early, _content(container)) for container, early in self._early)
+        self._changes = [(container, early, late) for container, early, late in contents if _is_progress(early, late)]
 
     @property
     def has_changed(self) -> bool:
@@ -42,19 +42,21 @@ class CapturedState:
 
         Places that other threads have changed stay as they are: they are shared on purpose, e.g. a counter.
         """
-        changes = [(place, early, late) for place, early, late in self._changes if _is_same(_content(place), late)]
-        for place, early, _ in changes:
-            _set_content(place, early)
+        changes = [
+            (container, early, late) for container, early, late in self._changes if _is_same(_content(container), late)
+        ]
+        for container, early, _ in changes:
+            _set_content(container, early)
         try:
             yield
-            if not all(_is_same(_content(place), early) for place, early, _ in changes):
+            if not all(_is_same(_content(container), early) for container, early, _ in changes):
                 raise RuntimeError("The function changes what it has captured")
         finally:
-            for place, _, late in changes:
-                _set_content(place, late)
+            for container, _, late in changes:
+                _set_content(container, late)
 
 
-def _places(function: Callable[..., Any]) -> Iterator[_Place]:
+def _containers(function: Callable[..., Any]) -> Iterator[_Container]:
     """Yields what the function can reach, breadth first. Only functions and objects of its own module are entered."""
     inner: Any = function
     while isinstance(inner, functools.partial):
@@ -66,7 +68,7 @@ def _places(function: Callable[..., Any]) -> Iterator[_Place]:
         if type(value) in (CellType, list, dict, set):
             yield value
         for part in _parts(value, module):
-            if len(reached) == _PLACES_MAX:
+            if len(reached) == _CONTAINERS_MAX:
                 break
             if id(part) not in seen and not isinstance(part, (str, bytes, int, float)):
                 seen.add(id(part))
@@ -86,24 +88,24 @@ def _parts(value: Any, module: str | None) -> list[Any]:
     return [vars(value)] if type(value).__module__ == module and hasattr(value, "__dict__") else []
 
 
-def _content(place: _Place) -> Any:
+def _content(container: _Container) -> Any:
     """Returns a shallow copy; for a variable, a tuple with its value, which is empty if it has none yet."""
-    if not isinstance(place, CellType):
-        return place.copy()
+    if not isinstance(container, CellType):
+        return container.copy()
     try:
-        return (place.cell_contents,)
+        return (container.cell_contents,)
     except ValueError:
         return ()
 
 
-def _set_content(place: Any, content: Any) -> None:
-    if isinstance(place, CellType):
-        place.cell_contents = content[0]
-    elif isinstance(place, list):
-        place[:] = content
+def _set_content(container: Any, content: Any) -> None:
+    if isinstance(container, CellType):
+        container.cell_contents = content[0]
+    elif isinstance(container, list):
+        container[:] = content
     else:
-        place.clear()
-        place.update(content)
+        container.clear()
+        container.update(content)
 
 
 def _is_same(one: Any, other: Any) -> bool:

@@ -10,7 +10,7 @@ from littlehorse.durable import DeploymentError, deploy
 from littlehorse.worker import Workers
 from tests.cluster.servers import cluster
 from tests.durable.versions.releases import Shop
-from tests.durable.versions.test_misfits import IN_YEN, PAYMENTS, results, until_all_wait
+from tests.durable.versions.test_incompatible_tasks import IN_YEN, PAYMENTS, results, until_all_wait
 
 WAITING = PAYMENTS.replace("task, workflow", "receive, task, workflow").replace(
     "    return await", '    await receive("go")\n    return await'

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.durable.calls.comparison import Verdicts, compare
 from tests.durable.calls.generator import Program
-from tests.durable.calls.held_settings import HeldSettings
+from tests.durable.calls.retained_settings import RetainedSettings
 from tests.durable.calls.second_release import compare_releases
 
 BATCH_SEEDS = 50
@@ -23,7 +23,7 @@ def main() -> None:
     arguments = parser.parse_args()
     seeds = range(arguments.first, arguments.first + arguments.seeds)
     if arguments.show:
-        print(*(HeldSettings(seed).source() if arguments.releases else Program(seed).source for seed in seeds))
+        print(*(RetainedSettings(seed).source() if arguments.releases else Program(seed).source for seed in seeds))
         return
     total = Verdicts()
     for number, start in enumerate(range(0, len(seeds), BATCH_SEEDS)):

@@ -21,14 +21,14 @@ from littlehorse.web.in_process import serve
 from tests.dashboard.conftest import Browser
 from tests.durable.calls.company import LH, Company, company_in
 from tests.durable.calls.comparison import ROLES, SECRET, Verdicts
-from tests.durable.calls.held_settings import HeldSettings
+from tests.durable.calls.retained_settings import RetainedSettings
 from tests.support.driver import eventually
 
 _DECLINED = re.compile("(The run holds|This worker cannot|The worker's code has no|The state of the run).*")
 
 
 def compare_releases(seeds: Sequence[int], folder: Path) -> Verdicts:
-    programs = {seed: HeldSettings(seed) for seed in seeds}
+    programs = {seed: RetainedSettings(seed) for seed in seeds}
     of_deployer, first, second = (
         {f"SHOP_KEY_{seed}": f"{SECRET}-{role}-{seed}." for seed in seeds} for role in ("ci", "first", "second")
     )
@@ -64,7 +64,7 @@ def compare_releases(seeds: Sequence[int], folder: Path) -> Verdicts:
     return verdicts
 
 
-def _write(company: Company, programs: dict[int, HeldSettings], edited: set[int]) -> None:
+def _write(company: Company, programs: dict[int, RetainedSettings], edited: set[int]) -> None:
     modules = {f"seed_{seed}": program.source(seed in edited) for seed, program in programs.items()}
     company.write({**modules, "app": "".join(f"from shop.{name} import flow as {name}\n" for name in modules)})
 
@@ -75,14 +75,14 @@ def _in_python(company: Company, seeds: Sequence[int], variables: dict[str, str]
 
 
 def _release(
-    company: Company, programs: dict[int, HeldSettings], variables: dict[str, str], verdicts: Verdicts
+    company: Company, programs: dict[int, RetainedSettings], variables: dict[str, str], verdicts: Verdicts
 ) -> None:
-    """Deploys all edits by force, and takes back those of fees that were harms. Loops must survive even a harm."""
+    """Deploys all edits by force, and takes back the breaking changes of fees. Loops must survive even those."""
     _write(company, programs, edited=set(programs))
     warnings = company.run(LH, "deploy", "--force", "shop.app", variables=variables).stderr
-    harmed = set(map(int, re.findall(r"of flow-(\d+), used by", warnings)))
-    verdicts.wrong |= {seed: "a harmless release was refused" for seed in harmed if not programs[seed].edits_data}
-    _write(company, programs, edited={seed for seed in programs if programs[seed].is_loop or seed not in harmed})
+    broken = set(map(int, re.findall(r"of flow-(\d+), used by", warnings)))
+    verdicts.wrong |= {seed: "a harmless release was refused" for seed in broken if not programs[seed].edits_data}
+    _write(company, programs, edited={seed for seed in programs if programs[seed].is_loop or seed not in broken})
 
 
 def _wait(client: Client, seed: int, verdicts: Verdicts, until: str = "") -> list[str] | None:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.durable.calls.comparison import compare
-from tests.durable.calls.held_settings import LOOPS, HeldSettings
+from tests.durable.calls.retained_settings import LOOPS, RetainedSettings
 from tests.durable.calls.second_release import compare_releases
 
 
@@ -34,7 +34,7 @@ def test_open_runs_survive_a_release_and_a_rotated_key(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_the_next_worker_finds_the_objects_from_lists_and_caches(tmp_path: Path) -> None:
     """03/E-4502."""
-    seeds = {HeldSettings(seed).kind: seed for seed in range(5_000)}
+    seeds = {RetainedSettings(seed).kind: seed for seed in range(5_000)}
     kinds = [*LOOPS, "service in cache, variable", "object in cache, helper"]
     verdicts = compare_releases([seeds[kind] for kind in kinds], tmp_path)
     assert verdicts.wrong == verdicts.refused == {}

@@ -1,4 +1,4 @@
-"""Spelled calls, omitted arguments, missing annotations and encoded names, beside the other features of a run."""
+"""Argument bindings, omitted arguments, missing annotations and encoded names, beside the other features of a run."""
 
 import functools
 import os
@@ -16,7 +16,7 @@ from littlehorse.connection.admin.worker_fit_pb2 import WorkerFit
 from littlehorse.durable import CompileError, Schedule, deploy, emit, external_task, receive, task, workflow
 from littlehorse.durable.deploying.registration import DeploymentError
 from littlehorse.testing import Server, World
-from littlehorse.worker.calling import misfits
+from littlehorse.worker.calling import incompatible_tasks
 from tests.durable.calls.company import lh
 from tests.support.driver import eventually
 
@@ -159,7 +159,7 @@ def test_an_earlier_worker_gets_only_the_calls_that_it_reads(lh_server: Server) 
     """04/E-3303."""
     with Client() as client:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(misfits, "WorkerFit", lambda reads_calls, **fields: WorkerFit(**fields))
+            patch.setattr(incompatible_tasks, "WorkerFit", lambda reads_calls, **fields: WorkerFit(**fields))
             with lh_server.workers(delete):
                 waiting = [client.run_task(delete, "ada"), client.run_task(delete, "ada", True, region="east")]
                 assert client.run_task(delete, "ada", True, "east").result() == "('ada', True, 'east') {} east"
@@ -168,7 +168,7 @@ def test_an_earlier_worker_gets_only_the_calls_that_it_reads(lh_server: Server) 
             assert [job.result() for job in waiting] == ["('ada',) {} north", "('ada', True) {'region': 'east'} east"]
 
 
-def test_a_spelling_cannot_evade_a_bound(lh_server: Server) -> None:
+def test_an_argument_binding_cannot_evade_a_bound(lh_server: Server) -> None:
     """04/E-3302."""
 
     @task

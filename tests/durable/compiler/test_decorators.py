@@ -187,7 +187,7 @@ def earlier_digest(module: ModuleType) -> str:
 def test_a_worker_serves_the_version_in_which_a_method_was_not_retried(load: Load) -> None:
     """03/E-2481"""
     module = load(PLACES["method"].replace("DECORATOR", "retry"))
-    _, earlier = module.main.compile().code.forms
+    _, earlier = module.main.compile().code.variants
     assert earlier.bundle.code_digest == earlier_digest(module)
 
 

@@ -1,6 +1,6 @@
 """A version keeps its code: it does what its source did, on a worker of the same version and on a later one.
 
-The projects include the live functions and classes of 03/E-4508.
+The projects include the worker-supplied functions and classes of 03/E-4508.
 """
 
 import asyncio

@@ -45,7 +45,7 @@ def test_earlier_forms_are_compiled_only_for_an_earlier_version(result: str, cou
     write(source, tmp_path)
     with imported(tmp_path) as flows, mock.patch.object(pipeline, "freeze", wraps=vars(pipeline)["freeze"]) as freeze:
         code = flows.main.compile().code
-        code.form_of(code.bundle.with_provenance(code.provenance), "another digest")
+        code.variant_of(code.bundle.with_provenance(code.provenance), "another digest")
         assert freeze.call_count == count
-        oldest = code.forms[-1]
-        assert code.form_of(oldest.bundle, oldest.bundle.code_digest) is oldest is not code
+        oldest = code.variants[-1]
+        assert code.variant_of(oldest.bundle, oldest.bundle.code_digest) is oldest is not code

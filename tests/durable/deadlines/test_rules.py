@@ -161,7 +161,7 @@ def test_a_second_cancellation_interrupts_the_cleanup_of_a_child(host: World) ->
 
 
 @pytest.mark.parametrize("remedy", ["worker", "stop", "delete"])
-def test_a_held_task_says_why_and_is_released_with_its_ancestor(lh_server: Server, remedy: str) -> None:
+def test_a_blocked_task_says_why_and_is_released_with_its_ancestor(lh_server: Server, remedy: str) -> None:
     """03/E-4400"""
     with Client() as client:
         with lh_server.workers(patient):

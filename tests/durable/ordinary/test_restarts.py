@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest, ActivationResult
-from littlehorse.durable.activation.borders import read_value
+from littlehorse.durable.activation.boundaries import read_value
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.serving import states

@@ -201,7 +201,7 @@ class RecordedRun(MemoryRun):
         choices = request.migration.replay
         choices.is_forced = is_forced
         choices.held_events.extend(self._held_events)
-        choices.causes.extend(self.held)
+        choices.causes.extend(self.blocked_operations)
         if self.failure is not None:
             choices.causes.extend([*self.failure.operations, *self.failure.further_operations])
         script = Script(Record(history.steps, choices), request, self.program, release.program, (), None, ())

@@ -23,7 +23,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     OperationOutcome,
 )
 from littlehorse.definitions.spec_extensions import RAISE
-from littlehorse.durable.activation.borders import read_value
+from littlehorse.durable.activation.boundaries import read_value
 from littlehorse.durable.compiler import CompiledWorkflow
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.durable.format import nodes as kinds

@@ -113,7 +113,7 @@ def peak_kib() -> int:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 
 
-def test_mutated_rows_do_no_harm(repository: Path) -> None:
+def test_mutated_rows_are_harmless(repository: Path) -> None:
     """In a new process: an audit hook sees all threads and cannot be removed, and the peak of memory never falls."""
     program = f"from {__name__} import load_mutated_rows; load_mutated_rows()"
     subprocess.run([sys.executable, "-c", program], cwd=repository, check=True)

@@ -37,13 +37,13 @@ RECURSIVE = dict.fromkeys(("Part", "Outline", "TreeData", "_Field"), object)
 LIBRARY = [path for path in Path(library.__file__).parent.rglob("*.py") if path.name != "substitutes.py"]
 
 
-def misfits(value: object, annotation: object, path: str) -> Iterator[str]:
+def mismatches(value: object, annotation: object, path: str) -> Iterator[str]:
     """Yields the paths at which JSON data does not have a type. It does not follow recursive aliases."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if annotation is object or isinstance(annotation, (str, typing.ForwardRef)):
         return
     if origin in (typing.Union, types.UnionType):
-        yield from min((list(misfits(value, member, path)) for member in arguments), key=len)
+        yield from min((list(mismatches(value, member, path)) for member in arguments), key=len)
     elif origin is typing.Literal:
         yield from [] if value in arguments else [path]
     elif typing.is_typeddict(annotation) and isinstance(value, dict):
@@ -52,18 +52,18 @@ def misfits(value: object, annotation: object, path: str) -> Iterator[str]:
             is_optional = typing.get_origin(fields.get(name)) is typing.NotRequired
             if name in value and name in fields:
                 field = typing.get_args(fields[name])[0] if is_optional else fields[name]
-                yield from misfits(value[name], field, f"{path}.{name}")
+                yield from mismatches(value[name], field, f"{path}.{name}")
             elif name in value or (annotation.__total__ and not is_optional):
                 yield f"{path}.{name}"
     elif origin is dict and isinstance(value, dict):
         for key, item in value.items():
-            yield from misfits(item, arguments[1], f"{path}.{key}")
+            yield from mismatches(item, arguments[1], f"{path}.{key}")
     elif origin in (list, Sequence) and isinstance(value, list):
         for item in value:
-            yield from misfits(item, arguments[0], f"{path}[]")
+            yield from mismatches(item, arguments[0], f"{path}[]")
     elif origin is tuple and isinstance(value, list) and len(value) == len(arguments):
         for index, item in enumerate(value):
-            yield from misfits(item, arguments[index], f"{path}[{index}]")
+            yield from mismatches(item, arguments[index], f"{path}[{index}]")
     elif type(value) is not annotation:
         yield path
 
@@ -81,12 +81,12 @@ def test_bundles_have_their_declared_types(tmp_path: Path) -> None:
         write(PROJECTS[name], tmp_path / name)
         with imported(tmp_path / name) as flows:
             bundles += stored_bundles(flows.main)
-    found = {path for bundle in bundles for path in misfits(bundle.code, Code, "code")}
-    found |= {path for bundle in bundles for path in misfits(bundle.lines, Lines, "lines")}
+    found = {path for bundle in bundles for path in mismatches(bundle.code, Code, "code")}
+    found |= {path for bundle in bundles for path in mismatches(bundle.lines, Lines, "lines")}
     assert found == set()
     kinds = {unit["kind"] for bundle in bundles for unit in bundle.code["units"]}
     assert kinds == {"import", "live", "value", "generic", "member", "decorated", "function", "class", "type"}
-    assert set(misfits({**bundles[0].code, "main": 0, "more": 1}, Code, "code")) == {"code.main", "code.more"}
+    assert set(mismatches({**bundles[0].code, "main": 0, "more": 1}, Code, "code")) == {"code.main", "code.more"}
 
 
 def stored_attributes(cls: type) -> set[str]:

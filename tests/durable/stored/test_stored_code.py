@@ -338,7 +338,7 @@ async def test_an_unfinished_activation_is_handed_back(load: Load) -> None:
     released.set()
 
 
-async def test_a_run_waits_for_a_worker_that_has_its_live_objects(load: Load) -> None:
+async def test_a_run_waits_for_a_worker_that_supplies_its_objects(load: Load) -> None:
     """03/E-1125: during a rolling release, the earlier workers get runs of the new version."""
     edits = {"def fee": "SEEN = []\n\ndef fee", "    return cents *": "    SEEN.append(1)\n    return cents *"}
     deploy(load(edits).bill)

@@ -18,13 +18,13 @@ from pydantic import BaseModel, Field, computed_field, create_model, field_valid
 
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import TypeDefinition, VariableValue
-from littlehorse.values.compiled import converter_for, variable_form
+from littlehorse.values.compiled import converter_for, variable_encoder
 from littlehorse.values.converter import json_text
 from littlehorse.values.converter.type_hints import json_value, type_definition
 from littlehorse.values.passing.losses import Unstorable
 from littlehorse.values.passing.passage import RejectedResult
-from littlehorse.values.passing.sending import Border, Sender
-from tests.durable.values.borders import parameter_type
+from littlehorse.values.passing.sending import Boundary, Sender
+from tests.durable.values.boundaries import parameter_type
 from tests.durable.values.modules import module_of
 from tests.durable.values.random_values import DEFINITIONS, Shapes
 
@@ -124,7 +124,7 @@ def test_usual_values_take_few_calls(annotation: Any, value: Any, calls_max: int
     ]
     assert max(own_calls(write, value) for write in writers) <= calls_max
     assert max(own_calls(read, message) for read in (converter.read, converter.read_in_workflow)) <= calls_max
-    assert own_calls(variable_form(type(value)), value) <= calls_max + 1
+    assert own_calls(variable_encoder(type(value)), value) <= calls_max + 1
 
 
 def content_of(serialized: bytes) -> object:
@@ -145,7 +145,7 @@ def test_generated_values_are_written_and_read_as_by_the_general_code(tmp_path: 
     outcomes = Counter[str]()
     for shape in drawn:
         annotation = parameter_type(eval(shape.annotation, names))
-        general = Sender(annotation, "the value", Border.ARGUMENT)
+        general = Sender(annotation, "the value", Boundary.ARGUMENT)
         converter = converter_for(annotation)
         for text in {shape.value() for _ in range(4)}:
             value = eval(text, names)
@@ -154,7 +154,7 @@ def test_generated_values_are_written_and_read_as_by_the_general_code(tmp_path: 
             assert content_of(written) == content_of(expected), f"{text} as {shape.annotation}"
             arrivals = [converter.read(VariableValue.FromString(message)) for message in (written, expected)]
             assert names["shown"](arrivals[0]) == names["shown"](arrivals[1])
-            if (shown := variable_form(type(value))(value)) is not None:
+            if (shown := variable_encoder(type(value))(value)) is not None:
                 assert content_of(shown) == content_of(json_value(value).SerializeToString()), text
             outcomes["quick" if own_calls(converter.write, value) < 8 else "general"] += 1
     assert min(outcomes["quick"], outcomes["general"]) > 30
@@ -205,13 +205,13 @@ MODELS = [CARD, ORDER, Refund(paidOn=date(2026, 1, 2), source=CARD, target=CARD)
 def test_a_list_of_models_is_converted_as_its_items_are(model: BaseModel) -> None:
     single = converter_for(type(model))
     item = VariableValue.FromString(single.write(model))
-    shown = VariableValue.FromString(variable_form(type(model))(model) or single.write(model))
+    shown = VariableValue.FromString(variable_encoder(type(model))(model) or single.write(model))
     converter = converter_for(list[type(model)])
     for count in range(1, 4):
         array = VariableValue(array={"items": [{"json_obj": item.json_obj}] * count})
         assert converter.read(array) == [single.read(item)] * count
         if not isinstance(model, Tree):  # the general code writes a recursive model
-            written = VariableValue.FromString(variable_form(list)([model] * count))
+            written = VariableValue.FromString(variable_encoder(list)([model] * count))
             assert written.json_arr == f"[{','.join([shown.json_obj] * count)}]"
 
 
@@ -226,7 +226,7 @@ def test_unset_fields_get_the_note_of_the_general_code(count: int) -> None:
     names = ["größe", "b", "a", "d", "c"][:count]
     cls = create_model("Options", **dict.fromkeys(names, (int, 0)))
     converter = converter_for(cls)
-    general = Sender(cls, "the value", Border.ARGUMENT)
+    general = Sender(cls, "the value", Boundary.ARGUMENT)
     for is_given in itertools.product((False, True), repeat=count):
         value = cls(**dict.fromkeys(itertools.compress(names, is_given), 0))
         written = VariableValue.FromString(converter.write(value))

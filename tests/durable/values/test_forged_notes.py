@@ -23,7 +23,7 @@ from littlehorse.values.classes import is_installed
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes import lazy_imports
 from littlehorse.values.notes.format import notes_of, with_notes
-from tests.durable.values.borders import as_argument, parameter_type
+from tests.durable.values.boundaries import as_argument, parameter_type
 from tests.durable.values.modules import module_of
 from tests.durable.values.random_values import DEFINITIONS, Shapes
 

@@ -18,7 +18,7 @@ from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.notes.annotations import declared_type, full_codec_for
 from littlehorse.values.notes.format import notes_of
 from littlehorse.values.registry.result_rows import ResultRow
-from tests.durable.values.borders import arrivals, as_result
+from tests.durable.values.boundaries import arrivals, as_result
 
 numpy = pytest.importorskip("numpy")
 pandas = pytest.importorskip("pandas")

@@ -11,7 +11,7 @@ from pydantic import AliasChoices, BaseModel, Field
 from littlehorse.values.compiled import converter_for
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
-from tests.durable.values.borders import as_argument
+from tests.durable.values.boundaries import as_argument
 from tests.durable.values.modules import main_with, module_of, result_of
 
 pytestmark = pytest.mark.anyio

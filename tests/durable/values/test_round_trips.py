@@ -24,7 +24,7 @@ from littlehorse.values.notes.annotations import has_secrets
 from littlehorse.values.passing.losses import Unstorable
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
-from tests.durable.values.borders import arrivals, as_result
+from tests.durable.values.boundaries import arrivals, as_result
 from tests.durable.values.modules import SECONDS, main_with, module_of, result_of, serving
 from tests.durable.values.random_values import DEFINITIONS, Shapes
 

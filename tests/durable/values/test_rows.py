@@ -21,7 +21,7 @@ from littlehorse.values.compiled import converter_for
 from littlehorse.values.notes.format import Kind, decode_notes, encode_notes, notes_of, with_notes
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
-from tests.durable.values.borders import arrivals, as_argument, as_result
+from tests.durable.values.boundaries import arrivals, as_argument, as_result
 from tests.durable.values.modules import SECONDS, main_with, module_of, serving
 from tests.durable.values.tables import Club, Player, Skill
 from tests.support.variants import variants
@@ -160,7 +160,7 @@ def test_saving_again_repeats_no_change(engine: Engine, change: str, mode: Mode,
         "red = Club(name='new')\nheld = red.players\nawait step()\nheld.append(Player(name='cy'))\nawait step()",
     ],
 )
-def test_the_list_of_a_relationship_is_held(engine: Engine, body: str, mode: Mode, tmp_path: Path) -> None:
+def test_the_list_of_a_relationship_is_retained(engine: Engine, body: str, mode: Mode, tmp_path: Path) -> None:
     assert_as_in_python(body + "\nreturn await save([red])", engine, mode, tmp_path)
 
 
@@ -214,7 +214,7 @@ assert row.name == "run"
     subprocess.run([sys.executable, "-c", program], check=True, cwd=Path(__file__).parents[3])
 
 
-def test_a_held_row_gets_no_default_for_a_column_that_was_not_loaded(engine: Engine, tmp_path: Path) -> None:
+def test_a_retained_row_gets_no_default_for_a_column_that_was_not_loaded(engine: Engine, tmp_path: Path) -> None:
     source = """
 from sqlalchemy.orm import selectinload
 from sqlmodel import Session
@@ -245,7 +245,7 @@ async def test_rows_pass_a_server_as_input_event_and_result(engine: Engine, tmp_
 
 @pytest.mark.parametrize("mode", variants(list(Mode), quick=[Mode.ALTERNATING]))
 @pytest.mark.parametrize("change", [change for change in CHANGES if "clubs" not in change] + ["ada.club = blue"])
-def test_the_changes_of_a_task_are_held_as_saved(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
+def test_the_changes_of_a_task_are_retained_as_saved(engine: Engine, change: str, mode: Mode, tmp_path: Path) -> None:
     """03/E-2215"""
     source = f"""
 from sqlmodel import Session

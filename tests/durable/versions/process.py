@@ -29,7 +29,7 @@ def deployed(config: LHConfig, is_checked: bool) -> tuple[Deployment, dict[str, 
     replaced: list[str] = []
     if is_checked:
         findings = Deployment(it for each in programs.values() for it in each).check(config, is_required=True)
-        refused |= {each.workflow.rpartition("-")[2]: str(each) for each in findings.harms}
+        refused |= {each.workflow.rpartition("-")[2]: str(each) for each in findings.breaking_changes}
         refused |= {each.split()[2].rpartition("-")[2]: each for each in findings.conflicts}
         replaced = findings.replaced_tasks
     deployment = Deployment(it for seed, each in programs.items() if seed not in refused for it in each)

@@ -154,7 +154,7 @@ EDITS: dict[str, tuple[bool, tuple[str, ...], Callable[[Release, random.Random],
     "required parameter": (False, ("risky",), _setting(has_reason=True)),
     "removed task": (False, ("risky",), _setting(removed={"risky"})),
 }
-"""Whether an edit is harmless, else the tasks through which it can harm, and its function."""
+"""Whether an edit is harmless, else the tasks through which it can break a run, and its function."""
 
 
 @dataclass
@@ -212,8 +212,8 @@ class Case:
         """What a refusal of these edits would be."""
         if all(EDITS[name][0] for name in self.edits):
             return "refused, although harmless"
-        can_harm = any(task in self.old.steps[self._stop :] for name in self.edits for task in EDITS[name][1])
-        return "refused" if can_harm else "refused, although the run has passed the task"
+        can_break = any(task in self.old.steps[self._stop :] for name in self.edits for task in EDITS[name][1])
+        return "refused" if can_break else "refused, although the run has passed the task"
 
     def expected(self, release: str, served: Mapping[int, str]) -> Any:
         """Calls the workflow of a release as plain Python. `served` has the release whose task each step has run."""

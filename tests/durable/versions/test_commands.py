@@ -1,4 +1,4 @@
-"""`lh deploy` refuses harmful edits and moves runs, and `lh workflows versions` shows what remains."""
+"""`lh deploy` refuses breaking changes and moves runs, and `lh workflows versions` shows what remains."""
 
 import asyncio
 import json
@@ -43,11 +43,11 @@ def lh(capsys: pytest.CaptureFixture[str]) -> Lh:
     return lh
 
 
-async def test_a_harmful_edit_needs_force(shop: Shop, lh: Lh, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_breaking_change_needs_force(shop: Shop, lh: Lh, caplog: pytest.LogCaptureFixture) -> None:
     """03/E-1313"""
     await lh("deploy", shop.write())
     path = shop.write(RENAMED)
-    assert "No open run or schedule would be harmed" in await lh("deploy", path, "--check")
+    assert "No open run or schedule would break" in await lh("deploy", path, "--check")
     retyped = shop.write({"tries: int": "tries: str"})
     await lh("deploy", retyped, "--check")
     async with AsyncClient() as client:
@@ -57,8 +57,12 @@ async def test_a_harmful_edit_needs_force(shop: Shop, lh: Lh, caplog: pytest.Log
     refusal = await lh("deploy", path, exit_code=1)
     assert all(it in refusal for it in (f"0.0 of {shop.workflow}", "2 open runs", "result.flagged", "alias", "--force"))
     assert (await lh("deploy", shop.write(RENAMED | {'LOW = "low': 'LOW = "no'}), exit_code=1)).count("alias") == 1
-    (harm,) = json.loads(await lh("deploy", path, "--check", "-o", "json", exit_code=1))["harms"]
-    assert (harm["version"], harm["openRuns"], harm["subject"]) == ("0.0", 2, f"task screen-{shop.number}")
+    (breaking_change,) = json.loads(await lh("deploy", path, "--check", "-o", "json", exit_code=1))["harms"]
+    assert (breaking_change["version"], breaking_change["openRuns"], breaking_change["subject"]) == (
+        "0.0",
+        2,
+        f"task screen-{shop.number}",
+    )
     with pytest.raises(DeploymentError, match=r"result\.flagged"):
         deploy(*shop.load(RENAMED), check=True)
     assert " 0.1 " not in await lh("workflows", "versions", shop.workflow)
@@ -95,8 +99,8 @@ async def test_schedules_count(shop: Shop, lh: Lh) -> None:
     await lh("schedules", "update", "fixed", "--when", "every 30d", "--var", "cents=6")
     await lh("schedules", "pause", "fixed")
     path = shop.write(RENAMED | {"(cents: int)": "(cents: int, shop: str)"})
-    harms = json.loads(await lh("deploy", path, "--check", "-o", "json", exit_code=1))["harms"]
-    assert [(it["usedBy"], it["text"].split()[0]) for it in harms] == [
+    breaking_changes = json.loads(await lh("deploy", path, "--check", "-o", "json", exit_code=1))["harms"]
+    assert [(it["usedBy"], it["text"].split()[0]) for it in breaking_changes] == [
         ("the schedule fixed", "result.flagged"),
         ("the schedule latest", "shop"),
     ]

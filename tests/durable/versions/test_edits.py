@@ -177,7 +177,7 @@ TESTED_IN_CHANGES = (
 """The accepted edits that `tests/durable/changes` makes."""
 
 TESTED_WITH_SETTINGS = "Edit data that contains a setting, or a constant that such data uses"
-"""The refused edit that `tests/durable/compiler/test_held_settings.py` makes."""
+"""The refused edit that `tests/durable/compiler/test_retained_settings.py` makes."""
 
 
 def test_the_table_has_these_edits() -> None:
@@ -190,7 +190,7 @@ def test_the_table_has_these_edits() -> None:
 
 @pytest.mark.anyio
 @pytest.mark.usefixtures("lh_server")
-async def test_positions_sent_values_and_exceptions_are_borders_too(
+async def test_positions_sent_values_and_exceptions_are_boundaries_too(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """04/E-1360, 03/E-1361, E-1362, E-1363"""
@@ -201,8 +201,10 @@ async def test_positions_sent_values_and_exceptions_are_borders_too(
             Deployment(shop.load(text=PARCELS)).register(config)
             run = await client.start(shop.workflow, inputs={"cents": 100})
             for edits, expected in (case for cases in REFUSED_OF_PARCELS.values() for case in cases):
-                harms = Deployment(shop.load(edits, PARCELS)).check(config, is_required=True).harms
-                assert re.search(expected, " ".join(map(str, harms))), edits
+                breaking_changes = (
+                    Deployment(shop.load(edits, PARCELS)).check(config, is_required=True).breaking_changes
+                )
+                assert re.search(expected, " ".join(map(str, breaking_changes))), edits
             renamed = Deployment(shop.load({"sale_N": "order_N"}, PARCELS)).check(config, is_required=True)
             assert re.search(f"{shop.workflow}, .* no longer has a workflow of this name", str(renamed.notes))
             retyped = Deployment(shop.load({"shelf: int": "shelf: str"}, PARCELS))
@@ -218,7 +220,7 @@ async def test_positions_sent_values_and_exceptions_are_borders_too(
             }
             deployment = Deployment(shop.load(edits, PARCELS))
             findings = deployment.check(config, is_required=True)
-            assert (findings.harms, findings.conflicts) == ([], [])
+            assert (findings.breaking_changes, findings.conflicts) == ([], [])
             assert re.search("passes Label to the task ship.* without its new validator", str(findings.notes))
             deployment.register(config)
         async with Workers(deployment.task_functions()):
@@ -238,9 +240,9 @@ async def test_an_edit_is_refused_or_leaves_an_open_run_unharmed(
             Deployment(shop.load()).register(config)
             await client.start(shop.workflow, inputs={"cents": 100})
             for label, (edits, expected) in REFUSED.items():
-                harms = Deployment(shop.load(edits)).check(config, is_required=True).harms
-                assert re.search(expected, " ".join(map(str, harms))), (label, harms)
-                assert {(each.version, each.use) for each in harms} == {("0.0", "1 open run")}
+                breaking_changes = Deployment(shop.load(edits)).check(config, is_required=True).breaking_changes
+                assert re.search(expected, " ".join(map(str, breaking_changes))), (label, breaking_changes)
+                assert {(each.version, each.use) for each in breaking_changes} == {("0.0", "1 open run")}
             functions, runs = TaskFunctions(), {}
             for label, edits in ACCEPTED.items():
                 shop = Shop(tmp_path, monkeypatch)
@@ -250,7 +252,7 @@ async def test_an_edit_is_refused_or_leaves_an_open_run_unharmed(
                 shop.load(text=DECLINED, name="errors")
                 deployment = Deployment(shop.load(edits))
                 findings = deployment.check(config, is_required=True)
-                assert (findings.harms, findings.notes) == ([], []), label
+                assert (findings.breaking_changes, findings.notes) == ([], []), label
                 deployment.register(config)
                 functions |= deployment.task_functions()
         async with Workers(functions):

@@ -13,7 +13,7 @@ from littlehorse.exceptions import SerdeException
 from littlehorse.model import TaskDefId
 from littlehorse.testing import Server, async_until
 from littlehorse.worker import Workers
-from tests.durable.versions.test_misfits import results, until_all_wait
+from tests.durable.versions.test_incompatible_tasks import results, until_all_wait
 from tests.durable.versions.test_rolling import ALIAS, CURRENCY, Bank, bank, client, config, refusal
 from tests.support.driver import DEADLINE_SECONDS
 
@@ -176,7 +176,7 @@ async def test_a_schedule_outlasts_new_fields_and_parameters(
     await hourly.delete()
 
 
-async def test_an_old_worker_leaves_a_version_whose_live_function_has_more_parameters(
+async def test_an_old_worker_leaves_a_version_whose_worker_supplied_function_has_more_parameters(
     bank: Bank, client: AsyncClient
 ) -> None:
     """03/E-1541"""

@@ -19,7 +19,7 @@ from littlehorse.model import CorrelatedEventId, TaskDefId
 from littlehorse.testing import async_until
 from littlehorse.worker import Workers
 from tests.durable.versions.releases import Shop
-from tests.durable.versions.test_misfits import results, until_all_wait
+from tests.durable.versions.test_incompatible_tasks import results, until_all_wait
 from tests.support.driver import DEADLINE_SECONDS
 
 pytestmark = [pytest.mark.anyio, pytest.mark.usefixtures("lh_server")]
@@ -141,10 +141,10 @@ def config() -> Iterator[LHConfig]:
 
 
 def refusal(config: LHConfig, *definitions: Any) -> str:
-    return " ".join(map(str, Deployment(definitions).check(config, is_required=True).harms))
+    return " ".join(map(str, Deployment(definitions).check(config, is_required=True).breaking_changes))
 
 
-async def test_the_check_sees_events_live_functions_and_other_programs(
+async def test_the_check_sees_events_worker_supplied_functions_and_other_programs(
     bank: Bank, client: AsyncClient, config: LHConfig
 ) -> None:
     """03/E-1397, E-1400, E-1402, E-1403"""

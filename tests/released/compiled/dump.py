@@ -6,8 +6,8 @@ A path is a module's file, or the folder of a project whose module is `flows`. E
 digests of its parts; with `--whole`, the parts themselves follow, for a comparison with `diff`. This file imports
 nothing of `tests`, because the programs have a package of that name.
 
-The parts are those of the oldest form. With `--forms`, they are those that a deployment stores, and the line also has
-`form=CODE/DATA` for every form that a worker accepts as its own.
+The parts are those of the oldest variant. With `--forms`, they are those that a deployment stores, and the line also
+has `form=CODE/DATA` for every variant that a worker accepts as its own.
 """
 
 import argparse
@@ -15,7 +15,7 @@ import hashlib
 import importlib
 import json
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
@@ -27,24 +27,35 @@ from littlehorse.durable import CompileError, WorkflowDefinition
 
 if TYPE_CHECKING:
     from littlehorse.durable.compiler.pipeline import CompiledWorkflow
+    from littlehorse.durable.format.own_code import OwnCode
 
 
-def oldest_form(definition: WorkflowDefinition[..., object]) -> "CompiledWorkflow":
+def variants_of(code: "OwnCode") -> Sequence["OwnCode"]:
+    """Returns the variants of a workflow's code. This file also runs under 0.3.0 and earlier, which have `forms`."""
+    return code.variants if hasattr(type(code), "variants") else code.forms
+
+
+def oldest_variant(definition: WorkflowDefinition[..., object]) -> "CompiledWorkflow":
     """Compiles a workflow as a59bcc16 did."""
     compiled = definition.compile()
     earlier = getattr(compiled.code, "earlier", None)
-    if earlier is not None:  # its workers serve that form too
+    if earlier is not None:  # its workers serve that variant too
         from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
         from littlehorse.durable.compiler.pipeline import apply_passes
 
-        compiled = replace(apply_passes(definition, FreezingChoices(goes_by_folders=True)), code=earlier.forms[-1])
+        compiled = replace(
+            apply_passes(definition, FreezingChoices(goes_by_folders=True)), code=variants_of(earlier)[-1]
+        )
     return compiled
 
 
-def served_forms(compiled: "CompiledWorkflow") -> list[str]:
+def served_variants(compiled: "CompiledWorkflow") -> list[str]:
     """Returns the digests of the versions that a worker without a key executes."""
     assert compiled.code is not None
-    return [f"form={form.bundle.code_digest[:12]}/{form.bundle.data_digest[:12]}" for form in compiled.code.forms]
+    return [
+        f"form={variant.bundle.code_digest[:12]}/{variant.bundle.data_digest[:12]}"
+        for variant in variants_of(compiled.code)
+    ]
 
 
 def parts_of(compiled: "CompiledWorkflow") -> dict[str, object]:
@@ -70,7 +81,7 @@ def lines_of(path: str, module: ModuleType, options: argparse.Namespace) -> Iter
         if not isinstance(definition, WorkflowDefinition) or definition.function.__module__ != module.__name__:
             continue
         try:
-            compiled = definition.compile() if options.forms else oldest_form(definition)
+            compiled = definition.compile() if options.forms else oldest_variant(definition)
         except CompileError:  # no run depends on it, and a later release may accept it
             continue
         texts = {part: json.dumps(value, indent=1, sort_keys=True) for part, value in parts_of(compiled).items()}
@@ -78,13 +89,13 @@ def lines_of(path: str, module: ModuleType, options: argparse.Namespace) -> Iter
             del texts["lines"]  # no digest covers them
         digests = [f"{part}={hashlib.sha256(text.encode()).hexdigest()[:12]}" for part, text in texts.items()]
         if options.forms:
-            digests += served_forms(compiled)
+            digests += served_variants(compiled)
         yield f"{path}:{name} {' '.join(digests)}"
         if options.whole:
             yield from texts.values()
         if options.whole and options.forms:
-            for form in compiled.code.forms[1:]:
-                yield json.dumps([form.bundle.code, form.bundle.data], indent=1, sort_keys=True)
+            for variant in variants_of(compiled.code)[1:]:
+                yield json.dumps([variant.bundle.code, variant.bundle.data], indent=1, sort_keys=True)
 
 
 def dump(path: str, options: argparse.Namespace) -> None:

@@ -1,4 +1,4 @@
-"""Archives the programs of the tests, and records every form that this build compiles from them."""
+"""Archives the programs of the tests, and records every variant that this build compiles from them."""
 
 import shutil
 import tempfile
@@ -68,7 +68,7 @@ def write_files(files: settings_programs.Files, folder: Path) -> None:
 
 
 def write_programs_with_settings(folder: Path) -> list[str]:
-    """Writes the programs that have several forms, and returns their paths."""
+    """Writes the programs that have several variants, and returns their paths."""
     write_files({f"{name}.py": text for name, text in generator.SHARED_MODULES.items()}, folder / generator.PACKAGE)
     calls = {f"calls/seed_{seed}.py": generator.Program(seed).source for seed in CALL_SEEDS}
     write_files(calls, folder)

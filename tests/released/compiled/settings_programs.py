@@ -1,4 +1,4 @@
-"""Writes a small project for each reason why a workflow has several compiled forms."""
+"""Writes a small project for each reason why a workflow has several compiled variants."""
 
 import re
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from tests.durable.calls import generator
 from tests.durable.changes import test_decorator_settings, test_packages
 from tests.durable.compiler import decorated
 from tests.durable.values import modules
-from tests.durable.values.all_borders import test_secret_answers
+from tests.durable.values.all_boundaries import test_secret_answers
 
 Files = dict[str, str]
 """The texts of a project's files, by their paths."""

@@ -1,4 +1,4 @@
-"""Runs that a release has left with settings, services, spelled calls and tapes continue."""
+"""Runs that a release has left with settings, services, argument bindings and recorded values continue."""
 
 import json
 from collections import Counter
@@ -56,7 +56,7 @@ def test_open_runs_finish_without_a_deployment(client: Client, has_key: bool) ->
 
 
 @pytest.mark.parametrize("has_key", [pytest.param(True, id="key")])
-def test_a_rescue_with_a_fix_replays_the_saved_tape(client: Client) -> None:
+def test_a_rescue_with_a_fix_replays_the_recorded_values(client: Client) -> None:
     """The fix changes a statement that the run has passed, and gets the same random values and the same time."""
     (token,) = (text for text in program.BOOKINGS if text.startswith("token"))
     deploy(program.with_tape_corrected)

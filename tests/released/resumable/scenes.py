@@ -227,7 +227,7 @@ async def leave_runs(client: AsyncClient, scenes: Mapping[str, Scene], serve: Se
 
 
 RELEASES_THAT_COPY_GLOBALS = ("0.2.0", "0.3.0")
-"""Their workers load a live list as a copy, and do not store which global it was."""
+"""Their workers load a worker-supplied list as a copy, and do not store which global it was."""
 
 
 def outcome_with_copied_global() -> list[str]:

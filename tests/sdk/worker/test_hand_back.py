@@ -19,7 +19,7 @@ from littlehorse.model import LHErrorType, PollTaskRequest, PutTaskDefRequest, S
 from littlehorse.worker import Workers
 from littlehorse.worker.attempt import Cancellation, RunningAttempt
 from littlehorse.worker.calling.activations import CannotExecute
-from littlehorse.worker.calling.misfits import Misfits
+from littlehorse.worker.calling.incompatible_tasks import IncompatibleTasks
 from littlehorse.worker.hand_back import limit_hand_backs, report_of_cancelled
 from tests.sdk.worker.runs import SECONDS, attempts, start, until
 from tests.support.driver import eventually
@@ -217,7 +217,7 @@ def test_a_repeated_refusal_leaves_the_attempt_to_its_next_worker() -> None:
 
             async with AsyncClient() as client:
                 run = await start(client)
-            report = await Misfits("", lambda: None).decline(claim("old"), CannotExecute("too old"), "old")
+            report = await IncompatibleTasks("", lambda: None).decline(claim("old"), CannotExecute("too old"), "old")
             stub.ReportTask(report)
             assert claim("new").attempt_number == 0
             stub.ReportTask(report)

@@ -17,8 +17,8 @@ import pytest
 
 from littlehorse.durable import receive, task, workflow
 from littlehorse.testing import World, explore
+from littlehorse.testing.exploring.scenario import choices_in, name_of
 from littlehorse.testing.exploring.search import Search
-from littlehorse.testing.exploring.story import choices_in, name_of
 from littlehorse.testing.in_memory import catalog
 from tests.testing.oracle.programs import Program
 
@@ -49,20 +49,20 @@ def money_is_not_doubled(world: World) -> None:
     assert not (world.done(deposit) and world.done(refund))
 
 
-def test_a_failure_tells_the_shortest_story_and_how_to_repeat_it() -> None:
+def test_a_failure_tells_the_shortest_scenario_and_how_to_repeat_it() -> None:
     """The run ends in an error that no rescue can continue, so it is checked as it is."""
     with pytest.raises(AssertionError) as failed:
         explore(faults=3)(money_is_not_doubled)()
-    _, story, advice = failed.value.__notes__[0].split("\n\n")
+    _, scenario, advice = failed.value.__notes__[0].split("\n\n")
     first = inspect.getsourcelines(transfer.function)[1]
-    assert story.splitlines() == [
+    assert scenario.splitlines() == [
         f"  test_explore.py:{first + 2}  the sleep ends",
         f"! test_explore.py:{first + 4}  deposit(*****) has its effect, but times out",
         f"  test_explore.py:{first + 6}  refund() succeeds",
         "                      the run transfer-1 stays failed with TimeoutError: Task timed out",
     ]
     spy = mock.create_autospec(money_is_not_doubled, side_effect=money_is_not_doubled)
-    with pytest.raises(AssertionError, match=re.escape(story)):
+    with pytest.raises(AssertionError, match=re.escape(scenario)):
         explore(story=advice.split('"')[1])(spy)()
     assert spy.call_count == 1
 
@@ -75,14 +75,16 @@ def test_a_passing_test_says_what_it_has_left_out(capsys: pytest.CaptureFixture[
 
     test()
     assert capsys.readouterr().out.strip() == (
-        "Explored 1 story with faults=1 (0 with a rescue). Runs: 1 completed. "
-        "Left out: more faults; cancellations; lasting failures of deposit; refund, which no story calls."
+        "Explored 1 scenario with faults=1 (0 with a rescue). Runs: 1 completed. "
+        "Left out: more faults; cancellations; lasting failures of deposit; refund, which no scenario calls."
     )
 
 
 @explore(faults=1)
 @mock.patch.object(HERE, "deposit")
-def test_each_story_gets_new_mocks_and_the_other_fixtures(fake: mock.AsyncMock, world: World, tmp_path: Path) -> None:
+def test_each_scenario_gets_new_mocks_and_the_other_fixtures(
+    fake: mock.AsyncMock, world: World, tmp_path: Path
+) -> None:
     world.replace(refund)
     world.run(transfer, tmp_path.name)
     assert fake.await_args_list == [mock.call(tmp_path.name)] * len(world.done(fake))
@@ -101,7 +103,7 @@ def test_an_error_without_a_fault_fails_the_test_unless_it_is_declared() -> None
     explore(lambda world: (world.may_fail_with(ValueError), world.run(deposits, 0)))()
 
 
-def test_state_that_outlives_a_story_is_named() -> None:
+def test_state_that_outlives_a_scenario_is_named() -> None:
     ledger: list[str] = []
 
     def shares_a_ledger(world: World) -> None:
@@ -112,7 +114,7 @@ def test_state_that_outlives_a_story_is_named() -> None:
     with pytest.raises(AssertionError, match="create fakes inside the test"):
         explore(shares_a_ledger)()
     counts = itertools.chain([3], itertools.repeat(1))
-    with pytest.raises(RuntimeError, match="other steps than in an earlier story"):
+    with pytest.raises(RuntimeError, match="other steps than in an earlier scenario"):
         explore(lambda world: (world.allow(deposit), world.run(deposits, next(counts))))()
 
 
@@ -123,13 +125,13 @@ def test_wrong_uses_are_refused() -> None:
         explore(asyncio.sleep)
     with pytest.raises(RuntimeError, match="started no run"):
         explore(lambda world: None)()
-    with pytest.raises(RuntimeError, match="no longer has this story"):
+    with pytest.raises(RuntimeError, match="no longer has this scenario"):
         explore(story="99.1")(money_is_not_doubled)()
-    with pytest.raises(RuntimeError, match="more than 2 stories"):
+    with pytest.raises(RuntimeError, match="more than 2 scenarios"):
         explore(limit=2)(money_is_not_doubled)()
 
 
-def test_any_text_is_a_story_or_is_refused() -> None:
+def test_any_text_is_a_scenario_or_is_refused() -> None:
     draw = random.Random(0)
     accepted = []
     for _ in range(2000):
@@ -164,7 +166,7 @@ async def reads_outside() -> int:
     return reading()
 
 
-def test_a_workflow_that_reads_outside_its_run_is_executed_in_every_story() -> None:
+def test_a_workflow_that_reads_outside_its_run_is_executed_in_every_scenario() -> None:
     @explore(cancel=False)
     def test(world: World) -> None:
         world.allow(refund)
@@ -176,13 +178,13 @@ def test_a_workflow_that_reads_outside_its_run_is_executed_in_every_story() -> N
 
 
 def ends_of(program: Program) -> tuple[set[object], int]:
-    """Returns what tests can see at the ends of all stories, and the number of these."""
+    """Returns what tests can see at the ends of all scenarios, and the number of these."""
     ends = []
     with Search(faults=2) as search:
-        for story in search.stories(program.test):
-            assert story.error is None
-            if not story.is_equivalent:
-                director = story.director
+        for scenario in search.scenarios(program.test):
+            assert scenario.error is None
+            if not scenario.is_equivalent:
+                director = scenario.director
                 [run] = director.started
                 result = run.last_step.arguments if run.status == "COMPLETED" else str(run.ending)
                 ends.append(
@@ -232,7 +234,7 @@ async def renewal(card: Card) -> None:
     await deposit(f"card-{card.id}")
 
 
-def test_a_story_hides_masked_fields() -> None:
+def test_a_scenario_hides_masked_fields() -> None:
     """03/E-3110"""
 
     @explore(faults=0)
@@ -286,7 +288,7 @@ def prepared(world: World) -> World:
 
 
 @explore(faults=2, cancel=False)
-def test_a_fixture_prepares_the_world_of_each_story(world: World, prepared: World) -> None:
+def test_a_fixture_prepares_the_world_of_each_scenario(world: World, prepared: World) -> None:
     assert not prepared.effects
     result = world.run(dunning, 2).result()
     assert result == ("in full" if prepared.arrived else "given up")
@@ -306,7 +308,7 @@ async def stamped() -> float:
 
 
 @explore(faults=1, cancel=False)
-def test_stories_do_not_share_what_has_read_another_time(world: World) -> None:
+def test_scenarios_do_not_share_what_has_read_another_time(world: World) -> None:
     world.allow(refund)
     assert world.run(stamped).result() == world.now().timestamp()
 
@@ -321,7 +323,7 @@ async def announced() -> None:
 
 
 @explore(faults=1)
-def test_a_workflow_logs_in_every_story(world: World, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_workflow_logs_in_every_scenario(world: World, caplog: pytest.LogCaptureFixture) -> None:
     caplog.clear()
     world.allow(refund)
     world.run(announced)

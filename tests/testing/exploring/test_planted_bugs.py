@@ -1,4 +1,4 @@
-"""`explore` finds bugs of different kinds, which the usual story hides, and passes the corrections (09/E-2912)."""
+"""`explore` finds bugs of different kinds, which the usual scenario hides, and passes the corrections (09/E-2912)."""
 
 import asyncio
 import contextlib

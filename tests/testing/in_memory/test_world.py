@@ -394,4 +394,4 @@ from examples.saga import process
 from littlehorse.testing import explore
 explore(faults=1)(lambda world: (world.allow(process), world.run(process.trip, "Rome")))()
 """
-    assert "Explored 16 stories" in subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
+    assert "Explored 16 scenarios" in subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)

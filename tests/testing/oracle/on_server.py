@@ -1,6 +1,6 @@
-"""Plays a story on a real server with real workers for the workflow, and compares it with the world at every line.
+"""Plays a scenario on a real server with real workers for the workflow, and compares it with the world at every line.
 
-The tasks have no worker. This module polls for them and holds each attempt until the story says how it ends.
+The tasks have no worker. This module polls for them and holds each attempt until the scenario says how it ends.
 """
 
 import contextlib
@@ -22,9 +22,9 @@ from littlehorse.config import LHConfig
 from littlehorse.connection.admin.retry_extensions_pb2 import RetryAdvice
 from littlehorse.durable.deploying.deployment import Deployment
 from littlehorse.testing import Server, World, WorldRun
-from littlehorse.testing.exploring.faults import StoryDirector
+from littlehorse.testing.exploring.faults import ScenarioDirector
+from littlehorse.testing.exploring.scenario import Fate, Line, Move, tell
 from littlehorse.testing.exploring.search import Search
-from littlehorse.testing.exploring.story import Fate, Line, Move, tell
 from littlehorse.testing.in_memory.agenda import Attempt
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.rescues import can_rescue
@@ -62,7 +62,7 @@ def label_of(attempt: Attempt) -> str:
     return attempt.call.node.task.variables[0].literal_value.str
 
 
-class RandomStory(StoryDirector):
+class RandomScenario(ScenarioDirector):
     """Chooses up to three faults at random, and notes the moment before each line."""
 
     def __init__(self, search: Search, seed: str) -> None:
@@ -111,7 +111,7 @@ class Stage:
     def _poll(self, name: str, requests: queue.SimpleQueue, stream: Iterator[model.PollTaskResponse]) -> None:
         try:
             while True:
-                requests.put(model.PollTaskRequest(task_def_id={"name": name}, client_id="story"))
+                requests.put(model.PollTaskRequest(task_def_id={"name": name}, client_id="scenario"))
                 response = next(stream)
                 if response.HasField("result"):
                     self.claimed.append(response.result)
@@ -119,46 +119,46 @@ class Stage:
             if error.code() is not grpc.StatusCode.CANCELLED:
                 raise
 
-    def compare(self, program: Program, stories: int) -> Counter[Fate]:
-        """Plays random stories of a program, and counts their fates. Raises AssertionError for a difference."""
+    def compare(self, program: Program, scenarios: int) -> Counter[Fate]:
+        """Plays random scenarios of a program, and counts their fates. Raises AssertionError for a difference."""
         deployment = Deployment([program.workflow])
         deployment.register(self.config)
         steps = {name: function for name, function in deployment.task_functions().items() if name.startswith("flow")}
         fates = Counter[Fate]()
         with Search(0) as search, ReadyWorkers(steps, self.server.now, heartbeat_timeout=0):
-            for number in range(stories):
-                story = RandomStory(search, f"{program.seed}/{number}")
+            for number in range(scenarios):
+                scenario = RandomScenario(search, f"{program.seed}/{number}")
                 try:
-                    program.test(World(story))
-                    Performance(self, program).play(story, search.start_ms)
+                    program.test(World(scenario))
+                    Performance(self, program).play(scenario, search.start_ms)
                 except BaseException as error:
-                    error.add_note(f"{program.source}\n{tell(story.lines, story.started)}")
+                    error.add_note(f"{program.source}\n{tell(scenario.lines, scenario.started)}")
                     raise
-                fates.update(line.move.fate for line in story.lines)
+                fates.update(line.move.fate for line in scenario.lines)
         return fates
 
 
 class Performance:
-    """One story on the server."""
+    """One scenario on the server."""
 
     def __init__(self, stage: Stage, program: Program) -> None:
         self._stage = stage
         self._run = stage.client.start(program.workflow)
         self._ids: dict[str, model.WfRunId] = {}
 
-    def play(self, story: RandomStory, now_ms: int) -> None:
+    def play(self, scenario: RandomScenario, now_ms: int) -> None:
         try:
-            for line, moment in zip(story.lines, story.moments, strict=True):
+            for line, moment in zip(scenario.lines, scenario.moments, strict=True):
                 if line.time_ms > now_ms:
                     self._await(None)
                     self._stage.server.skip(timedelta(milliseconds=line.time_ms - now_ms), patience=0.001)
                     now_ms = line.time_ms
                 if line.move.fate is not Fate.EXPIRES:
                     self._act(line, moment)
-            self._await(story.moment())
-            expected = story.started[0]
+            self._await(scenario.moment())
+            expected = scenario.started[0]
             if expected.status != "RUNNING":
-                assert end_of(self._run) == end_of(WorldRun(story, expected))
+                assert end_of(self._run) == end_of(WorldRun(scenario, expected))
             if expected.status == "ERROR" and not can_rescue(expected):
                 with pytest.raises(Conflict):
                     self._run.rescue()

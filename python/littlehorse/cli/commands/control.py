@@ -125,7 +125,9 @@ def add_delete_arguments(parser: argparse.ArgumentParser, output: argparse.Argum
         subcommand = kinds.add_parser(
             name, parents=[output], help=f"{'an' if kind.name[0] == 'E' else 'a'} {kind.name} that is no longer needed"
         )
-        subcommand.add_argument("id", nargs="+", metavar=kind.form, help="the id; separate its parts with / or spaces")
+        subcommand.add_argument(
+            "id", nargs="+", metavar=kind.id_format, help="the id; separate its parts with / or spaces"
+        )
         if name == "task-def":
             subcommand.add_argument("--force", action="store_true", help="even if tasks, runs or schedules need it")
         subcommand.set_defaults(carry_out=definitions.delete, kind=name)

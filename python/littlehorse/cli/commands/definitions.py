@@ -33,7 +33,7 @@ class Kind:
 
     name: str
     noun: str
-    form: str
+    id_format: str
     to_id: Callable[..., Any]
 
 
@@ -68,7 +68,7 @@ KINDS = {
 def delete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls Delete<Kind>. The server responds with an error if the definition does not exist."""
     kind = KINDS[arguments.kind]
-    parts = id_parts(arguments.id, kind.form)
+    parts = id_parts(arguments.id, kind.id_format)
     remark = _check_task_def(connection, parts[0]) if arguments.kind == "task-def" and not arguments.force else ""
     rpc = f"Delete{kind.name}"
     reply = connection.call(rpc, request_class(rpc)(id=kind.to_id(*parts)))

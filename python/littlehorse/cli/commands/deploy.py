@@ -55,9 +55,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a file or module with workflows, or the name of one workflow in it; or FILE.json or - with a WfSpec",
     )
     parser.add_argument(
-        "--check", action="store_true", help="change nothing; exit with 1 if runs or callers would be harmed"
+        "--check", action="store_true", help="change nothing; exit with 1 if runs or callers would break"
     )
-    parser.add_argument("--force", action="store_true", help="deploy even if that harms open runs")
+    parser.add_argument("--force", action="store_true", help="deploy even if that breaks open runs")
     parser.add_argument("--prune", action="store_true", help="delete what the application owns beyond this source")
     parser.add_argument("--reset-release", action="store_true", help="deploy even if a higher release is in force")
     parser.add_argument(
@@ -126,19 +126,19 @@ def _check(
     _compile_builder(source, module, built, decorated)
     findings = _findings(connection, decorated, module, True, prunes)
     findings.notes += (f"Workflow {each.name} was not checked, because the builder stores no schemas" for each in built)
-    harms: list[Any] = [
+    breaking_changes: list[Any] = [
         {"workflow": it.workflow, "version": it.version, "openRuns": it.open_runs, "usedBy": it.use}
         | ({"application": it.application} if it.application else {})
         | it.problem._asdict()
-        for it in findings.harms
+        for it in findings.breaking_changes
     ]
     findings.notes += findings.changes
     with _refusals(source, module):
         findings.notes += _masked_columns()
-    content = struct_of({"harms": harms, "conflicts": findings.conflicts, "notes": findings.notes})
-    lines = [*map(str, findings.harms), *findings.conflicts] or ["No open run or schedule would be harmed."]
+    content = struct_of({"harms": breaking_changes, "conflicts": findings.conflicts, "notes": findings.notes})
+    lines = [*map(str, findings.breaking_changes), *findings.conflicts] or ["No open run or schedule would break."]
     return CommandResult(
-        content, [], "\n".join([*lines, *findings.notes]), exit_code=int(bool(harms or findings.conflicts))
+        content, [], "\n".join([*lines, *findings.notes]), exit_code=int(bool(breaking_changes or findings.conflicts))
     )
 
 
@@ -194,7 +194,7 @@ def deploy_module(
 ) -> CommandResult:
     """Registers TaskDefs first, then WfSpecs, then limits. Unchanged definitions get no new version.
 
-    `has_workers` says that the caller starts the workers, so the output does not suggest it. An edit that harms open
+    `has_workers` says that the caller starts the workers, so the output does not suggest it. An edit that breaks open
     runs is a warning if the deployment `is_forced`, and otherwise raises CliError. If it `is_dev`, it replaces
     any definition.
     """
@@ -321,7 +321,7 @@ def _refuse_or_warn(findings: Findings, is_forced: bool, is_dev: bool) -> None:
     """Raises CliError for findings that forbid the deployment, and logs the others."""
     if findings.conflicts and not is_dev:
         raise CliError(findings.conflicts[0], details=findings.conflicts[1:])
-    if findings.harms and not is_forced:
+    if findings.breaking_changes and not is_forced:
         first, *others = findings.refusal("deploy with --force, and add --migrate to move their runs").splitlines()
         raise CliError(first, details=others)
     for warning in findings.warnings:
@@ -384,7 +384,7 @@ def _definitions(source: str, module: ModuleType, name: str, is_dev: bool = Fals
 
 def decorated_among(values: Iterable[Any], module: ModuleType, source: str, is_dev: bool = False) -> Deployment:
     """Compiles the values of a module that are decorated functions. Raises CliError."""
-    from littlehorse.cli.program import add_decorated_tasks, applications_of, require_no_namesakes
+    from littlehorse.cli.program import add_decorated_tasks, applications_of, require_unique_names
     from littlehorse.durable import TaskDefinition, WorkflowDefinition
     from littlehorse.durable.deploying.deployment import Deployment
     from littlehorse.worker.task_definition import task_methods
@@ -397,7 +397,7 @@ def decorated_among(values: Iterable[Any], module: ModuleType, source: str, is_d
     with _refusals(source, module):
         deployment = Deployment(definitions, applications, is_local=is_dev)
     add_decorated_tasks(deployment, values, listed)
-    require_no_namesakes(module, deployment, listed)
+    require_unique_names(module, deployment, listed)
     with _refusals(source, module):
         _ = deployment.schedules  # checks them
     return deployment

@@ -50,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
     kind("user-task-def", "NAME[/VERSION]", "a form with its fields", get_kinds.user_task_def)
     kind("struct-def", "NAME[/VERSION]", "a struct with its fields", get_kinds.struct_def)
     for name, row in get_kinds.KINDS.items():
-        kind(name, row.form, row.text, row.get)
+        kind(name, row.id_format, row.text, row.get)
     limit.declare_get(kinds, output)
     schedules = add_command(kinds, "schedule", schedule.get, "a schedule: which runs it starts, and when", output)
     schedules.add_argument("id", metavar="SCHEDULE", help="id of the schedule")

@@ -28,7 +28,7 @@ from littlehorse.cli.input.start_options import add_key_arguments, read_options
 from littlehorse.cli.input.values import find_variable, json_value, parse_value, parse_wf_run_id
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.parser import Assignments, whole_number
-from littlehorse.definitions.calls import SPELLING, omitted_inputs
+from littlehorse.definitions.calls import BINDING_INPUT, omitted_inputs
 from littlehorse.model import (
     COMPLETED,
     ERROR,
@@ -278,12 +278,12 @@ def read_inputs(connection: Connection, arguments: argparse.Namespace, wf_spec: 
     parameters = fetch_parameters(connection, wf_spec) if is_current() and (from_file or arguments.var) else None
     if parameters is not None:
         assigned = [trimmed(text.partition("=")[0]) for text in arguments.var if "=" in text]
-        from_file = parameters.with_spelling(from_file)
-        parameters.check_names([*(name for name in from_file if name != SPELLING), *assigned])
+        from_file = parameters.with_binding(from_file)
+        parameters.check_names([*(name for name in from_file if name != BINDING_INPUT), *assigned])
     inputs = {}
     for name, content in from_file.items():
         source = json_file.title(arguments.input)
-        if parameters is not None and name != SPELLING:
+        if parameters is not None and name != BINDING_INPUT:
             inputs[name] = parameters.read_content(name, content, source)
             continue
         try:

@@ -14,7 +14,7 @@ _BAR_COLUMNS = 20
 _FINAL = ("COMPLETED", "ERROR", "EXCEPTION")
 # A file or a pipe gets a line only when a task has advanced by this part.
 
-Place = tuple[int, int]
+StepKey = tuple[int, int]
 
 
 def print_news(config: LHConfig, run: str, stream: TextIO | None) -> None:
@@ -40,8 +40,8 @@ class RunFeed:
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._screen = Screen.of(stream)
-        self._writer: Place | None = None
-        self._bars: dict[Place, tuple[str, float]] = {}
+        self._writer: StepKey | None = None
+        self._bars: dict[StepKey, tuple[str, float]] = {}
         self._has_bars = False
 
     def show(self, news: StepChange | Progress) -> None:
@@ -65,29 +65,29 @@ class RunFeed:
         self._draw_bars()
 
     def _show_progress(self, progress: Progress) -> None:
-        place = progress.thread, progress.position
+        step_key = progress.thread, progress.position
         if isinstance(progress.value, str):
-            self._write_text(place, progress.task, progress.value)
+            self._write_text(step_key, progress.task, progress.value)
         elif progress.value is not None:
             value = json.dumps(progress.value, default=str, ensure_ascii=False)
             self._write_line(f"{faint(one_line(progress.task))} {visible(value)}")
         if progress.fraction is not None:
-            self._set_fraction(place, progress.task, progress.fraction)
+            self._set_fraction(step_key, progress.task, progress.fraction)
         self._draw_bars()
 
-    def _write_text(self, place: Place, task: str, text: str) -> None:
+    def _write_text(self, step_key: StepKey, task: str, text: str) -> None:
         """Continues the text of a task. Text of another task begins on a line of its own."""
         self._erase_bars()
-        if self._writer != place:
+        if self._writer != step_key:
             self._end_line()
             gap = "" if text[:1].isspace() else " "
             self._stream.write(self._screen.finish(f"{faint(one_line(task))}{gap}"))
         self._stream.write(self._screen.finish(visible(text)))
-        self._writer = place
+        self._writer = step_key
 
-    def _set_fraction(self, place: Place, task: str, fraction: float) -> None:
-        _, before = self._bars.get(place, ("", -1.0))
-        self._bars[place] = task, fraction
+    def _set_fraction(self, step_key: StepKey, task: str, fraction: float) -> None:
+        _, before = self._bars.get(step_key, ("", -1.0))
+        self._bars[step_key] = task, fraction
         # A file or a pipe gets a line for each tenth of the work.
         if self._screen.width is None and round(before * 100) // 10 != round(fraction * 100) // 10:
             self._write_line(f"{faint(one_line(task))} {fraction:.0%}")

@@ -16,15 +16,15 @@ def parse_wf_run_id(text: str) -> WfRunId:
     return run_id_of(typed)
 
 
-def id_parts(given: list[str], form: str) -> list[str]:
+def id_parts(given: list[str], id_format: str) -> list[str]:
     """Splits an id into its parts. The last part may contain slashes, because names of variables may.
 
     Raises CliError if their number differs from that in `form`. Optional parts, as in NAME[/VERSION], do not count.
     """
-    count = form.count("/") - form.count("[/") + 1
+    count = id_format.count("/") - id_format.count("[/") + 1
     parts = "/".join(given).split("/", count - 1)
     if len(parts) != count:
-        raise CliError(f"{'/'.join(given)!r} is not an id of the form {form}.", exit_code=2)
+        raise CliError(f"{'/'.join(given)!r} is not an id of the form {id_format}.", exit_code=2)
     return parts
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_annotated, refusing
-from littlehorse.definitions.calls import SPELLING, Spelling, rules_by_name
+from littlehorse.definitions.calls import BINDING_INPUT, ArgumentBinding, rules_by_name
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import TypeDefinition, VariableValue, WfSpec
 from littlehorse.runs.fallback.names import is_python
@@ -35,20 +35,20 @@ class Parameters:
 
         return Workflow(self._wf_spec, signature=self._signature, task_schemas=self._task_schemas)
 
-    def with_spelling(self, keywords: dict[str, object]) -> dict[str, object]:
-        """Moves the keywords for a decorator or for `**kwargs` into the spelling of the call."""
+    def with_binding(self, keywords: dict[str, object]) -> dict[str, object]:
+        """Moves the keywords for a decorator or for `**kwargs` into the argument binding of the call."""
         further = {name: value for name, value in keywords.items() if name not in self.schema["properties"]}
-        if not further or not rules_by_name(self._wf_spec).is_spelled:
+        if not further or not rules_by_name(self._wf_spec).needs_binding:
             return keywords
         inputs = {name: value for name, value in keywords.items() if name not in further}
-        return inputs | {SPELLING: Spelling(positional=0, kwargs=further)}
+        return inputs | {BINDING_INPUT: ArgumentBinding(positional=0, kwargs=further)}
 
     def check_names(self, names: Iterable[str]) -> None:
         """Raises CliError for a name that is not a parameter."""
         for name in names:
             if name not in self.schema["properties"]:
                 known = ", ".join(self.schema["properties"]) or "none"
-                if rules_by_name(self._wf_spec).is_spelled:  # the text of --var has no type
+                if rules_by_name(self._wf_spec).needs_binding:  # the text of --var has no type
                     known += ". Give further keyword arguments as JSON with --input"
                 raise CliError(f"Workflow {self._wf_spec.id.name} has no input {name!r}; it has: {known}.")
 

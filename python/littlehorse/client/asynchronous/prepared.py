@@ -18,13 +18,13 @@ from littlehorse.client.events import SentEvent
 from littlehorse.client.job_call import JobCall
 from littlehorse.client.job_registry import JobRegistry
 from littlehorse.client.keys import Key, new_id, new_run_id
-from littlehorse.client.other_versions import Receiver, drop_needless_spelling, has_records, record_type
+from littlehorse.client.other_versions import Receiver, drop_needless_binding, has_records, record_type
 from littlehorse.client.start_options import StartOptions, run_with_key, with_options
 from littlehorse.client.values import inputs_as_declared, to_request_value, to_request_values
 from littlehorse.client.waiting import ENDS, deadline
 from littlehorse.client.workflow_call import inputs_of_call, inputs_with_aliases
 from littlehorse.connection.admin.run_start_pb2 import StartWfRunRequest, StartWfRunResponse
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.definitions import WorkflowDefinition
 from littlehorse.model import (
     ExternalEvent,
@@ -248,10 +248,10 @@ class AsyncFunctionStart(AsyncPreparedStart[R]):
         return known
 
     async def _corrected(self, request: RunWfRequest, rejection: ClientError) -> RunWfRequest:
-        if isinstance(rejection, InvalidRequest) and SPELLING in request.variables:
+        if isinstance(rejection, InvalidRequest) and BINDING_INPUT in request.variables:
             latest = GetLatestWfSpecRequest(name=self._workflow.name)
             wf_spec = await self._connection.read(self._connection.rpcs.GetLatestWfSpec, latest)
-            if wf_spec is not None and drop_needless_spelling(request, wf_spec):
+            if wf_spec is not None and drop_needless_binding(request, wf_spec):
                 return request
         if not isinstance(rejection, NotFound):
             raise rejection

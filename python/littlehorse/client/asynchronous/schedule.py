@@ -17,7 +17,7 @@ from littlehorse.client.values import inputs_as_declared, moment, to_scheduled_v
 from littlehorse.connection.admin.admin_pb2 import ChangeScheduleRequest
 from littlehorse.connection.admin.admin_pb2 import Schedule as StoredSchedule
 from littlehorse.connection.admin.schedules import CatchUp, Overlap, find_schedule_id, set_dates, start_now
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.deploying.job_workflow import register_if_missing
 from littlehorse.model import DeleteScheduledWfRunRequest, GetLatestWfSpecRequest, ScheduledWfRun, ScheduleWfRequest
 
@@ -70,7 +70,7 @@ class AsyncSchedule:
             inputs = await unambiguous(self._connection, self.workflow, inputs)
             await self._connection.fetch_with(lambda call: register_if_missing(call, self.workflow, creates=False))
             declared = await _declared(self._connection, self.workflow, inputs)
-            if SPELLING in declared:
+            if BINDING_INPUT in declared:
                 unnamed = ", ".join(inputs.keys() - declared.keys())
                 raise InvalidRequest(f"To change {unnamed}, pass all keywords to client.schedule(..., update=True)")
             request.MergeFrom(ChangeScheduleRequest(inputs={name: declared[name] for name in inputs}))

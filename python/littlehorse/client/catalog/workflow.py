@@ -23,7 +23,7 @@ from littlehorse.client.catalog.schemas import (
     to_json,
 )
 from littlehorse.client.errors import InvalidRequest
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.spec_extensions import EXPIRES, PYTHON_RULES
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable.deploying.job_workflow import DELAY, OPTIONS
@@ -61,7 +61,7 @@ def own_variables(wf_spec: WfSpec) -> list[ThreadVarDef]:
         hidden = {name for name in names if name.startswith("_")}
     elif changed >= _EARLIER_AGENT_VARIABLES:
         hidden |= _EARLIER_AGENT_VARIABLES
-    hidden.add(SPELLING)
+    hidden.add(BINDING_INPUT)
     return [
         declared
         for declared in thread.variable_defs

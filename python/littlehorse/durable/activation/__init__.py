@@ -7,13 +7,13 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `execution.py`, `outcomes.py` | one activation: gives outcomes to the workflow, and returns what it does next |
 | `entries.py`, `program.py` | execute the frozen code of a version, and name its objects |
 | `plan.py` | what the activations of a version have in common: its nodes, calls and variables, prepared once |
-| `live.py` | the variables of the worker's own program, and the objects that runs take from them |
+| `worker_supplied.py` | the variables of the worker's own program, and the objects that runs take from them |
 | `run_state.py` | the heap of one run, and the bytes in which the server stores its changes |
 | `host.py`, `requests.py` | serve the machine: turn each kind of call into the arguments of its node |
-| `arguments/` | spellings, and the arguments that a call omits |
+| `arguments/` | argument bindings, and the arguments that a call omits |
 | `steps.py` | tells the threads of the branches where to go |
 | `joins/` | names the results of a `gather` or an `each` that need no activation of their own |
-| `borders.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
+| `boundaries.py`, `failures.py`, `exceptions.py` | convert the values and exceptions that enter and leave a run |
 | `variables.py`, `rendering.py` | show the locals of the workflow function as Variables, and apply corrections |
 | `shortcuts.py` | allows the server to continue by itself, and catches up with it |
 | `masks/` | decides which values clients must not see |

@@ -28,7 +28,7 @@ def call_trace(program: Program, masks: Masks) -> bytes:
     if not current.starts and _has_only_new_tasks(current.moved, current.begun):
         return b""
     trace = CallTrace()
-    places = program.await_places
+    call_sites = program.await_call_sites
     failed_calls = 0
     for noted in current.starts:
         if isinstance(noted, FailedCall):
@@ -44,7 +44,7 @@ def call_trace(program: Program, masks: Masks) -> bytes:
                     break
                 event.function = code.co_name
                 event.line = line
-            elif (place := places.get((id(code), pc))) is not None:
+            elif (place := call_sites.get((id(code), pc))) is not None:
                 event.call_path.append(place)
             else:
                 continue
@@ -90,7 +90,7 @@ def _add_return(trace: CallTrace, branch: int, frames: list[Frame], program: Pro
     has_new_call = False
     for frame in frames:
         has_new_call |= id(frame) in scope.begun
-        if (id(frame.step.__code__), frame.pc) not in program.await_places:
+        if (id(frame.step.__code__), frame.pc) not in program.await_call_sites:
             continue
         if has_new_call:
             trace.events.add(branch=branch, kept_calls=kept)

@@ -32,8 +32,13 @@ from typing import Any, cast
 from littlehorse.connection.debugger import is_debugged
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
 from littlehorse.durable._service_names import SEPARATOR, keys_of, names_in
-from littlehorse.durable.activation.live import PLACE, LiveVariables, clear_with_original, module_named
 from littlehorse.durable.activation.new_members import add_new_members
+from littlehorse.durable.activation.worker_supplied import (
+    WORKER_PATH_PREFIX,
+    WorkerSuppliedVariables,
+    clear_with_original,
+    module_named,
+)
 from littlehorse.durable.format.bundle import Bundle
 from littlehorse.durable.format.corrections import CORRECTIONS
 from littlehorse.durable.format.functions import STEP_NAME, StoredFunction
@@ -49,7 +54,7 @@ from littlehorse.durable.format.units import (
     unit_entry,
     unit_index,
 )
-from littlehorse.durable.machine import corrections, runtime, tape
+from littlehorse.durable.machine import corrections, recorded_values, runtime
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.durable.policies import renew_strategies
@@ -73,17 +78,19 @@ _unused_modules: list[str] = []
 """Modules of collected programs. A finalizer must not remove them, because it may interrupt a loop over all modules."""
 
 
-def _live_entries(units: list[StoredUnit]) -> dict[tuple[str, str], Entry]:
-    """Returns the entries of the live variables, by their modules and names."""
+def _worker_supplied_entries(units: list[StoredUnit]) -> dict[tuple[str, str], Entry]:
+    """Returns the entries of the worker-supplied variables, by their modules and names."""
     return {
         (unit["module"], unit["name"]): unit_entry(index) for index, unit in enumerate(units) if unit["kind"] == "live"
     }
 
 
-def _live_places(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tuple[Mapping[str, object], str]]:
+def _common_variables(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tuple[Mapping[str, object], str]]:
     """Returns the variables that another version has in common with the worker's."""
-    current = _live_entries(own.bundle.code["units"])
-    return {entry: own.variables[current[key]] for key, entry in _live_entries(units).items() if key in current}
+    current = _worker_supplied_entries(own.bundle.code["units"])
+    return {
+        entry: own.variables[current[key]] for key, entry in _worker_supplied_entries(units).items() if key in current
+    }
 
 
 class Entries(Table):
@@ -113,12 +120,14 @@ class Entries(Table):
         # Anybody may have stored the computed constants of a version with this worker's code.
         self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
         units = self.facts["units"]
-        self._live = LiveVariables(units, own.variables if is_own else _live_places(units, own))
+        self._worker_supplied = WorkerSuppliedVariables(
+            units, own.variables if is_own else _common_variables(units, own)
+        )
         self._entries: dict[str, Any] = dict(own.classes) if is_own and shares_classes else {}
         if is_own and shares_classes and own.caches and bundle.data_digest == own.bundle.data_digest:
             self._entries |= own.caches
         self._codes: dict[int, tuple[CodeType, Namespace]] = {}
-        self.await_places: dict[tuple[int, int | None], int] = {}
+        self.await_call_sites: dict[tuple[int, int | None], int] = {}
         """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
         self.services = ServiceCopies()
         self._service_names: list[tuple[object, str | None]] = []
@@ -154,13 +163,18 @@ class Entries(Table):
         module = sys.modules[name] = ModuleType(name)
         del module.__spec__  # in Python 3.15, a traceback warns of one that is None
         vars(module).update(
-            {FROZEN_MODULE: stored["module"], "_rt_": runtime, "_live_": self._live, "__builtins__": builtins}
+            {
+                FROZEN_MODULE: stored["module"],
+                "_rt_": runtime,
+                "_live_": self._worker_supplied,
+                "__builtins__": builtins,
+            }
         )
         vars(module)[CORRECTIONS] = corrections
         return module
 
     def _load(self) -> None:
-        tape.record_uuids()
+        recorded_values.record_uuids()
         shared_classes = dict(self._entries)
         self._bind_names(shared_classes)
         self._build_units()
@@ -214,12 +228,14 @@ class Entries(Table):
                 self._watch(entry, unit["watched"])
 
     def _name_objects(self) -> None:
-        """Lets rows refer to the objects of the units, and tells the live variables which of them are frozen."""
+        """Lets rows refer to the objects of the units, and tells the worker-supplied variables which are frozen."""
         self.names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
-        self._live.classes = {id(value) for entry, value in self._entries.items() if self._is_own_class(entry, value)}
+        self._worker_supplied.classes = {
+            id(value) for entry, value in self._entries.items() if self._is_own_class(entry, value)
+        }
         units = enumerate(self.facts["units"])
         cached = [unit_entry(index) for index, unit in units if unit["kind"] == "decorated" and unit["options"]]
-        self._live.caches = {entry: self._entries[entry] for entry in cached}
+        self._worker_supplied.caches = {entry: self._entries[entry] for entry in cached}
         for copy, name in self._service_names:
             if name is None:
                 self.names.pop(id(copy), None)
@@ -314,8 +330,8 @@ class Entries(Table):
         """Returns an entry of the version's table, and loads it first if necessary. Raises LookupError."""
         if name in self._entries:
             return self._entries[name]
-        if name.startswith(PLACE):
-            return self._live.at(name)
+        if name.startswith(WORKER_PATH_PREFIX):
+            return self._worker_supplied.at(name)
         if name.startswith("error:"):
             return self._error_class(name)
         if name.startswith("u:") and name.count(SEPARATOR) > 1:
@@ -324,7 +340,7 @@ class Entries(Table):
             raise LookupError(f"the version has no entry {name}")
         unit = self.facts["units"][unit_index(name)]
         if unit["kind"] == "live" and name not in self._bindings:
-            return self._live[name]
+            return self._worker_supplied[name]
         self._loading.add(name)
         try:
             return self._define(name, self._built(name, unit))
@@ -341,11 +357,13 @@ class Entries(Table):
             case "import":
                 return _imported(unit["module"], unit["path"])
             case "live":
-                return self._live[entry]
+                return self._worker_supplied[entry]
             case "member":
                 return getattr(self.entry(unit["owner"]), unit["name"])
             case "value" if "service" in unit:
-                return self._service(entry, self._live[unit["service"]], self._value(unit["rows"], f"{entry}.code"))
+                return self._service(
+                    entry, self._worker_supplied[unit["service"]], self._value(unit["rows"], f"{entry}.code")
+                )
             case "value":
                 return self._value(self.settings.get(entry) or unit.get("rows") or self.bundle.data[entry], entry)
             case "decorated":
@@ -470,7 +488,7 @@ class Entries(Table):
             self.tracked_codes.add(id(code))
         for pc, site in function.get("sites", {}).items():
             if (place := site.get("place")) is not None:
-                self.await_places[id(code), int(pc)] = place
+                self.await_call_sites[id(code), int(pc)] = place
 
     def _error_class(self, entry: Entry) -> type:
         """Makes the class that `Program.stand_in_class` has described in an entry."""
@@ -494,7 +512,9 @@ class Entries(Table):
 
 def _imported(module: str, path: str) -> object:
     try:
-        return tape.recorded_form(functools.reduce(getattr, filter(None, path.split(".")), module_named(module)))
+        return recorded_values.with_recording(
+            functools.reduce(getattr, filter(None, path.split(".")), module_named(module))
+        )
     except ImportError:
         if (module, path) not in LATER_EXCEPTIONS:
             raise

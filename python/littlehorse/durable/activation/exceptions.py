@@ -52,8 +52,8 @@ from littlehorse.values.notes.exceptions import exception_builders
 from littlehorse.values.notes.responses import WITHHELD_PATH, url_text
 from littlehorse.values.notes.stand_ins import BASES, stand_in
 from littlehorse.values.raised.library_objects import RESPONSE_MARK
-from littlehorse.values.raised.writer import CONTAINERS, MISSING, SELF, TEXT_FORMS
-from littlehorse.values.registry import form_named
+from littlehorse.values.raised.writer import CONTAINERS, MISSING, SELF, TEXT_ENCODINGS
+from littlehorse.values.registry import encoding_named
 from littlehorse.values.registry.hooks import UnsupportedLibrary, load_library
 
 _ALWAYS_KNOWN = {
@@ -182,8 +182,8 @@ class ExceptionReader:
             return own_names[name]
         similar = [own for own in own_names if _may_have_moved(own, name)]
         if not similar and "declares_children" in facts and application_of(name):  # its owner is imported (02/E-4262)
-            namesakes = (own for own in own_names if _split(own)[1] == _split(name)[1])
-            similar = [own for own in namesakes if application_of(own) != application_of(name)]
+            same_named = (own for own in own_names if _split(own)[1] == _split(name)[1])
+            similar = [own for own in same_named if application_of(own) != application_of(name)]
         return own_names[similar[0]] if len(similar) == 1 else name
 
     def _known_names(self, received: list[str]) -> list[str]:
@@ -275,10 +275,10 @@ class ExceptionReader:
             match part:
                 case _ if part == SELF:
                     return _SELF
-                case ["registered", name, data, details] if (form := form_named(name)).is_passed:
-                    return form.build(self._value(data, what), self._value(details, what))
-                case [tag, text] if tag in TEXT_FORMS:
-                    return TEXT_FORMS[tag][2](text)
+                case ["registered", name, data, details] if (encoding := encoding_named(name)).is_passed:
+                    return encoding.build(self._value(data, what), self._value(details, what))
+                case [tag, text] if tag in TEXT_ENCODINGS:
+                    return TEXT_ENCODINGS[tag][2](text)
                 case [tag, *parts] if tag in CONTAINERS:
                     items = [self._value(item, f"{what}[...]") for item in parts]
                     return CONTAINERS[tag](pairs(items) if tag == "dict" else items)

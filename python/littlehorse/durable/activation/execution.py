@@ -32,12 +32,11 @@ from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import RAISE, RETURN_NODE
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.arguments.inputs import take_call_input
-from littlehorse.durable.activation.borders import raise_conversion_fault, validate_inputs
+from littlehorse.durable.activation.boundaries import raise_conversion_fault, validate_inputs
 from littlehorse.durable.activation.call_trace import call_trace, has_failed_call
 from littlehorse.durable.activation.failed_handlers import NO_HOLDS, Holds
 from littlehorse.durable.activation.host import RunHost
 from littlehorse.durable.activation.joins import add_joins
-from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.outcomes import Delivery
@@ -47,13 +46,14 @@ from littlehorse.durable.activation.shortcuts import HIDDEN, Shortcuts
 from littlehorse.durable.activation.steps import MAIN_BRANCH, Steps, call_path, frames_of
 from littlehorse.durable.activation.unstorable import require_no_shared_effect, require_present, require_storable
 from littlehorse.durable.activation.variables import Variables
+from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.durable.machine.failures import is_rescuable
 from littlehorse.durable.machine.futures import PENDING, Task
 from littlehorse.durable.machine.operations import CHILD, Operation
+from littlehorse.durable.machine.recorded_values import playing
 from littlehorse.durable.machine.recorder import mark_changed, set_recording
 from littlehorse.durable.machine.scope import Fault, ScopeState, scope
 from littlehorse.durable.machine.statements import leave_contexts
-from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.values.assignments import argument
 from littlehorse.logs import fields_of, log_failure
@@ -277,8 +277,8 @@ class _Activation:
         else:
             self._variables.add_changed(result, is_last=True)
         result.call_trace = call_trace(self._program, self._masks) if current.starts or current.begun else b""
-        if current.tape:
-            result.tape = "".join(current.tape).encode()
+        if current.recorded_values:
+            result.tape = "".join(current.recorded_values).encode()
         if result.ByteSize() > RESULT_BYTES_MAX:
             raise Fault(
                 "The compressed variables of this run and the arguments of the calls that start here take more than "

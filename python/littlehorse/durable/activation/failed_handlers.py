@@ -1,7 +1,7 @@
 """Finds the handlers of events that have failed, and holds the failures that a rescue can retry (03/E-2320).
 
 Whether the error of a task ends its handler depends on every `except` on its way, so the activation simply tries. If
-the handler ends, the attempt is discarded, and the activation is repeated without that failure: it is *held*. The
+the handler ends, the attempt is discarded, and the activation is repeated without that failure: it is *blocked*. The
 handler then waits as if its task were still being retried, and continues exactly when a rescue has retried it.
 
 For any other error, the repetition *pauses* the handler's branch, which then does not run at all in that activation.

@@ -83,7 +83,7 @@ class RunHost:
             if what in self.plan.unchecked_events and annotation not in (Any, object):
                 _require_fit(content.data if is_noted else content, value, annotation, what)
         except Exception as error:  # the code of a class may raise anything
-            if what not in self.plan.unchecked_events and self.program.has_live_classes():
+            if what not in self.plan.unchecked_events and self.program.has_worker_supplied_classes():
                 leave_to_newer_worker(error, what[0].lower() + what[1:], annotation)
             if any(content is masked for masked in self.masked_answers):
                 raise SerdeException(f"{what} was refused{_at_fields(error, annotation)}: {MASK}") from None
@@ -151,6 +151,6 @@ def _at_fields(error: BaseException | None, form: Any) -> str:
     """Returns words for the fields of a form that Pydantic has refused. Its messages may quote their values."""
     while error is not None and not callable(getattr(error, "errors", None)):
         error = error.__cause__
-    places = {place for problem in getattr(error, "errors", list)() for place in problem["loc"][:1]}
-    names = [name for name in field_annotations(form) if name in places]
+    call_sites = {place for problem in getattr(error, "errors", list)() for place in problem["loc"][:1]}
+    names = [name for name in field_annotations(form) if name in call_sites]
     return f" at {', '.join(names)}" if names else ""

@@ -12,7 +12,7 @@ import sys
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.activation.live import MissingVariable
+from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.values.converter.json_schema import UNCHECKED
 from littlehorse.values.schemas import schema_of
 from littlehorse.worker.calling.unknown_members import lacks_member

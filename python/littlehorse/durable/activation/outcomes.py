@@ -11,7 +11,7 @@ from littlehorse.definitions.calls import PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import EXCEPTION_DATA, REQUEST_PREFIX
 from littlehorse.durable.activation import failures
 from littlehorse.durable.activation.arguments.inputs import workflow_arguments
-from littlehorse.durable.activation.borders import raise_reading_fault, read_value
+from littlehorse.durable.activation.boundaries import raise_reading_fault, read_value
 from littlehorse.durable.activation.failed_handlers import (
     Holds,
     cancel_paused,
@@ -30,9 +30,9 @@ from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.failures import UNREADABLE, is_rescuable
 from littlehorse.durable.machine.futures import CANCELLED, FINISHED, PENDING, Task
 from littlehorse.durable.machine.operations import Operation, Renewing
+from littlehorse.durable.machine.recorded_values import playing
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.shields import unprotected
-from littlehorse.durable.machine.tape import playing
 from littlehorse.durable.machine.tracking import touch
 from littlehorse.durable.values.user_tasks import signed_result, signing_rules
 from littlehorse.model import VariableValue
@@ -234,7 +234,7 @@ class Delivery:
                     by_name[name] = inputs.get(name)
         try:
             call = self._program.main(*by_position, **by_name)
-        except TypeError as error:  # only the function itself can check a spelled call
+        except TypeError as error:  # only the function itself can check a call with a binding
             raise Fault(f"Invalid input: {error}") from error
         loop.main = Task(call)
         if self._program.facts["main_step"] is not None:

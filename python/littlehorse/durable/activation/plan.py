@@ -2,7 +2,7 @@
 
 For `receipt = await charge(customer, total)`, the plan has the node `2-charge-TASK`, a writer for each of the two
 arguments, a reader for the result, and the way in which `receipt` is shown as a Variable. Converters are compiled when
-a run first gets to their place.
+a run first gets to their call site.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from types import NoneType
 from typing import Any
 
-from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING_ANNOTATION, CallRules
+from littlehorse.definitions.calls import BINDING_ANNOTATION, PLAIN_CALLS, CallRules
 from littlehorse.durable.format.bundle import call_key
 from littlehorse.durable.machine.operations import CHILD, HANDLE, RECEIVE, TASK, Definition
 from littlehorse.durable.machine.scope import Fault
@@ -22,7 +22,7 @@ from littlehorse.model import TaskNode
 from littlehorse.values.compiled import Reader, Writer, converter_for
 from littlehorse.values.passing.saved_rows import may_have_rows
 
-_ANY_PLACE = -1
+_ANY_CALL_SITE = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class ArgumentPlan:
 
 
 class CallPlan:
-    """The calls of a task or a child workflow at one place in the source."""
+    """The calls of a task or a child workflow at one call site in the source."""
 
     def __init__(self, definition: Definition, node: str, is_external: bool, rules: CallRules) -> None:
         self._definition = definition
@@ -49,8 +49,8 @@ class CallPlan:
         self.is_positional = all(kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD for _, kind, *_ in self.parameters)
         """Whether a call can give all arguments by position."""
         annotations = [annotation for _, _, _, annotation, *_ in self.parameters]
-        if rules.is_spelled:
-            annotations.append(SPELLING_ANNOTATION)
+        if rules.needs_binding:
+            annotations.append(BINDING_ANNOTATION)
         self.may_send_rows = not is_external and may_have_rows(annotations)
         self._task_node: tuple[object, bytes] = (None, b"")
 
@@ -113,7 +113,7 @@ class VersionPlan:
         self._nodes: dict[tuple[str, str | None, int | None], str] = {}
         for name, node in sorted(facts["nodes"].items()):
             self._nodes[node["kind"], node["target"], node["place"]] = name
-            self._nodes[node["kind"], node["target"], _ANY_PLACE] = name
+            self._nodes[node["kind"], node["target"], _ANY_CALL_SITE] = name
         self.node_kinds: dict[str, str] = {name: node["kind"] for name, node in facts["nodes"].items()}
         self.has_events = not {RECEIVE, HANDLE}.isdisjoint(self.node_kinds.values())
 
@@ -145,8 +145,8 @@ class VersionPlan:
         self._result_readers: dict[tuple[str, str], tuple[Any, Reader]] = {}
 
     def node_of(self, kind: str, target: str | None, place: int | None) -> str:
-        """Returns the node of a place; for a call without one, a node of the same kind and target. Raises Fault."""
-        for candidate in (place, None, _ANY_PLACE):
+        """Returns the node of a call site; for a call without one, a node of the same kind and target. Raises Fault."""
+        for candidate in (place, None, _ANY_CALL_SITE):
             if (node := self._nodes.get((kind, target, candidate))) is not None:
                 return node
         raise Fault(f"The deployment could not see that this workflow uses {target}: name it in the workflow's code")

@@ -17,8 +17,8 @@ from typing import Any
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.entries import ATOMS, Entries
-from littlehorse.durable.activation.live import is_settings_class
 from littlehorse.durable.activation.plan import VersionPlan
+from littlehorse.durable.activation.worker_supplied import is_settings_class
 from littlehorse.durable.format.functions import StoredSite
 from littlehorse.durable.format.rows import Settings
 from littlehorse.durable.format.units import unit_entry
@@ -34,7 +34,7 @@ from littlehorse.values.registry.hooks import orm
 _VARIANTS_MAX = 32
 """Number of the sets of settings for which a version stays loaded. Each change of the workers' environment adds one."""
 
-_NEVER_LIVE = (*ATOMS, Tracked)
+_NEVER_WORKER_SUPPLIED = (*ATOMS, Tracked)
 _WITHOUT_MEMBERS = (type(None), int, float, str, bytes, enum.Enum, ModuleType)
 
 
@@ -82,8 +82,8 @@ class Program(Entries):
 
     @functools.cached_property
     def _inner_variables(self) -> dict[str, ContextVar[object]]:
-        classes = [item for item in list(self._entries.items()) if id(item[1]) in self._live.classes]
-        roots = [*classes, *self._live.items()]
+        classes = [item for item in list(self._entries.items()) if id(item[1]) in self._worker_supplied.classes]
+        roots = [*classes, *self._worker_supplied.items()]
         return {name: variable for entry, root in roots for name, variable in inner_variables(entry, root)}
 
     @functools.cached_property
@@ -103,18 +103,18 @@ class Program(Entries):
     @functools.cached_property
     def has_thread_locals(self) -> bool:
         """Whether its code names a `threading.local`, which a serializer of its Variables may read."""
-        return self._live.holds(threading.local)
+        return self._worker_supplied.holds(threading.local)
 
     @functools.cached_property
     def has_worker_objects(self) -> bool:
         """Whether a run can take an object from the worker's program that may have settings."""
-        has_variables = self._live.may_hold_settings()
-        return has_variables or self.has_settings_class or bool(self._computed_objects or self._live.caches)
+        has_variables = self._worker_supplied.may_hold_settings()
+        return has_variables or self.has_settings_class or bool(self._computed_objects or self._worker_supplied.caches)
 
     @functools.cached_property
     def has_settings_class(self) -> bool:
         """Whether the code names a class whose instances read the environment."""
-        live = (value for _, value in self._live.items())
+        live = (value for _, value in self._worker_supplied.items())
         return any(map(is_settings_class, (*self._entries.values(), *live)))
 
     @functools.cached_property
@@ -135,48 +135,48 @@ class Program(Entries):
 
     def worker_objects(self) -> list[object]:
         """Returns the objects that may have the worker's settings in them."""
-        return [*self._computed_objects, *self._live.contents()]
+        return [*self._computed_objects, *self._worker_supplied.contents()]
 
     def names_of_globals(self) -> dict[int, str]:
         """See `Table`."""
         constants = {key: json.dumps(constant.names) for key, constant in self.constants.received.copy().items()}
-        return constants | {id(value): entry for entry, value in self._live.fixed_values().items()}
+        return constants | {id(value): entry for entry, value in self._worker_supplied.fixed_values().items()}
 
     def global_named(self, name: str, copy: object) -> object | None:
         """See `Table`."""
         if not name.startswith("["):
-            return self._live.fixed_values().get(name)
+            return self._worker_supplied.fixed_values().get(name)
         constant = self.constants.resolve(copy, json.loads(name))
         return constant if id(constant) in self.constants.received else None
 
     def own_name(self, value: object) -> str | None:
         """Returns the name of an entry of the version's table."""
         name = self.names.get(id(value))
-        if name is not None or issubclass(type(value), _NEVER_LIVE):
+        if name is not None or issubclass(type(value), _NEVER_WORKER_SUPPLIED):
             return name
         if issubclass(type(value), type):
-            return self._live.entry_of_class(value)  # type: ignore[arg-type]
+            return self._worker_supplied.entry_of_class(value)  # type: ignore[arg-type]
         if type(value) is ContextVar:
-            return self._live.name_of(value) or self._inner_names.get(value)
+            return self._worker_supplied.name_of(value) or self._inner_names.get(value)
         is_frozen = type(value) is FunctionType and id(value.__code__) in self.code_numbers
         is_of_machine = type(value) is MethodType and isinstance(value.__self__, Tracked)
-        return None if is_frozen or is_of_machine else self._live.name_of(value)
+        return None if is_frozen or is_of_machine else self._worker_supplied.name_of(value)
 
     def is_plain(self, cls: type) -> bool:
         """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
-        return (issubclass(cls, Tracked) or self._live.is_data(cls)) and not is_local_class(cls)
+        return (issubclass(cls, Tracked) or self._worker_supplied.is_data(cls)) and not is_local_class(cls)
 
     def original_of(self, value: object) -> str | None:
         """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
-        return None if isinstance(value, Tracked) else self._live.original_of(value)
+        return None if isinstance(value, Tracked) else self._worker_supplied.original_of(value)
 
     def is_frozen_class(self, cls: type) -> bool:
         """Returns whether the version has the code of a class."""
-        return id(cls) in self._live.classes or is_local_class(cls)
+        return id(cls) in self._worker_supplied.classes or is_local_class(cls)
 
-    def has_live_classes(self) -> bool:
+    def has_worker_supplied_classes(self) -> bool:
         """Returns whether the code takes classes from the worker's program."""
-        return self._live.holds(type)
+        return self._worker_supplied.holds(type)
 
     def mentions(self, name: str) -> bool:
         """Returns whether the code contains a name or a text."""
@@ -220,7 +220,7 @@ class Program(Entries):
     @functools.cached_property
     def encrypted_columns(self) -> set[str]:
         """Those of the mapped classes that the code can reach."""
-        values = (value for _, value in (*self._entries.items(), *self._live.items()))
+        values = (value for _, value in (*self._entries.items(), *self._worker_supplied.items()))
         mapped = [value for value in values if issubclass(type(value), type) and is_row_class(value)]
         return {name for cls in mapped for name in orm().encrypted_columns(cls)}
 

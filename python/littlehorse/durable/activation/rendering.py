@@ -13,7 +13,7 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import FROZEN_MODULE
-from littlehorse.durable.activation.borders import CONVERSION_ERRORS
+from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.placeholders import Lost
@@ -21,7 +21,7 @@ from littlehorse.model import VariableValue
 from littlehorse.values.classes import is_installed, is_record_type
 from littlehorse.values.converter.json_values import to_json_step
 from littlehorse.values.converter.type_hints import json_value
-from littlehorse.values.notes.messages import passed_form
+from littlehorse.values.notes.messages import passed_encoding
 from littlehorse.values.notes.records import is_record_class
 from littlehorse.values.notes.stand_ins import StandIn, base_value, object_stand_in
 from littlehorse.values.raised.writer import text_of
@@ -101,8 +101,8 @@ class _Rendering:
             if issubclass(cls, base):
                 return base.__getnewargs__(value)[0]
         try:
-            if form := passed_form(cls):
-                return form.to_data(value)
+            if encoding := passed_encoding(cls):
+                return encoding.to_data(value)
             data = to_json_step(value)
             if is_installed(cls) and not is_record_class(cls) and data is getattr(value, "__dict__", None):
                 return object_stand_in(value)

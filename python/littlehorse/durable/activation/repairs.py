@@ -175,7 +175,7 @@ class Repairs:
     """Prepares one activation for a rescue, or continues after one.
 
     If the request has a failure or follows a rescue, it must be created before any outcome is delivered. `held` has
-    the operations whose failures are held for their handlers (03/E-2320).
+    the operations whose failures block their handlers (03/E-2320).
     """
 
     def __init__(self, state: RunState, request: ActivationRequest, held: Collection[int]) -> None:
@@ -189,10 +189,12 @@ class Repairs:
         self._postponed: list[int] = self._notes.pop("postponed", [])
         if self._notes.pop("postponed_in", None) != request.run_id or request.is_rescued:
             self._postponed = []  # a repair may have retried them, and the server returns the others (03/E-1912)
-        self._held = held
+        self._blocked = held
         self._postponed += [number for number in held if number not in self._postponed]
         scope.postponed = self._postponed
-        scope.held_handlers = len({operation.branch for operation in map(self._loop.operations.get, held) if operation})
+        scope.blocked_handlers = len(
+            {operation.branch for operation in map(self._loop.operations.get, held) if operation}
+        )
         self._unhandled: dict[int, tuple[list[str] | None, set[Future]]] = {}
         """The operations that have failed with an error for which their branch has no `try`, each with the classes of
         that error and with what may catch it above the branch."""
@@ -261,12 +263,12 @@ class Repairs:
         """Returns whether the workflow gets a failure only later, because other calls of its `each` have not ended.
 
         These may start further operations, which a rescue could not undo (03/E-1151). Later failures wait for the
-        first one, because `each` raises the one that it gets first (03/E-1910). A held failure waits for a rescue.
+        first one, because `each` raises the one that it gets first (03/E-1910). A blocked failure waits for a rescue.
         """
         main = self._loop.main
         if operation.is_stopping:
             return False
-        if operation.number in self._held:
+        if operation.number in self._blocked:
             return may_hold(main)
         if main is None or main.done():
             return False
@@ -403,14 +405,14 @@ class Repairs:
 
     def _pending_cleanup(self) -> list[str]:
         """Returns where other branches wait inside a `try` with `finally`, or inside a `with` (03/E-2421)."""
-        places: dict[str, None] = {}
+        call_sites: dict[str, None] = {}
         for task in self._loop.tasks.values():
             for frame in frames_of(task):
                 code = frame.step.__code__
                 if self._program.is_in_own_code(frame) and _has_cleanup(frame):
                     line = self._program.line(code, frame.pc or 0)
-                    places[f"{code.co_name} ({PurePath(code.co_filename).name}:{line})"] = None
-        return list(places)
+                    call_sites[f"{code.co_name} ({PurePath(code.co_filename).name}:{line})"] = None
+        return list(call_sites)
 
     def still_postponed(self) -> list[int]:
         """Returns the failures that the workflow must not get yet, and records them with the state."""

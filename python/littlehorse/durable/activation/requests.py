@@ -10,17 +10,17 @@ from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
-from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
-from littlehorse.durable.activation.arguments.spelled_calls import inputs_by_rules
-from littlehorse.durable.activation.borders import CONVERSION_ERRORS, converting, raise_conversion_fault
+from littlehorse.durable.activation.arguments.bound_calls import inputs_by_rules
+from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, converting, raise_conversion_fault
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.plan import CallPlan, VersionPlan
 from littlehorse.durable.machine import operations as kinds
 from littlehorse.durable.machine.operations import Call
 from littlehorse.durable.machine.scope import Request
 from littlehorse.durable.machine.tracking import touch
-from littlehorse.durable.values.assignments import argument, literal, spelling
+from littlehorse.durable.values.assignments import argument, argument_binding, literal
 from littlehorse.durable.values.assignments import call as server_call
 from littlehorse.durable.values.failures import failure_of, failure_of_class
 from littlehorse.durable.values.prefill import prefilled_results
@@ -61,9 +61,9 @@ def _task(call: Call, context: RequestContext) -> Request:
     context.sent_changes = None
     inputs = _inputs_with_rows(call, plan, context) if plan.may_send_rows else _inputs(call, plan, context.masks)
     for name, value, is_masked in inputs:
-        if is_masked or name == SPELLING:
+        if is_masked or name == BINDING_INPUT:
             given = argument(VariableValue.FromString(value), is_masked)
-            assignment = (spelling(given) if name == SPELLING else given).SerializeToString()
+            assignment = (argument_binding(given) if name == BINDING_INPUT else given).SerializeToString()
         else:
             assignment = _LITERAL + VARINTS[len(value)] + value
         parts += _ASSIGNMENT, VARINTS[len(assignment)], assignment

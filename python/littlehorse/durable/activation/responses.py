@@ -10,7 +10,7 @@ from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.scope import Fault
 from littlehorse.values.notes.responses import URL_REST, WITHHELD_PATH, readable_header
 from littlehorse.values.notes.stand_ins import add_plain_subclass, refuse_withheld
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 
 
 class Headers(dict[str, str]):
@@ -90,7 +90,7 @@ def response_copy(attributes: dict[str, Any]) -> ResponseCopy:
     return response
 
 
-add_state_form("littlehorse.response", ResponseCopy, lambda response: dict(vars(response)), response_copy)
+add_state_encoding("littlehorse.response", ResponseCopy, lambda response: dict(vars(response)), response_copy)
 add_plain_subclass(Url)
-add_state_form("littlehorse.url", Url, str, Url)
-add_state_form("littlehorse.headers", Headers, dict, Headers)
+add_state_encoding("littlehorse.url", Url, str, Url)
+add_state_encoding("littlehorse.headers", Headers, dict, Headers)

@@ -33,7 +33,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.definitions.spec_extensions import ACTION_VARIABLE, CANCELLING, ERROR_VARIABLE, OPERAND_VARIABLE
 from littlehorse.durable.activation import failures
-from littlehorse.durable.activation.borders import read_value
+from littlehorse.durable.activation.boundaries import read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
 from littlehorse.durable.activation.run_state import RunState

@@ -76,14 +76,14 @@ def frames_of(task: Task) -> list[Frame]:
 
 
 def call_path(task: Task | None, program: Program) -> list[int]:
-    """Returns the places of the awaits of a task in the user's code."""
-    return [] if task is None else _await_places(frames_of(task), program)
+    """Returns the call sites of the awaits of a task in the user's code."""
+    return [] if task is None else _await_call_sites(frames_of(task), program)
 
 
-def _await_places(frames: list[Frame], program: Program) -> list[int]:
+def _await_call_sites(frames: list[Frame], program: Program) -> list[int]:
     path = []
     for frame in frames:
-        if (place := program.await_places.get((id(frame.step.__code__), frame.pc))) is not None:
+        if (place := program.await_call_sites.get((id(frame.step.__code__), frame.pc))) is not None:
             path.append(place)
     return path
 
@@ -199,7 +199,7 @@ class Steps:
 
     def _park(self, task: Task, is_idle: bool) -> None:
         """Moves a thread to the node of the `await` at which its branch waits for other branches."""
-        path = [] if task is None else _await_places(frames_of(task), self._program)
+        path = [] if task is None else _await_call_sites(frames_of(task), self._program)
         node = self._program.plan.node_of("wait", None, path[-1] if path else None)
         if is_idle or node != task.node:
             touch(task).node = node
@@ -294,7 +294,7 @@ class Steps:
         step.node_name = operation.node
         step.arguments = operation.arguments or b""
         frames = [] if task is None else frames_of(task)
-        if path := _await_places(frames, self._program):
+        if path := _await_call_sites(frames, self._program):
             step.call_path.extend(path)
         if operation.kind in (ASK, CHILD, DEADLINE):
             step.linked_operations.extend(self._linked(operation))

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
-from littlehorse.durable.activation.live import MissingVariable
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.worker_supplied import MissingVariable
 from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.machine.statements import affects_process

@@ -14,7 +14,7 @@ from typing import Any
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationResult, ActivationVariable
 from littlehorse.durable.activation.arguments.inputs import has_worker_default
-from littlehorse.durable.activation.borders import CONVERSION_ERRORS, raise_reading_fault, read_value
+from littlehorse.durable.activation.boundaries import CONVERSION_ERRORS, raise_reading_fault, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.masks._worker_objects import WorkerObjects
 from littlehorse.durable.activation.new_members import leave_to_newer_worker
@@ -23,7 +23,7 @@ from littlehorse.durable.activation.rendering import rendered
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.operations import TASK
 from littlehorse.model import VariableValue
-from littlehorse.values.compiled import variable_form
+from littlehorse.values.compiled import variable_encoder
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.passing.annotations import annotation_of, type_of_value
 from littlehorse.values.passing.passage import is_checked
@@ -195,7 +195,7 @@ class Variables:
             except CONVERSION_ERRORS:
                 pass  # the workflow has assigned something else
         if shown is None:
-            shown = variable_form(cls)(value)
+            shown = variable_encoder(cls)(value)
         if shown is None:
             shown = rendered(value).SerializeToString()
         if self.worker_objects is not None:

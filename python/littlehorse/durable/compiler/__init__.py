@@ -4,9 +4,9 @@
 
 | Part | Job |
 |---|---|
-| `forms.py` | applies the passes as today's release does |
+| `variants.py` | applies the passes as today's release does |
 | `_releases.py` | applies them as earlier releases did, for the open runs of those |
-| `_live_settings.py` | applies them again with the settings left to the worker |
+| `_worker_supplied_settings.py` | applies them again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
 | `masking/` | finds which values derive from which, so that masks follow them |
@@ -22,8 +22,8 @@ What the compiler writes is declared in `format/`. A worker without a key execut
 compiled itself, so the output for an unchanged workflow must not change: `tests/released/compiled` checks that.
 """
 
-from littlehorse.durable.compiler.forms import compile_workflow
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow
 from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.compiler.variants import compile_workflow
 
 __all__ = ["CompileError", "CompiledWorkflow", "compile_workflow"]

@@ -1,6 +1,7 @@
 """Compiles a workflow as the releases up to 0.2.0 did. Open runs depend on these results, which must never change.
 
-Most workflows have only one such form. A later form is compiled only if an earlier one shows that it would differ.
+Most workflows have only one such variant. A later variant is compiled only if an earlier one shows that it would
+differ.
 """
 
 from __future__ import annotations
@@ -8,7 +9,7 @@ from __future__ import annotations
 import sys
 from dataclasses import replace
 
-from littlehorse.durable.compiler._live_settings import has_worker, with_live_settings
+from littlehorse.durable.compiler._worker_supplied_settings import has_worker, with_worker_supplied_settings
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
@@ -17,52 +18,54 @@ from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.text.installed import is_in_library_folder
 
-# The forms, the oldest first. Each but the first also exists with live settings (decision 072).
+# The variants, the oldest first. Each but the first also exists with worker-supplied settings (decision 072).
 _BY_FOLDERS = FreezingChoices(goes_by_folders=True, replaces_decorators=False)
 _ORIGINAL_DECORATORS = FreezingChoices(replaces_decorators=False)  # shared packages are frozen
 _STORING = FreezingChoices()  # the decorators of libraries are replaced
-_FOLLOWING_WORKER = FreezingChoices(follows_worker=True)  # calls keep their spelling, and workers supply defaults
+_FOLLOWING_WORKER = FreezingChoices(
+    follows_worker=True
+)  # calls keep their argument binding, and workers supply defaults
 _MASKING_ANSWERS = replace(_FOLLOWING_WORKER, masks_secret_answers=True)
 
 
-def released_forms(definition: AnyWorkflow) -> list[CompiledWorkflow]:
-    """Returns the forms, the newest first. Raises CompileError if all those releases have refused the workflow."""
+def released_variants(definition: AnyWorkflow) -> list[CompiledWorkflow]:
+    """Returns the variants, the newest first. Raises CompileError if all those releases have refused the workflow."""
     try:
-        forms = _without_call_rules(definition)
+        variants = _without_call_rules(definition)
     except CompileError:  # the reason may be a default that only these would store
         return [_following_worker(definition, _MASKING_ANSWERS)]
-    newest = forms[0]
+    newest = variants[0]
     is_served = has_worker(definition, newest)
-    is_spelled = any(callee.call_rules.is_spelled for callee in (definition, *newest.tasks, *newest.children))
+    needs_binding = any(callee.call_rules.needs_binding for callee in (definition, *newest.tasks, *newest.children))
     stores_too_much = newest.stored_choices or newest.stored_defaults or newest.embeds_mutable
-    if is_spelled or (is_served and (stores_too_much or any(form.awaits_services for form in forms))):
+    if needs_binding or (is_served and (stores_too_much or any(variant.awaits_services for variant in variants))):
         choices = replace(
             _FOLLOWING_WORKER, replaces_decorators=bool(newest.replaced_packages), may_stand_alone=not is_served
         )
-        forms.insert(0, _following_worker(definition, choices))
-    if forms[0].asks_for_secrets:
-        forms.insert(0, apply_passes(definition, replace(forms[0].choices, masks_secret_answers=True)))
-    return forms
+        variants.insert(0, _following_worker(definition, choices))
+    if variants[0].asks_for_secrets:
+        variants.insert(0, apply_passes(definition, replace(variants[0].choices, masks_secret_answers=True)))
+    return variants
 
 
 def released_code(definition: AnyWorkflow) -> list[OwnCode]:
     """Returns the code of every version that those releases may have deployed from this source."""
     try:
-        forms = released_forms(definition)
+        variants = released_variants(definition)
     except CompileError:
         return []
     # Their analysis of masks had no budget. It has affected the code only by forbidding all shortcuts.
-    uncertain = [form for form in forms if not form.has_exact_masks]
+    uncertain = [variant for variant in variants if not variant.has_exact_masks]
     token = omits_shortcuts.set(True)
     try:
-        forms += [apply_passes(definition, form.choices) for form in uncertain]
+        variants += [apply_passes(definition, variant.choices) for variant in uncertain]
     finally:
         omits_shortcuts.reset(token)
-    return [form.code for form in forms if form.code is not None]
+    return [variant.code for variant in variants if variant.code is not None]
 
 
 def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
-    """Returns the form that leaves all that it can to the worker."""
+    """Returns the variant that leaves all that it can to the worker."""
     try:
         storing = apply_passes(definition, choices)
     except CompileError:  # the reason may be a service that cannot be stored
@@ -72,42 +75,42 @@ def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> Comp
     if not has_worker(definition, storing):
         return storing
     compiled = _with_services(definition, choices) if storing.awaits_services else None
-    return compiled or with_live_settings(definition, storing)
+    return compiled or with_worker_supplied_settings(definition, storing)
 
 
 def _with_services(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow | None:
-    """Returns the form in which workers supply the services; None if it has none, or would be refused."""
+    """Returns the variant in which workers supply the services; None if it has none, or would be refused."""
     choices = replace(choices, has_services=True, may_stand_alone=False)
     try:
         storing = apply_passes(definition, choices)
     except CompileError:
         return None
-    return with_live_settings(definition, storing) if storing.awaits_services else None
+    return with_worker_supplied_settings(definition, storing) if storing.awaits_services else None
 
 
 def _without_call_rules(definition: AnyWorkflow) -> list[CompiledWorkflow]:
     """Returns what the releases without call rules have made of a workflow, the newest first."""
     try:
-        forms = _forms(definition, _STORING)
+        variants = _variants(definition, _STORING)
     except CompileError:  # the reason may be in a decorated function that the workflow holds, but never awaits
-        forms = _with_original_decorators(definition)
-        if not forms:
+        variants = _with_original_decorators(definition)
+        if not variants:
             raise
-    compiled = forms[0]
-    differs_from_folders = forms[-1].differs_from_folders
+    compiled = variants[0]
+    differs_from_folders = variants[-1].differs_from_folders
     if compiled.replaced_packages:
-        forms = [compiled, *_with_original_decorators(definition)]
+        variants = [compiled, *_with_original_decorators(definition)]
     if differs_from_folders and not _has_tenacity_by_folder(compiled):
-        forms += _by_folders(definition)
-    return forms
+        variants += _by_folders(definition)
+    return variants
 
 
-def _forms(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWorkflow]:
-    """Returns the form with live settings, if there is one, and then the one that stores them."""
+def _variants(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWorkflow]:
+    """Returns the variant with worker-supplied settings, if there is one, and then the one that stores them."""
     storing = apply_passes(definition, choices)
     compiled = storing
     if storing.stored_settings and has_worker(definition, storing):
-        compiled = with_live_settings(definition, storing)
+        compiled = with_worker_supplied_settings(definition, storing)
     if storing.differs_from_folders:  # the releases that stored settings went by folders
         return [replace(compiled, differs_from_folders=True)]
     return [storing] if compiled is storing else [compiled, storing]
@@ -116,7 +119,7 @@ def _forms(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWo
 def _with_original_decorators(definition: AnyWorkflow) -> list[CompiledWorkflow]:
     """Returns what releases without `library/decorators` made of a workflow; nothing if they have refused it."""
     try:
-        return _forms(definition, _ORIGINAL_DECORATORS)
+        return _variants(definition, _ORIGINAL_DECORATORS)
     except CompileError:
         return []
 

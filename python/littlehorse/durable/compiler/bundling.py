@@ -22,8 +22,8 @@ from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.lowering.assembly import AssembledTree, assemble
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, Site
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
+from littlehorse.durable.compiler.spec.call_sites import CallSites, Numbering, Target
 from littlehorse.durable.compiler.spec.graph import Graph
-from littlehorse.durable.compiler.spec.places import Numbering, Places, Target
 from littlehorse.durable.compiler.syntax.names import Function, is_lowered
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
@@ -68,12 +68,14 @@ _library: dict[object, _WrittenDefinition] = {}
 """The parts of `library/`, by their functions and classes."""
 
 
-def store_code(table: UnitTable, lowered: LoweredFunctions, places: Places) -> StoredCode:
+def store_code(table: UnitTable, lowered: LoweredFunctions, call_sites: CallSites) -> StoredCode:
     """Returns the stored form of all units. The trees of the user's definitions must have been lowered."""
     code = StoredCode()
-    numbering = Numbering(places.of_calls)
+    numbering = Numbering(call_sites.of_calls)
     is_seeded = any(_random_function(unit.value) == "seed" for unit in table.units)
-    site_places = {id(place.site): place.number for place in places.all if place.site is not None}
+    call_site_numbers = {
+        id(call_site.site): call_site.number for call_site in call_sites.all if call_site.site is not None
+    }
     for unit in table.units:
         if unit.tree is None:
             code.units.append(unit.stored)
@@ -84,7 +86,7 @@ def store_code(table: UnitTable, lowered: LoweredFunctions, places: Places) -> S
             assembled.tree = numbering.rewrite(assembled.tree)
             if is_seeded:
                 assembled.tree = _Seeding().rewrite(assembled.tree)
-            _add_definition(code, unit, _written(assembled, site_places), shown_path(unit.file))
+            _add_definition(code, unit, _written(assembled, call_site_numbers), shown_path(unit.file))
     return code
 
 
@@ -113,8 +115,8 @@ def _refuse_library(reason: str, line: int) -> None:
     raise AssertionError(f"line {line} of a file in library/ cannot be lowered: {reason}")
 
 
-def _written(assembled: AssembledTree, site_places: Mapping[int, int]) -> _WrittenDefinition:
-    """Numbers the functions of a definition from the outside in. `site_places` has the places by the ids of sites."""
+def _written(assembled: AssembledTree, call_site_numbers: Mapping[int, int]) -> _WrittenDefinition:
+    """Numbers the functions of a definition from the outside in. `call_site_numbers` is by the ids of sites."""
     functions: list[_WrittenFunction] = []
     first_lines: dict[ast.AST, int] = {}
     pending = [(assembled.tree, False)]
@@ -123,14 +125,14 @@ def _written(assembled: AssembledTree, site_places: Mapping[int, int]) -> _Writt
         if isinstance(node, Function):
             is_tracked = is_tracked or node in assembled.tracked
             first_lines[node] = FUNCTION_LINE + len(functions)
-            functions.append(_written_function(node, is_tracked, assembled, site_places))
+            functions.append(_written_function(node, is_tracked, assembled, call_site_numbers))
         pending += [(child, is_tracked) for child in reversed(children(node))]
     lines: list[int] = []
     return _WrittenDefinition(MovableTree(tree_data(assembled.tree, lines, first_lines)), lines, functions)
 
 
 def _written_function(
-    node: Function, is_tracked: bool, assembled: AssembledTree, site_places: Mapping[int, int]
+    node: Function, is_tracked: bool, assembled: AssembledTree, call_site_numbers: Mapping[int, int]
 ) -> _WrittenFunction:
     blocks = assembled.steps.get(node)
     sites = blocks.sites if blocks else {}
@@ -138,7 +140,7 @@ def _written_function(
         unit="",
         kind=assembled.frame_kinds.get(node) or "",
         is_tracked=is_tracked,
-        sites={str(pc): _stored_site(site, site_places.get(id(site))) for pc, site in sites.items()},
+        sites={str(pc): _stored_site(site, call_site_numbers.get(id(site))) for pc, site in sites.items()},
     )
     return _WrittenFunction(
         stored,
@@ -148,9 +150,9 @@ def _written_function(
     )
 
 
-def _stored_site(site: Site, place: int | None) -> StoredSite:
+def _stored_site(site: Site, call_site: int | None) -> StoredSite:
     return StoredSite(
-        place=place,
+        place=call_site,
         live=sorted(site.live),
         handlers=site.handlers,
         again=site.again,
@@ -180,7 +182,7 @@ def stored_nodes(graph: Graph) -> dict[str, StoredNode]:
         step.name: StoredNode(
             kind=step.kind,
             target=_target_name(step.target),
-            place=step.place.number if step.place.unit else None,
+            place=step.call_site.number if step.call_site.unit else None,
             awaited=step.awaited,
         )
         for step in graph.steps

@@ -27,18 +27,18 @@ from littlehorse.worker.task_definition import input_name
 
 @dataclass(frozen=True)
 class FreezingChoices:
-    """What a compilation leaves to the worker. Earlier releases went by folders, and had no live settings."""
+    """What a compilation leaves to the worker. Earlier releases went by folders, and stored all settings."""
 
-    live_settings: frozenset[VariableKey] = frozenset()
+    worker_supplied_settings: frozenset[VariableKey] = frozenset()
     """The variables that a run reads from its worker, instead of from the bundle."""
     goes_by_folders: bool = False
     """Whether to select the project's modules by their folders alone, to reproduce a bundle of an earlier release."""
     replaces_decorators: bool = True
     """False leaves the decorators and retry loops of libraries as they are, for the same purpose."""
     follows_worker: bool = False
-    """Whether calls keep their spelling, and workers supply the settings in defaults and classes (decision 077)."""
-    live_choices: frozenset[VariableKey] = frozenset()
-    """As `live_settings`, for the variables of `freezing/settings/choices.py`."""
+    """Whether calls keep their binding, and workers supply the settings in defaults and classes (decision 077)."""
+    worker_supplied_choices: frozenset[VariableKey] = frozenset()
+    """As `worker_supplied_settings`, for the variables of `freezing/settings/choices.py`."""
     has_services: bool = False
     """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
     follows_holders: bool = False
@@ -83,8 +83,8 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
         project = Project(package, shared, choices.goes_by_folders)
         revisions = Revisions(
             shared_packages=set(shared),
-            settings=choices.live_settings,
-            choices=choices.live_choices,
+            settings=choices.worker_supplied_settings,
+            choices=choices.worker_supplied_choices,
             has_services=choices.has_services,
             follows_holders=choices.follows_holders,
             keeps_protocol_methods=choices.keeps_protocol_methods,
@@ -98,7 +98,7 @@ def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
 
 
 def _freeze_project(definition: AnyWorkflow, project: Project, revisions: Revisions) -> FrozenWorkflow:
-    """Repeats the pass until it learns nothing new, such as that a variable which it has frozen must stay live."""
+    """Repeats the pass until it learns nothing new, such as that a frozen variable must be worker-supplied."""
     while True:
         known_revisions = revisions.count()
         workflow = _freeze_once(definition, Freezer(definition.function, project, revisions))
@@ -114,7 +114,7 @@ def _freeze_once(definition: AnyWorkflow, freezer: Freezer) -> FrozenWorkflow:
         freezer.refusals.add(f"{name} cannot be deployed: define it with `async def` in a file", location)
         freezer.refusals.check()
     assert isinstance(tree, NamedFunction)
-    if freezer.is_live(freezer.entry):
+    if freezer.is_worker_supplied(freezer.entry):
         freezer.refusals.add("a run cannot resume a decorator from a package: move it to a task", location)
     if not require_signature(definition, location, freezer.refusals):
         freezer.refusals.check()

@@ -5,8 +5,8 @@
 | freeze | `FrozenWorkflow` | |
 | expand, if no worker may be needed | `Expansion` | it inlines frozen helpers |
 | analyse | `_Analysis` | it reads the source with its names resolved, before its statements are cut apart |
-| lower | `LoweredFunctions` | a site records the places in its operand; each await then gets a place of its own |
-| build the nodes | `Graph` | it has a node for each place |
+| lower | `LoweredFunctions` | a site records the call sites in its operand; each await then gets its own call site |
+| build the nodes | `Graph` | it has a node for each call site |
 | mask | `MaskedSources` | it chooses among the nodes |
 | add shortcuts | `ShortcutsResult` | they execute the plain blocks, and a spared result forbids them |
 | complete the WfSpec | | shortcuts add variables and copy nodes, and their edges must precede those of the diagram |
@@ -26,7 +26,7 @@ from dataclasses import dataclass, field, replace
 from decimal import Decimal
 
 from littlehorse.connection.admin.admin_pb2 import WfSpecSource
-from littlehorse.definitions.calls import PLAIN_CALLS, spelling_variable
+from littlehorse.definitions.calls import PLAIN_CALLS, binding_variable
 from littlehorse.definitions.spec_extensions import class_name, other_class_names
 from littlehorse.definitions.spec_schemas import set_schemas
 from littlehorse.durable.compiler._failures import optional_analysis
@@ -63,13 +63,13 @@ from littlehorse.durable.compiler.shortcuts.survey import Survey, survey
 from littlehorse.durable.compiler.spec._undeployed import undeployed_calls
 from littlehorse.durable.compiler.spec._untyped_events import annotate_as_any, untyped_receives
 from littlehorse.durable.compiler.spec.annotations import Annotation, helper_types
+from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.flow import Stop, find_flow
 from littlehorse.durable.compiler.spec.graph import Graph
 from littlehorse.durable.compiler.spec.guessed_types import guess_types
 from littlehorse.durable.compiler.spec.interfaces import DefinitionRequest, Interfaces
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, masked_defaults, without_defaults
 from littlehorse.durable.compiler.spec.mistakes import forgotten_awaits, nested_definitions, refuse_unknown_syntax
-from littlehorse.durable.compiler.spec.places import Places
 from littlehorse.durable.compiler.spec.searchable_fields import add_index
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.source_map import map_source
@@ -121,7 +121,7 @@ class CompiledWorkflow:
     stored_settings: tuple[Setting, ...] = ()
     """The variables whose values it stores, although they may differ between machines."""
     awaits_services: bool = False
-    """Whether a setting holds its code, and should therefore be neither stored nor live as a whole."""
+    """Whether a setting holds its code, and should therefore be neither stored nor worker-supplied as a whole."""
     stored_choices: tuple[Choice, ...] = ()
     stored_defaults: tuple[str, ...] = ()
     """The defaults and enum values that it stores, although they may differ between machines."""
@@ -161,7 +161,7 @@ class _Analysis:
     stated_types: dict[str, Annotation]
     choices: tuple[Choice, ...]
     awaits_services: bool
-    places: Places
+    call_sites: CallSites
     flow: set[tuple[Stop, Stop]]
     survey: Survey
     derivation: Derivation
@@ -174,7 +174,7 @@ class _ShortcutsFailed(Exception):
 
 
 def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
-    """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
+    """Compiles a workflow. Raises CompileError with all the code that a run could not execute as Python does."""
     token = stores_settings.set(not choices.follows_worker)
     application_token = compiled_application.set(definition.application)
     try:
@@ -208,7 +208,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     analysis = _analyse(workflow, expansion)
     lowered = _lower(workflow, analysis, expansion)
     interfaces = Interfaces(freezer)
-    graph = Graph(definition, analysis.places.all, interfaces)
+    graph = Graph(definition, analysis.call_sites.all, interfaces)
     freezer.refusals.check()
     masks = find_masked_sources(definition, graph, analysis.derivation, choices.masks_secret_answers)
     _require_masked_names(workflow, graph, analysis.derivation)
@@ -217,12 +217,12 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
     source = _source(workflow, analysis, graph, expansion)
     source.form_descriptions.update(interfaces.form_descriptions())
-    bundle = _bundle(workflow, interface, analysis.places, lowered, graph, interfaces, masks, shortcuts)
+    bundle = _bundle(workflow, interface, analysis.call_sites, lowered, graph, interfaces, masks, shortcuts)
     graph.finish(bundle.header)
     live = {unit.entry: unit.variable for unit in freezer.units if unit.variable and unit.kind == "live"}
     callees = freezer.definitions.values()
     originals = {(TASK if isinstance(callee, TaskDefinition) else CHILD, callee.name): callee for callee in callees}
-    events = frozenset(name for place in analysis.places.all for name in place.written_names)
+    events = frozenset(name for call_site in analysis.call_sites.all for name in call_site.written_names)
     code = OwnCode(
         bundle,
         analysis.shared_classes,
@@ -288,12 +288,12 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         annotations |= {
             name: found for name, found in local_annotations(tree, freezer.main).items() if name not in written
         }
-    places = Places(freezer)
-    _require_signatures(workflow, places)
+    call_sites = CallSites(freezer)
+    _require_signatures(workflow, call_sites)
     parameters = {name: parameter.annotation for name, parameter in definition.signature.parameters.items()}
     flow: set[tuple[Stop, Stop]] = set()
     with optional_analysis(workflow.location, "its diagram has no arrows"):
-        flow = find_flow(places, tree)
+        flow = find_flow(call_sites, tree)
     return _Analysis(
         variables=variables,
         annotations=annotations,
@@ -301,10 +301,10 @@ def _analyse(workflow: FrozenWorkflow, expansion: Expansion | None) -> _Analysis
         stated_types={} if workflow.is_wrapped else stated_annotations(tree, freezer.main),
         choices=tuple(frozen_choices(freezer)),
         awaits_services=bool(freezer.revisions.services) or any(find_services(freezer)),
-        places=places,
+        call_sites=call_sites,
         flow=flow,
-        survey=survey(freezer, tree, parameters, places, is_standalone=expansion is not None),
-        derivation=derive(workflow, places, list(variables.values())),
+        survey=survey(freezer, tree, parameters, call_sites, is_standalone=expansion is not None),
+        derivation=derive(workflow, call_sites, list(variables.values())),
         shared_caches=shared_caches(freezer),
         shared_classes=shared_classes(freezer),
     )
@@ -320,7 +320,7 @@ def _mask_warnings(
     workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, masks: MaskedSources
 ) -> tuple[str, ...]:
     warnings = list(dict.fromkeys(readable_events(graph, masks)))
-    if not analysis.derivation.is_exact and declares_masks(workflow, analysis.places):
+    if not analysis.derivation.is_exact and declares_masks(workflow, analysis.call_sites):
         warnings.append(
             "its helpers call each other in too many ways to follow each masked value, so further values may be "
             "masked, including its result. Move the steps that need secrets into a child workflow"
@@ -328,11 +328,11 @@ def _mask_warnings(
     return tuple(warnings)
 
 
-def _require_signatures(workflow: FrozenWorkflow, places: Places) -> None:
+def _require_signatures(workflow: FrozenWorkflow, call_sites: CallSites) -> None:
     """Refuses the calls of tasks and workflows whose arguments or results cannot be passed."""
-    for place in places.all:
-        location = Location(place.unit.file, place.line) if place.unit else workflow.location
-        for target in place.targets:
+    for call_site in call_sites.all:
+        location = Location(call_site.unit.file, call_site.line) if call_site.unit else workflow.location
+        for target in call_site.targets:
             if isinstance(target, DEFINITION_CLASSES):
                 require_signature(target, location, workflow.freezer.refusals)
 
@@ -347,12 +347,12 @@ def _require_masked_names(workflow: FrozenWorkflow, graph: Graph, derivation: De
 
 
 def _lower(workflow: FrozenWorkflow, analysis: _Analysis, expansion: Expansion | None) -> LoweredFunctions:
-    """Lowers the user's code, and adds the places of its awaits."""
+    """Lowers the user's code, and adds the call sites of its awaits."""
 
     def lower(unit: Unit, tree: ast.AST) -> LoweredFunctions:
         options = LoweringOptions(
             refuse=lambda reason, line: workflow.freezer.refuse(reason, unit, line),
-            places=analysis.places.of_calls,
+            call_sites=analysis.call_sites.of_calls,
             main=None if workflow.is_wrapped else workflow.tree,
             closures=analysis.survey.closures.keys(),
             is_standalone=expansion is not None,
@@ -365,7 +365,7 @@ def _lower(workflow: FrozenWorkflow, analysis: _Analysis, expansion: Expansion |
         functions = lower(unit, tree)
         for function in functions.values():
             for site in function.sites.values():
-                analysis.places.add_site(unit, function, site)
+                analysis.call_sites.add_site(unit, function, site)
         lowered |= functions
     return lowered
 
@@ -449,8 +449,8 @@ def _declare_variables(
     parameters = workflow.definition.signature.parameters
     hidden = hidden_defaults(workflow.definition)
     rules = call_rules(workflow.definition)
-    if rules.is_spelled:
-        graph.thread.variable_defs.append(spelling_variable(rules.is_masked))
+    if rules.needs_binding:
+        graph.thread.variable_defs.append(binding_variable(rules.is_masked))
     for name in variables.values():
         is_searchable = name in options.searchable
         if name in parameters:
@@ -474,7 +474,7 @@ def _declare_variables(
 
 def _source(workflow: FrozenWorkflow, analysis: _Analysis, graph: Graph, expansion: Expansion | None) -> WfSpecSource:
     inlined = expansion.inlined_calls if expansion else {}
-    source = map_source(workflow.freezer.main, graph, analysis.places.all, workflow.interface["variables"], inlined)
+    source = map_source(workflow.freezer.main, graph, analysis.call_sites.all, workflow.interface["variables"], inlined)
     for function in source.functions:
         if function.name == workflow.definition.__name__:
             function.text = without_defaults(function.text, masked_defaults(workflow.definition))
@@ -489,7 +489,7 @@ def _exception_classes(workflow: FrozenWorkflow) -> tuple[type, ...]:
 def _bundle(
     workflow: FrozenWorkflow,
     interface: Interface,
-    places: Places,
+    call_sites: CallSites,
     lowered: LoweredFunctions,
     graph: Graph,
     interfaces: Interfaces,
@@ -499,7 +499,7 @@ def _bundle(
     freezer = workflow.freezer
     if workflow.tree in lowered:
         mark_returns(lowered[workflow.tree])
-    stored = store_code(freezer, lowered, places)
+    stored = store_code(freezer, lowered, call_sites)
     tasks = [callee for callee in freezer.definitions.values() if isinstance(callee, TaskDefinition)]
     exceptions = _exception_classes(workflow)
     code: Code = {

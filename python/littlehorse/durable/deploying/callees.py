@@ -23,8 +23,8 @@ from littlehorse.definitions.compatibility import unadapted
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.definitions import AnyDefinition, AnyTask, AnyWorkflow
-from littlehorse.durable.deploying.check import borders
-from littlehorse.durable.deploying.check.borders import Schemas
+from littlehorse.durable.deploying.check import boundaries
+from littlehorse.durable.deploying.check.boundaries import Schemas
 from littlehorse.durable.deploying.check.exceptions import Caught, exception_changes, former_names, raised_by
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.task_schemas import FOR_ALL_WORKERS
@@ -131,8 +131,8 @@ class Callees:
             self._bind_task(task)
         latest = {child.name: self._find_workflow(child.name) for child in self._children}
         of_children = {name: schemas for name, spec in latest.items() if spec and (schemas := schemas_of(spec))}
-        defaulted = borders.defaulted_fields(self._binding.tasks, self._deployed_tasks)
-        defaulted |= borders.defaulted_fields(self._expected.get("children", {}), of_children)
+        defaulted = boundaries.defaulted_fields(self._binding.tasks, self._deployed_tasks)
+        defaulted |= boundaries.defaulted_fields(self._expected.get("children", {}), of_children)
         for child in self._children:
             self._bind_child(child, latest[child.name], defaulted)
         self._find_lost_fields(defaulted)
@@ -163,14 +163,14 @@ class Callees:
             self._check_without_schemas(task, task_def)
             return
         deployed = json.loads(stored.json)
-        expected = borders.with_input_names(self._expected["tasks"][task.name], task_def)
+        expected = boundaries.with_input_names(self._expected["tasks"][task.name], task_def)
         of_inputs = differences(expected["inputs"], deployed["inputs"])
         of_result = result_differences(deployed, expected)
         texts = list(_texts(of_inputs, of_result, harmless=(Kind.RENAMED, Kind.UNTYPED)))
-        texts += borders.lost_defaults(expected, deployed)
+        texts += boundaries.lost_defaults(expected, deployed)
         # A program without a name may always have declared a task loosely, and must go on working.
         is_loose = task.is_external and not self._caller.application
-        if texts and is_loose and not (borders.may_be_misread(of_inputs) or borders.may_be_misread(of_result)):
+        if texts and is_loose and not (boundaries.may_be_misread(of_inputs) or boundaries.may_be_misread(of_result)):
             where = f"Workflow {self._caller.name} declares the task {task.name} differently"
             self._binding.notes += [f"{where}: {text}" for text in texts]
             return
@@ -215,12 +215,12 @@ class Callees:
             problems = exception_changes(self._caught, copied, deployed["exceptions"], known.__contains__)
             self._binding.problems += [problem._replace(advice=_ADVICE) for problem in problems]
 
-    def _find_lost_fields(self, defaulted: borders.Defaulted) -> None:
+    def _find_lost_fields(self, defaulted: boundaries.Defaulted) -> None:
         """Finds the fields that the caller would drop between two functions, unless its latest version does so too."""
         lost = [
             problem
             for name, deployed in self._deployed_tasks.items()
-            for problem in borders.passed_on_problems(name, self._binding.tasks[name], deployed, defaulted)
+            for problem in boundaries.passed_on_problems(name, self._binding.tasks[name], deployed, defaulted)
         ]
         if not lost:
             return
@@ -229,7 +229,7 @@ class Callees:
         if any(before.get(name, {}).get(part) != self._binding.tasks[name][part] for name, part in parts):
             self._binding.problems += [problem._replace(advice=_ADVICE) for problem in lost]
 
-    def _bind_child(self, child: AnyWorkflow, latest: WfSpec | None, defaulted: borders.Defaulted) -> None:
+    def _bind_child(self, child: AnyWorkflow, latest: WfSpec | None, defaulted: boundaries.Defaulted) -> None:
         """Chooses the latest major version, or else the one that the caller already starts, which is still served."""
         where = f"Workflow {self._caller.name} starts {child.name}"
         if latest is None:
@@ -249,7 +249,7 @@ class Callees:
                 return
         self._binding.conflicts.append(f"{where}, which differs on the server: {texts}. {_ADVICE}")
 
-    def _child_texts(self, child: AnyWorkflow, spec: WfSpec, defaulted: borders.Defaulted) -> Iterator[str]:
+    def _child_texts(self, child: AnyWorkflow, spec: WfSpec, defaulted: boundaries.Defaulted) -> Iterator[str]:
         deployed = schemas_of(spec)
         if not deployed:
             yield from _variable_texts(child, spec)
@@ -258,10 +258,12 @@ class Callees:
         of_result = result_differences(deployed, expected)
         if any(difference.kind is Kind.RENAMED for difference in of_result) and self._server_renames_results:
             of_result = unadapted(deployed["result"], expected["result"])
-        yield from borders.lost_defaults(expected, deployed)
+        yield from boundaries.lost_defaults(expected, deployed)
         # No worker stands between a parent and its child, so nothing would rename a field of an input.
         yield from _texts(differences(expected["inputs"], deployed["inputs"]), of_result, harmless=(Kind.UNTYPED,))
-        yield from (problem.text for problem in borders.passed_on_problems(child.name, expected, deployed, defaulted))
+        yield from (
+            problem.text for problem in boundaries.passed_on_problems(child.name, expected, deployed, defaulted)
+        )
 
 
 def _texts(of_inputs: list[Difference], of_result: list[Difference], harmless: tuple[Kind, ...]) -> Iterator[str]:

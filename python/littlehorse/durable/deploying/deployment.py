@@ -23,10 +23,10 @@ from littlehorse.durable.definitions import (
 )
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import is_foreign
-from littlehorse.durable.deploying.check._live_data import record_live_data
+from littlehorse.durable.deploying.check._worker_supplied_data import record_worker_supplied_data
 from littlehorse.durable.deploying.check.exceptions import raised_by
 from littlehorse.durable.deploying.check.findings import Findings
-from littlehorse.durable.deploying.check.names import needed_of_task, record_live, record_raised
+from littlehorse.durable.deploying.check.names import needed_of_task, record_raised, record_worker_supplied
 from littlehorse.durable.deploying.events import register_events_and_forms
 from littlehorse.durable.deploying.job_options import update_jobs
 from littlehorse.durable.deploying.limits import DeclaredLimits, SourceModule
@@ -236,8 +236,8 @@ class Deployment:
         called: list[object] = [self.tasks.get(task.name, task).function for task in tasks]
         called += [descendant.definition.function for descendant in descendants]
         record_raised(workflow.compiled.code.bundle, workflow.compiled.exceptions, called, self.package)
-        record_live(workflow.compiled.code.bundle, self.package)
-        record_live_data(workflow.compiled.code, self.package)
+        record_worker_supplied(workflow.compiled.code.bundle, self.package)
+        record_worker_supplied_data(workflow.compiled.code, self.package)
 
     def _record_needed(self, workflow: Registration) -> None:
         code = workflow.compiled.code
@@ -324,7 +324,7 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
     Args:
         definitions: Functions with `@workflow` or `@task`.
         config: How to connect to the server; by default the settings of the environment.
-        check: Whether an edit that would harm open runs raises DeploymentError. By default it is logged as a warning.
+        check: Whether an edit that would break open runs raises DeploymentError. By default it is logged as a warning.
     """
     deployment = Deployment(definitions)
     effective = config or LHConfig()
@@ -332,7 +332,7 @@ def deploy(*definitions: AnyDefinition, config: LHConfig | None = None, check: b
         findings = deployment.check(effective, is_required=check)
         if findings.conflicts:
             raise DeploymentError("\n".join(findings.conflicts))
-        if check and findings.harms:
+        if check and findings.breaking_changes:
             raise DeploymentError(findings.refusal("deploy without `check=True`"))
         for warning in findings.warnings:
             _log.warning("%s", warning)

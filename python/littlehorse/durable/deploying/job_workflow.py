@@ -16,13 +16,13 @@ import grpc
 
 from littlehorse.connection.reads import NOT_FOUND, PERMISSION_DENIED, ignoring
 from littlehorse.definitions.calls import (
+    BINDING_INPUT,
     PLAIN_CALLS,
-    SPELLING,
-    USUAL_SPELLING,
+    USUAL_BINDING,
     CallRules,
+    binding_variable,
     is_omitted,
     rules_by_name,
-    spelling_variable,
 )
 from littlehorse.definitions.retention import failed_retention_of, require_failed_retention, set_failed_retention
 from littlehorse.definitions.retry_policy import NEEDS_UPGRADE
@@ -30,7 +30,7 @@ from littlehorse.definitions.spec_extensions import EXPIRES
 from littlehorse.definitions.spec_schemas import task_of_jobs
 from littlehorse.definitions.workflow_release import set_release
 from littlehorse.durable.options import DEFAULT_BACKOFF, OPTION_MAX, Backoff, TaskOptions, check_attempts
-from littlehorse.durable.values.assignments import literal, spelling
+from littlehorse.durable.values.assignments import argument_binding, literal
 from littlehorse.model import (
     GetLatestWfSpecRequest,
     PutWfSpecRequest,
@@ -75,7 +75,7 @@ class Job:
     delay_seconds: int = 0
     backoff: Backoff | None = None
     expiry_seconds: int | None = None
-    masks_spelling: bool = False
+    masks_binding: bool = False
 
     def __post_init__(self) -> None:
         check_attempts(0 if self.retries is None else self.retries, self.timeout_seconds)
@@ -150,7 +150,7 @@ def stored_options(options: TaskOptions, with_defaults: bool) -> dict[str, objec
         stored["retention"] = options.retention_seconds
     if options.failed_retention_seconds is not None:
         stored["failed_retention"] = options.failed_retention_seconds
-    if options.call_rules.is_spelled:
+    if options.call_rules.needs_binding:
         stored["calls"] = options.call_rules.to_stored()
     return {"options": stored}
 
@@ -158,7 +158,7 @@ def stored_options(options: TaskOptions, with_defaults: bool) -> dict[str, objec
 def _shapes_jobs(options: TaskOptions) -> bool:
     """Returns whether the workflow of a task depends on more than its TaskDef."""
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
-    return own != _DEFAULT_BRANCH or options.retention_seconds is not None or options.call_rules.is_spelled
+    return own != _DEFAULT_BRANCH or options.retention_seconds is not None or options.call_rules.needs_binding
 
 
 def _deployed_options(call: Call, task_def: TaskDef) -> TaskOptions | None:
@@ -207,7 +207,7 @@ class JobWorkflow:
         optional = [variable for variable in self.task_def.input_vars if variable.HasField("default_value")]
         defaults = {variable.name: variable.default_value for variable in optional}
         # A version from before the TaskDef got an optional input serves the jobs that leave it at its default.
-        defaults[SPELLING] = USUAL_SPELLING
+        defaults[BINDING_INPUT] = USUAL_BINDING
         variables = {
             name: value
             for name, value in job.inputs.items()
@@ -215,7 +215,7 @@ class JobWorkflow:
         }
         # A version from before the TaskDef got a default requires the input.
         variables = {name: defaults[name] for name in defaults.keys() & self._required} | variables
-        if job.masks_spelling and not self.call_rules.is_masked:
+        if job.masks_binding and not self.call_rules.is_masked:
             return None
         if job.expiry_seconds:
             variables[EXPIRES] = VariableValue(int=job.expiry_seconds)
@@ -255,7 +255,7 @@ def job_call_rules(call: Call, task_def: TaskDef) -> CallRules:
     if latest is not None:
         return latest.call_rules
     deployed = (_deployed_options(call, task_def) or TaskOptions()).call_rules
-    return replace(deployed, is_wrapped=deployed.is_spelled)
+    return replace(deployed, is_wrapped=deployed.needs_binding)
 
 
 def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bool) -> None:
@@ -286,10 +286,10 @@ def _register(
     has_expiry = bool(job.expiry_seconds) or (latest is not None and latest.has_expiry)
     wanted = _compile(name, task_def, branches, own, has_expiry)
     known_rules = [options.call_rules, PLAIN_CALLS if latest is None else latest.call_rules]
-    if SPELLING in job.inputs or any(rules.is_spelled for rules in known_rules):
-        _add_spelling(wanted, is_masked=job.masks_spelling or any(rules.is_masked for rules in known_rules))
+    if BINDING_INPUT in job.inputs or any(rules.needs_binding for rules in known_rules):
+        _add_binding(wanted, is_masked=job.masks_binding or any(rules.is_masked for rules in known_rules))
     elif any(is_omitted(input.default_value) for input in task_def.input_vars):
-        _pass_spelling(wanted, literal(USUAL_SPELLING))  # a server that would lose the marks refuses this
+        _pass_binding(wanted, literal(USUAL_BINDING))  # a server that would lose the marks refuses this
     if options.retention_seconds is not None:
         wanted.retention_policy.seconds_after_wf_termination = options.retention_seconds
     set_failed_retention(wanted, options.failed_retention_seconds)
@@ -412,16 +412,16 @@ def _compile(
     return request
 
 
-def _add_spelling(request: PutWfSpecRequest, is_masked: bool) -> None:
-    """Gives the workflow of a task the variable SPELLING, and passes it on."""
-    _entrypoint(request).variable_defs.append(spelling_variable(is_masked))
-    _pass_spelling(request, VariableAssignment(variable_name=SPELLING))
+def _add_binding(request: PutWfSpecRequest, is_masked: bool) -> None:
+    """Gives the workflow of a task the variable BINDING_INPUT, and passes it on."""
+    _entrypoint(request).variable_defs.append(binding_variable(is_masked))
+    _pass_binding(request, VariableAssignment(variable_name=BINDING_INPUT))
 
 
-def _pass_spelling(request: PutWfSpecRequest, assignment: VariableAssignment) -> None:
+def _pass_binding(request: PutWfSpecRequest, assignment: VariableAssignment) -> None:
     for node in _entrypoint(request).nodes.values():
         if node.HasField("task"):
-            node.task.variables.append(spelling(assignment))
+            node.task.variables.append(argument_binding(assignment))
 
 
 def _declare_input(thread: WorkflowThread, input: VariableDef) -> WfRunVariable:

@@ -20,7 +20,7 @@ from littlehorse.definitions.limit_numbers import subjects_of
 from littlehorse.durable.deploying import CALL_SECONDS
 from littlehorse.durable.deploying.callees import Binding, Callees, missing_masks, task_def_conflict
 from littlehorse.durable.deploying.check.deadlocks import WaitGraph
-from littlehorse.durable.deploying.check.findings import Findings, Harm
+from littlehorse.durable.deploying.check.findings import BreakingChange, Findings
 from littlehorse.durable.deploying.declarers import kind_of
 from littlehorse.durable.deploying.limits import remove_subjects
 from littlehorse.durable.deploying.ownership import Claims, delete_definitions, release
@@ -156,12 +156,12 @@ class Plan:
         if not findings.conflicts and not self._deployment.is_local:
             findings.changes += [_adoption(owned, "would adopt") for owned in self._claims.store(is_dry=True)]
         for workflow, binding in self._bindings.items():
-            findings.harms += [Harm(workflow, "", 0, "", problem) for problem in binding.problems]
+            findings.breaking_changes += [BreakingChange(workflow, "", 0, "", problem) for problem in binding.problems]
             findings.notes += binding.notes
         takeovers = list(self._schedules.takeovers(self._stored_schedules, self.owners))
         takeovers += self._limits.takeovers(self._call, self.owners)
         if not findings.conflicts:
-            findings.harms += [Harm("", "", 0, "", problem) for problem in takeovers]
+            findings.breaking_changes += [BreakingChange("", "", 0, "", problem) for problem in takeovers]
         replaced = self.replaced_schedules
         staying = [row for row in self._stored_schedules if row.schedule.id.id not in replaced]
         findings.notes += self._schedules.describe_abandoned(staying, self.owners)

@@ -27,7 +27,7 @@ from littlehorse.durable.format.units import Entry, StoredNamespace, StoredUnit
 
 LIBRARY_FILE: Final = "<littlehorse>"
 RELIED_ON: Final = "relied_on"
-LIVE_PARAMETERS: Final = "live_parameters"
+WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 
 COMPILER: Final = 1
 """It grows whenever a release compiles some unchanged workflow to other code."""
@@ -144,11 +144,11 @@ class Lines(TypedDict):
     relied_on: NotRequired[dict[str, ReliedOn]]
     """By the names of the classes."""
     live_parameters: NotRequired[dict[str, list[list[str]]]]
-    """The positional and the keyword-only parameters of the live functions and classes, by `MODULE.NAME`."""
+    """The positional and the keyword-only parameters of the worker-supplied functions and classes, by `MODULE.NAME`."""
     service_attributes: NotRequired[dict[str, list[str]]]
     """What the code may read of the objects in its services, by the names of their classes."""
     live_data: NotRequired[dict[str, list[str]]]
-    """Digests of the parts of the statements that define the live data, by `MODULE.NAME` (03/E-4503)."""
+    """Digests of the parts of the statements that define the worker-supplied data, by `MODULE.NAME` (03/E-4503)."""
     provenance: NotRequired[Provenance | None]
 
 

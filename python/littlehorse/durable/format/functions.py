@@ -29,7 +29,7 @@ class StoredSite(TypedDict):
     """An `await` or a `yield`."""
 
     place: int | None
-    """Its number among the places of the source; None in `library/`."""
+    """Its number among the call sites of the source; None in `library/`."""
     live: list[str]
     """The variables that may be read later."""
     handlers: Sequence[Handler]
@@ -60,6 +60,6 @@ StoredAwait = tuple[int, str, Sequence[str], list[int], bool]
 * its `pc`,
 * its text,
 * the first lines of the statements whose hidden variables are in use there,
-* the places of the operations that its operand calls, and
+* the call sites of the operations that its operand calls, and
 * whether the operand itself is such a call.
 """

@@ -5,7 +5,7 @@ A new kind of wait needs:
 1. its name here and in `machine/operations.py`,
 2. a function in `primitives.py` for direct calls, which `__init__.py` exports, and a function with the same name in
    `library/` that awaits a `Call`,
-3. its calls and their targets in `compiler/spec/places.py`, and its node in `compiler/spec/graph.py`,
+3. its calls and their targets in `compiler/spec/call_sites.py`, and its node in `compiler/spec/graph.py`,
 4. its arguments in `activation/requests.py`, and its outcome in `activation/outcomes.py`, and
 5. what a cancellation does to it, in `Operation.cancel`, if the server may complete it at that moment.
 """
@@ -41,7 +41,7 @@ NodeKind = Literal[
 
 
 class StoredNode(TypedDict):
-    """The node of one place and one of its targets."""
+    """The node of one call site and one of its targets."""
 
     kind: NodeKind
     target: str | None

@@ -39,7 +39,7 @@ class Notes(TypedDict, total=False):
     masked: list[Source]
     """The sources that were masked."""
     masked_in: str
-    """The digest of the code whose places these name. After a migration, all places of their targets count."""
+    """The digest of the code whose call sites these name. After a migration, all call sites of their targets count."""
     partly: dict[Source, PartialMask]
     """Those among the masked sources that have only masked fields."""
     columns: list[str]

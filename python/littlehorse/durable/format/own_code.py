@@ -14,27 +14,27 @@ _compiling = threading.Lock()
 """The compiler shares its caches between workflows, and several threads may load versions."""
 
 
-class EarlierForms:
+class EarlierVariants:
     """What earlier releases have compiled from the same source (03/E-2481). It is compiled when it is first needed."""
 
     def __init__(self, compile_all: Callable[[], list[OwnCode]] = list) -> None:
         self._compile_all = compile_all
-        self._forms: list[OwnCode] | None = None
+        self._variants: list[OwnCode] | None = None
 
     def get(self) -> list[OwnCode]:
         """Returns them, the newest first."""
         with _compiling:
-            if self._forms is None:
-                self._forms = self._compile_all()
-            return self._forms
+            if self._variants is None:
+                self._variants = self._compile_all()
+            return self._variants
 
-    def with_newest(self, code: OwnCode) -> EarlierForms:
-        """Returns the same forms, preceded by a newer one that is already compiled."""
+    def with_newest(self, code: OwnCode) -> EarlierVariants:
+        """Returns the same variants, preceded by a newer one that is already compiled."""
 
-        def differs(form: OwnCode) -> bool:
-            return form.bundle.header != code.bundle.header
+        def differs(variant: OwnCode) -> bool:
+            return variant.bundle.header != code.bundle.header
 
-        return EarlierForms(lambda: [code, *filter(differs, self._compile_all())])
+        return EarlierVariants(lambda: [code, *filter(differs, self._compile_all())])
 
 
 @dataclass(frozen=True)
@@ -45,11 +45,11 @@ class OwnCode:
     classes: Mapping[Entry, type]
     """The classes that need no frozen copy."""
     variables: Mapping[Entry, tuple[Mapping[str, object], str]]
-    """The namespace and the name of each live unit."""
+    """The namespace and the name of each worker-supplied unit."""
     definitions: Mapping[tuple[str, str], object] = field(default_factory=dict)
     """The tasks and workflows that it calls, by their kinds and names."""
     decimal_context: decimal.Context = field(default_factory=lambda: decimal.getcontext().copy())
-    earlier_forms: EarlierForms = field(default_factory=EarlierForms)
+    earlier_variants: EarlierVariants = field(default_factory=EarlierVariants)
     caches: Mapping[Entry, object] = field(default_factory=dict)
     """The functions under `lru_cache` that need no frozen copy."""
     provenance: Provenance | None = None
@@ -65,21 +65,24 @@ class OwnCode:
     """A `FILE:LINE` that reads each variable, by `MODULE.NAME`."""
 
     @property
-    def forms(self) -> list[OwnCode]:
-        """Itself and the earlier forms that differ from it."""
-        return [self, *(form for form in self.earlier_forms.get() if form.bundle.header != self.bundle.header)]
+    def variants(self) -> list[OwnCode]:
+        """Itself and the earlier variants that differ from it."""
+        return [
+            self,
+            *(variant for variant in self.earlier_variants.get() if variant.bundle.header != self.bundle.header),
+        ]
 
     @property
     def earlier(self) -> OwnCode | None:
         """The next of these, whose own `forms` continue the list."""
-        _, *others = self.forms
-        return replace(others[0], earlier_forms=EarlierForms(others[1:].copy)) if others else None
+        _, *others = self.variants
+        return replace(others[0], earlier_variants=EarlierVariants(others[1:].copy)) if others else None
 
-    def form_of(self, stored: Bundle | None, code_digest: str) -> OwnCode:
-        """Returns the earlier form that a version has, or else itself. `stored` is its code, if that is readable."""
+    def variant_of(self, stored: Bundle | None, code_digest: str) -> OwnCode:
+        """Returns the earlier variant that a version has, or else itself. `stored` is its code, if that is readable."""
         if code_digest == self.bundle.code_digest or not (stored is None or stored.has_earlier_compiler):
             return self
-        form = next((form for form in self.forms if form.bundle.code_digest == code_digest), self)
-        # What a deployment has recorded about the exceptions of tasks holds for every form.
-        form.bundle.lines.update({**self.bundle.lines, **form.bundle.lines})
-        return form
+        variant = next((variant for variant in self.variants if variant.bundle.code_digest == code_digest), self)
+        # What a deployment has recorded about the exceptions of tasks holds for every variant.
+        variant.bundle.lines.update({**self.bundle.lines, **variant.bundle.lines})
+        return variant

@@ -60,7 +60,7 @@ class Header(TypedDict):
     """The highest row number so far."""
     settings: NotRequired[Settings]
     globals: NotRequired[dict[str, str]]
-    """The entries of the live globals that rows are copies of, by row number; for a constant, its names as JSON."""
+    """The entries of the worker-supplied globals that rows are copies of, by row; for a constant, its names as JSON."""
     notes: Notes
 
 

@@ -42,7 +42,7 @@ class ImportUnit(_Unit):
 
 
 @final
-class LiveUnit(_Unit):
+class WorkerSuppliedUnit(_Unit):
     """A variable that each worker takes from its own program, such as a client or a logger."""
 
     kind: Literal["live"]
@@ -62,7 +62,7 @@ class ValueUnit(_Unit):
     rows: NotRequired[ConstantRows]
     """Those of a computed constant are in the bundle's `data` instead."""
     service: NotRequired[Entry]
-    """For a service (`durable/services.py`): its live variable. The rows then have its frozen code, by name."""
+    """For a service (`durable/services.py`): its worker-supplied variable. The rows have its frozen code, by name."""
     name: NotRequired[str]
     """The name of that variable, by which a migration tells services apart."""
 
@@ -136,7 +136,7 @@ class TypeUnit(_Definition):
 
 
 DefinitionUnit = FunctionUnit | ClassUnit | TypeUnit
-StoredUnit = ImportUnit | LiveUnit | ValueUnit | GenericUnit | MemberUnit | DecoratedUnit | DefinitionUnit
+StoredUnit = ImportUnit | WorkerSuppliedUnit | ValueUnit | GenericUnit | MemberUnit | DecoratedUnit | DefinitionUnit
 
 
 def unit_entry(index: int) -> Entry:

@@ -12,7 +12,7 @@
 | `failures.py` | describes an exception as the failure that ends a run |
 | `starts.py` | notes where branches start, for the tree of calls |
 | `copies.py` | what stands for an object of a task in the attributes of its exception |
-| `tape.py` | records the times and random values that a run draws, for a replay |
+| `recorded_values.py` | records the times and random values that a run draws, for a replay |
 | `clock.py` | the time and the random numbers of a run |
 | `runtime.py` | the names by which frozen code and stored rows refer to all this |
 

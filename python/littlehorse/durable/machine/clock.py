@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, date, datetime, tzinfo
 
+from littlehorse.durable.machine.recorded_values import TIME, drawn
 from littlehorse.durable.machine.scope import scope
-from littlehorse.durable.machine.tape import TIME, drawn
 from littlehorse.durable.machine.tracking import touch
 
 

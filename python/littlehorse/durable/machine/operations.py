@@ -92,7 +92,7 @@ class Definition(Tracked):
         if main.cancels or main.must_cancel or main.deferral is not None:
             touch(main).must_cancel, main.deferral = False, None
             throw(main.cancelled_error())
-        if scope.loop.busy_handlers > scope.held_handlers + len(scope.paused):
+        if scope.loop.busy_handlers > scope.blocked_handlers + len(scope.paused):
             raise Fault(UNFINISHED_HANDLER)
         touch(scope.loop).renewal = scope.host.request(Call(RENEW, self, args, kwargs or None))
         raise Renewing

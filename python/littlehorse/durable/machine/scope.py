@@ -122,7 +122,7 @@ class ScopeState:
     """Child runs whose cleanup the server must cancel (03/E-4406)."""
     postponed: Sequence[int]
     """Numbers of the operations that have failed, although the workflow does not know it yet (03/E-1151)."""
-    held_handlers: int
+    blocked_handlers: int
     """Number of the handlers that wait for a rescue (03/E-2320)."""
     paused: Collection[int]
     """The branches of the failed handlers that must not run until a rescue (03/E-3020)."""
@@ -135,8 +135,8 @@ class ScopeState:
 
     outcome: OperationOutcome | None
     """The outcome to which the workflow is reacting."""
-    tape: list[str] | None
-    """The lines that `tape.py` has recorded."""
+    recorded_values: list[str] | None
+    """The lines that `recorded_values.py` has recorded."""
 
     event: str
     """NAME/GUID of the event that is being delivered (03/E-1671)."""
@@ -163,15 +163,15 @@ class ScopeState:
     entered: dict[int, Any]
     """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
     paths: dict[Any, Any]
-    """What the live variables of each version lead to."""
+    """What the worker-supplied variables of each version lead to."""
     has_loaded: bool
     """Whether the loading of a version or a run may have left something here, outside any activation."""
 
     __slots__ = (
-        "assignments", "began", "begun", "callback", "cancelled", "cancelled_again", "edited", "entered", "event",
-        "fault", "generators", "handlers", "has_loaded", "held_handlers", "host", "is_deadline", "is_run_cancelled",
+        "assignments", "began", "begun", "blocked_handlers", "callback", "cancelled", "cancelled_again", "edited",
+        "entered", "event", "fault", "generators", "handlers", "has_loaded", "host", "is_deadline", "is_run_cancelled",
         "logger", "loop", "moved", "new_handlers", "next_event", "now", "outcome", "paths", "paused", "pinned",
-        "postponed", "raised", "ready", "return_line", "stacks", "starts", "tape", "task", "yields",
+        "postponed", "raised", "ready", "recorded_values", "return_line", "stacks", "starts", "task", "yields",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -189,13 +189,13 @@ class ScopeState:
         self.cancelled = []
         self.cancelled_again = []
         self.postponed = ()
-        self.held_handlers = 0
+        self.blocked_handlers = 0
         self.paused = ()
         self.is_deadline = False
         self.new_handlers = None
         self.is_run_cancelled = False
         self.outcome = None
-        self.tape = None
+        self.recorded_values = None
         self.event = ""
         self.next_event = ""
         self.handlers = {}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, BranchStep
-from littlehorse.definitions.calls import SPELLING, is_omitted, is_spelling
+from littlehorse.definitions.calls import BINDING_INPUT, is_binding, is_omitted
 from littlehorse.durable.format.nodes import NodeKind
 from littlehorse.model import Node, TaskDef, VariableAssignment, VariableValue, VarNameAndVal
 
@@ -48,17 +48,19 @@ def inputs_of(node: Node) -> list[ActivationVariable]:
 
 
 def task_inputs_of(node: Node, task_def: TaskDef) -> list[VarNameAndVal]:
-    """Returns the inputs of the task of a step, with its spelling (04/E-3300)."""
+    """Returns the inputs of the task of a step, with its argument binding (04/E-3300)."""
     arguments = node.task.variables[:]
-    spelling = arguments.pop().format_string.args[0] if arguments and is_spelling(arguments[-1]) else None
+    argument_binding = arguments.pop().format_string.args[0] if arguments and is_binding(arguments[-1]) else None
     inputs = [
         VarNameAndVal(
             var_name=declared.name, value=value_of(argument), masked=declared.type_def.masked or is_masked(argument)
         )
         for declared, argument in zip(task_def.input_vars, arguments, strict=False)
     ]
-    if spelling is not None:
-        inputs.append(VarNameAndVal(var_name=SPELLING, value=value_of(spelling), masked=is_masked(spelling)))
+    if argument_binding is not None:
+        inputs.append(
+            VarNameAndVal(var_name=BINDING_INPUT, value=value_of(argument_binding), masked=is_masked(argument_binding))
+        )
     elif any(is_omitted(given.value) for given in inputs):
-        inputs.append(VarNameAndVal(var_name=SPELLING))
+        inputs.append(VarNameAndVal(var_name=BINDING_INPUT))
     return inputs

@@ -58,7 +58,7 @@ class MemoryRun:
         """The inputs or corrections that the next activation gets."""
         self.postponed: list[OperationOutcome] = []
         """The failures that the workflow has not taken yet (03/E-1151)."""
-        self.held: list[int] = []
+        self.blocked_operations: list[int] = []
         """The operations among those that wait for the rescue of a handler (03/E-2320)."""
         self.paused_branches: list[int] = []
         """The handlers that wait for a rescue because of any other error (03/E-3020)."""
@@ -119,9 +119,9 @@ class MemoryRun:
         """Executes one activation, whose request has further `fields`, and takes its steps."""
         outcomes = self.next_outcomes()
         request = ActivationRequest(run_id=self.id, now_ms=now_ms, outcomes=outcomes, **fields)
-        if self.written or self.held:
+        if self.written or self.blocked_operations:
             request.variables.extend(self.written)
-            request.held_operations.extend(self.held)
+            request.held_operations.extend(self.blocked_operations)
         result = self.execute(request)
         if result.HasField("failure"):
             self.failure = result.failure
@@ -172,8 +172,8 @@ class MemoryRun:
         numbers = set(result.postponed)
         self.inbox[:0] = [outcome for outcome in self.postponed if outcome.operation not in numbers]
         self.postponed = [outcome for outcome in (*self.postponed, *outcomes) if outcome.operation in numbers]
-        self.held += [failure.operation for failure in result.handler_failures]
-        self.held = [number for number in self.held if number in numbers]
+        self.blocked_operations += [failure.operation for failure in result.handler_failures]
+        self.blocked_operations = [number for number in self.blocked_operations if number in numbers]
         return [outcome for outcome in outcomes if outcome.operation not in numbers]
 
     def take(self, step: BranchStep) -> None:

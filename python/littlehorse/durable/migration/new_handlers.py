@@ -58,9 +58,9 @@ def additions_before(
     earlier = [statement for block in blocks.may_precede(pc) for statement in blocks.statements[block]]
     if "finish_handlers" in _names(nodes_in_scope(earlier)):
         return NO_ADDITIONS
-    places = [(node["place"], node["target"]) for node in nodes.values() if node["kind"] == HANDLE]
-    targets = [target for _, target in places]
-    addable = {place: target for place, target in places if target in events and targets.count(target) == 1}
+    call_sites = [(node["place"], node["target"]) for node in nodes.values() if node["kind"] == HANDLE]
+    targets = [target for _, target in call_sites]
+    addable = {place: target for place, target in call_sites if target in events and targets.count(target) == 1}
     passed = [
         statement
         for block, body in blocks.statements.items()
@@ -89,7 +89,7 @@ def _names(nodes: Iterator[ast.AST] | list[ast.AST], context: type[ast.expr_cont
 
 
 def _as_handler(statement: ast.stmt, events: Mapping[int | None, str | None]) -> NewHandler | None:
-    """Returns the handler that a statement registers, if it is for one of the events, which are given by place."""
+    """Returns the handler that a statement registers, if it is for one of the events, which are given by call site."""
     handler: ast.FunctionDef | ast.expr
     match statement:
         case ast.FunctionDef(decorator_list=[ast.Call() as decorator]) as handler:

@@ -40,14 +40,14 @@ class CannotMove(Exception):
     """The text says why."""
 
 
-class Held(NamedTuple):
+class AnnotatedValue(NamedTuple):
     """A value with the annotation of its variable or field."""
 
     value: object
     annotation: object
 
 
-def require_fit(what: str, old: Held, new: Held) -> None:
+def require_fit(what: str, old: AnnotatedValue, new: AnnotatedValue) -> None:
     """Raises CannotMove for a value that had the type of its annotation, and has not that of the new one."""
     if not fits(new.value, new.annotation) and fits(old.value, old.annotation):
         raise CannotMove(f"The {type(old.value).__name__} that it holds in {what} does not fit the new type")
@@ -267,5 +267,5 @@ class ClassChange:
         for old_name, value in before.items():
             name = self._renamed(old_name)
             if name in after and name in layout.annotations:
-                held = Held(value, self._old.annotations.get(old_name))
-                require_fit(f"{self._name}.{name}", held, Held(after[name], layout.annotations[name]))
+                held = AnnotatedValue(value, self._old.annotations.get(old_name))
+                require_fit(f"{self._name}.{name}", held, AnnotatedValue(after[name], layout.annotations[name]))

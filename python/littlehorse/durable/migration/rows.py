@@ -11,7 +11,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     ActivationVariable,
     MigrationResult,
 )
-from littlehorse.definitions.calls import SPELLING, as_omitted, is_omitted
+from littlehorse.definitions.calls import BINDING_INPUT, as_omitted, is_omitted
 from littlehorse.durable.activation.execution import catch_up
 from littlehorse.durable.activation.program import Program
 from littlehorse.durable.activation.run_state import RunState
@@ -64,7 +64,7 @@ def migrate(state: RunState, request: ActivationRequest, program: Program, has_p
     finally:
         scope.reset()
     answer = MigrationResult(
-        places=translation.places,
+        places=translation.call_sites,
         operation=request.migration.shortcut.operation,
         outdated=outdated,
         nodes=_new_nodes(pairs),
@@ -115,7 +115,7 @@ def inputs_for(old: Program, new: Program, inputs: Sequence[ActivationVariable])
     after = {name for name, *_ in new.signature.parameters}
     rules = new.plan.own_rules
     omitted = {variable.name for variable in inputs if is_omitted(variable.value)}
-    kept = {*new.plan.variables, *[SPELLING] * rules.is_spelled} - omitted
+    kept = {*new.plan.variables, *[BINDING_INPUT] * rules.needs_binding} - omitted
     moved = [variable for variable in inputs if variable.name in kept]
     for name, _, input_name, annotation, *default in new.signature.parameters:
         if name not in before or input_name in omitted:

@@ -23,9 +23,9 @@ from littlehorse.durable.machine.operations import Call, Converted, Definition, 
 from littlehorse.durable.migration.event_contents import read_as_new_version
 from littlehorse.durable.migration.new_handlers import Additions
 from littlehorse.durable.migration.objects import (
+    AnnotatedValue,
     CannotMove,
     ClassChange,
-    Held,
     Layout,
     require_classes,
     require_fit,
@@ -40,7 +40,7 @@ from littlehorse.durable.state.table import Table
 Definitions = dict[tuple[str, str | None], Definition]
 """The tasks and workflows that a version calls, by their kinds and names."""
 
-_Placed = TypeVar("_Placed", bound=Frame | Operation | Task | Call)
+_WithCallSite = TypeVar("_WithCallSite", bound=Frame | Operation | Task | Call)
 
 
 def definitions_of(program: Program) -> Definitions:
@@ -73,10 +73,10 @@ def _annotations(program: Program, version: Version, definitions: Definitions, s
     return found
 
 
-def _new_places(pairs: Pairs) -> dict[int, int]:
-    places = [(old.stored["place"], new.stored["place"]) for old, new in pairs.sites.items()]
-    places += [(pairs.old.nodes[old]["place"], pairs.new.nodes[new]["place"]) for old, new in pairs.plan.items()]
-    return {old: new for old, new in places if old is not None and new is not None}
+def _new_call_sites(pairs: Pairs) -> dict[int, int]:
+    call_sites = [(old.stored["place"], new.stored["place"]) for old, new in pairs.sites.items()]
+    call_sites += [(pairs.old.nodes[old]["place"], pairs.new.nodes[new]["place"]) for old, new in pairs.plan.items()]
+    return {old: new for old, new in call_sites if old is not None and new is not None}
 
 
 class Translation(Table):
@@ -97,7 +97,7 @@ class Translation(Table):
         """The awaits of the old version at which frames were, by the ids of the frames."""
         self.extended_frames: list[tuple[Frame, Additions]] = []
         """The frames of the new version that get handlers."""
-        self.places = _new_places(pairs)
+        self.call_sites = _new_call_sites(pairs)
 
     def own_name(self, value: object) -> str | None:
         """Returns the name of the counterpart of an object of the old version."""
@@ -177,7 +177,7 @@ class Translation(Table):
             before = self._old_definitions[key]
             after = self._new_definitions[key]
             what = f"a possible result of {before.name}"
-            require_fit(what, Held(old.value, before.result), Held(new.value, after.result))
+            require_fit(what, AnnotatedValue(old.value, before.result), AnnotatedValue(new.value, after.result))
 
     def _require_types(self, site: Site, old: Frame, new: Frame) -> None:
         """Also tests variables that it reads no more, because a function without annotations may have their values."""
@@ -188,8 +188,8 @@ class Translation(Table):
         new_cells = new.cells()
         for name in sorted(after.keys() & old_cells.keys() & new_cells.keys()):
             if _has_value(old_cells[name]):
-                held = Held(old_cells[name].cell_contents, before.get(name))
-                require_fit(name, held, Held(new_cells[name].cell_contents, after[name]))
+                held = AnnotatedValue(old_cells[name].cell_contents, before.get(name))
+                require_fit(name, held, AnnotatedValue(new_cells[name].cell_contents, after[name]))
         for name in sorted(new_cells.keys() & new_site.readable):
             if not after.get(name) and not is_hidden(name) and _has_value(new_cells[name]):
                 self._require_helper_types(name, new_cells[name].cell_contents)
@@ -253,12 +253,12 @@ class Translation(Table):
                 cell = CellType(*default)
         return self._added_cells.setdefault((id(frame.step), name), cell)
 
-    def _moved(self, value: _Placed) -> _Placed:
+    def _moved(self, value: _WithCallSite) -> _WithCallSite:
         """Changes an object of the machine that refers to the old version, and returns it."""
         if isinstance(value, Frame):
             self._move_frame(value)
         elif isinstance(value, Call):
-            value.place = None if value.place is None else self.places.get(value.place)
+            value.place = None if value.place is None else self.call_sites.get(value.place)
         elif value.node in self._pairs.old.nodes:
             node = self._pairs.node_of(value.node)
             if node is not None:

@@ -8,7 +8,7 @@ the beginning of the next:
     if _f_.pc == 2:
         receipt = _v_
 
-The numbers of units and places shift with any edit, so they are removed from all texts that are compared.
+The numbers of units and call sites shift with any edit, so they are removed from all texts that are compared.
 """
 
 from __future__ import annotations
@@ -206,9 +206,9 @@ class Version:
         self.units: dict[Entry, StoredUnit] = {}
         self.nodes: dict[str, StoredNode] = bundle.code["nodes"]
         self.functions: dict[int, Function] = {}
-        self._nodes_by_place: defaultdict[int | None, list[str]] = defaultdict(list)
+        self._nodes_by_call_site: defaultdict[int | None, list[str]] = defaultdict(list)
         for name in sorted(self.nodes):
-            self._nodes_by_place[self.nodes[name]["place"]].append(name)
+            self._nodes_by_call_site[self.nodes[name]["place"]].append(name)
         for number, unit in enumerate(bundle.code["units"]):
             entry = unit_entry(number)
             self.units[entry] = unit
@@ -232,11 +232,11 @@ class Version:
             self._add_functions(child, unit, path, parent)
 
     def _site(self, function: Function, stored_await: StoredAwait) -> Site:
-        pc, text, around, places, is_operation = stored_await
+        pc, text, around, call_sites, is_operation = stored_await
         stored = self.bundle.code["functions"][function.number]["sites"][str(pc)]
         if stored["place"] is not None:
-            places = [*places, stored["place"]]
-        nodes = [name for place in places for name in self._nodes_by_place[place]]
+            call_sites = [*call_sites, stored["place"]]
+        nodes = [name for place in call_sites for name in self._nodes_by_call_site[place]]
         return Site(
             function=function,
             pc=pc,

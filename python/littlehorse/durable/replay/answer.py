@@ -30,8 +30,8 @@ from littlehorse.durable.values.assignments import literal
 from littlehorse.model import Node, VariableValue
 from littlehorse.utils import sendable
 
-_TAPE_BYTES_MAX = 1 << 20
-"""Size up to which the server keeps a tape."""
+_RECORDED_BYTES_MAX = 1 << 20
+"""Size up to which the server keeps the recorded values of an activation."""
 
 
 def replay(
@@ -86,8 +86,8 @@ def _continuation(play: Play) -> ActivationResult:
     state = play.last_state
     loop = state.loop
     result = ActivationResult(call_trace=b"".join(played.call_trace for played in play.results))
-    tape = b"".join(played.tape for played in play.results)
-    result.tape = tape if len(tape) <= _TAPE_BYTES_MAX else b""
+    recorded_values = b"".join(played.tape for played in play.results)
+    result.tape = recorded_values if len(recorded_values) <= _RECORDED_BYTES_MAX else b""
     result.begun_events.extend(task.event for task in loop.tasks.values() if task.event)
     result.unread_events.extend(name for name, key, *_ in loop.unread if key is None)
     _add_operations(result.migration.replay, play)
@@ -106,17 +106,17 @@ def _add_operations(replayed: ReplayResult, play: Play) -> None:
     for recorded in play.script.record.calls:
         if recorded.kind == RecordedStep.EVENT and recorded.last.is_open:
             waits[recorded.target, recorded.last.outcome.key].append(recorded)
-    for call in play.live:
+    for call in play.pending_calls:
         if call.kind == RecordedStep.EVENT:
             same = waits[call.target, key_of(call)]
             call.recorded = next((recorded for recorded in same if can_adopt(call, recorded)), None)
             same[:] = [recorded for recorded in same if recorded is not call.recorded]
         replayed.operations.append(_operation(call, play))
     if play.script.request.migration.replay.skips:  # it concerns one step, and the other failed ones are retried
-        retries = [pair for pair in zip(replayed.operations, play.live, strict=True) if pair[0].is_retry]
+        retries = [pair for pair in zip(replayed.operations, play.pending_calls, strict=True) if pair[0].is_retry]
         for operation, call in retries if len(retries) > 1 else ():
             operation.is_retry = call.recorded is not None and call.recorded.last.is_cause
-    retried = {call.recorded for call in play.live if not call.differs or call.keeps_work}
+    retried = {call.recorded for call in play.pending_calls if not call.differs or call.keeps_work}
     unanswered = play.script.withheld | {call for call in play.matcher.unused if not call.has_answer}
     tasks = (call.last for call in play.script.record.calls if call in unanswered and call not in retried)
     replayed.keys.extend(task.key for task in tasks if task.HasField("key"))

@@ -7,7 +7,7 @@ import json
 from collections.abc import Collection, Iterable
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable, RecordedStep
-from littlehorse.definitions.calls import SPELLING, WORKER_DEFAULT, is_omitted, is_spelling
+from littlehorse.definitions.calls import BINDING_INPUT, WORKER_DEFAULT, is_binding, is_omitted
 from littlehorse.durable.format import nodes
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.memory.calls import is_masked, value_of
@@ -41,8 +41,8 @@ def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
     given: dict[str, VariableAssignment] = {}
     if node.HasField("task"):
         given = dict(zip(names, node.task.variables, strict=False))
-        if node.task.variables and is_spelling(node.task.variables[-1]):
-            given[SPELLING] = node.task.variables[-1].format_string.args[0]
+        if node.task.variables and is_binding(node.task.variables[-1]):
+            given[BINDING_INPUT] = node.task.variables[-1].format_string.args[0]
     elif node.HasField("run_child_wf"):
         given = dict(sorted(node.run_child_wf.inputs.items())) | {"(key)": node.run_child_wf.child_id}
     elif node.HasField("user_task"):
@@ -71,16 +71,16 @@ def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
 
 
 def given_of(inputs: Iterable[ActivationVariable]) -> Arguments:
-    """Returns the inputs without the defaults of workers, and a spelling only with the arguments in it."""
+    """Returns the inputs without the defaults of workers, and an argument binding only with the arguments in it."""
     arguments = []
     for given in inputs:
-        if given.name == SPELLING:
-            spelling = json.loads(given.value.json_obj or "{}")
-            if further := {key: spelling[key] for key in ("args", "kwargs") if key in spelling}:
+        if given.name == BINDING_INPUT:
+            argument_binding = json.loads(given.value.json_obj or "{}")
+            if further := {key: argument_binding[key] for key in ("args", "kwargs") if key in argument_binding}:
                 # The new value lacks the notes that mask single fields.
                 is_secret = given.is_masked or bool(notes_of(given.value))
                 value = VariableValue(json_obj=json.dumps(further))
-                arguments.append(ActivationVariable(name=SPELLING, value=value, is_masked=is_secret))
+                arguments.append(ActivationVariable(name=BINDING_INPUT, value=value, is_masked=is_secret))
         elif given.value.WhichOneof("value") or not is_omitted(given.value):
             arguments.append(given)
     return arguments

@@ -31,7 +31,7 @@ from littlehorse.durable.replay.arguments import canonical, defaults_of
 from littlehorse.durable.replay.items import require_certain_items
 from littlehorse.durable.replay.matching import PlayedCall
 from littlehorse.durable.replay.play import Moment, MustBackdate, Play, Script, can_adopt
-from littlehorse.durable.replay.record import WORK, Place, RecordedCall
+from littlehorse.durable.replay.record import WORK, RecordedCall, StepKey
 from littlehorse.durable.replay.values import differing_names, values_of_play, values_of_state
 from littlehorse.durable.state.loading import DamagedRows
 from littlehorse.model import Node
@@ -200,11 +200,11 @@ class _Search:
         unexplained = [call for call in original.matcher.unused if call.has_effect or call in failed]
         has_other_arguments = any(call.differs and call.kind in WORK for call in original.calls.values())
         self.is_faithful = not (unexplained or original.has_invented or has_other_arguments)
-        settled = original.moments[: self._wrong]
-        self.script.settled = {moment.place for moment in settled}
-        self._settled_calls = {call.recorded for moment in settled for call in moment.calls}
-        self._settled_calls |= {moment.recorded for moment in original.moments[: self._wrong + 1]}
-        self._settled_calls.discard(None)
+        confirmed = original.moments[: self._wrong]
+        self.script.confirmed = {moment.step_key for moment in confirmed}
+        self._confirmed_calls = {call.recorded for moment in confirmed for call in moment.calls}
+        self._confirmed_calls |= {moment.recorded for moment in original.moments[: self._wrong + 1]}
+        self._confirmed_calls.discard(None)
 
     def missed_state(self) -> RecordedStep | None:
         """Returns the last activation before the wrong moment if the old code arrives at other values (03/E-3007)."""
@@ -223,9 +223,9 @@ class _Search:
 
     def revised(self, later: Verdict) -> Verdict:
         """Returns a verdict from a later beginning, or the own one if the fix changes a value before that."""
-        places = [moment.place for moment in self._original.moments]
-        begun = next((moment.place for moment in later.play.moments if moment.recorded), None)
-        if begun not in places:
+        step_keys = [moment.step_key for moment in self._original.moments]
+        begun = next((moment.step_key for moment in later.play.moments if moment.recorded), None)
+        if begun not in step_keys:
             return later
         verdict = self.verdict()
         fixed = values_of_play(verdict.play)
@@ -233,7 +233,7 @@ class _Search:
         if fixed == kept:
             return later
         # What varies between two equal plays is not due to the fix.
-        plays = (self._play_new_code(places.index(begun)) for _ in range(2))
+        plays = (self._play_new_code(step_keys.index(begun)) for _ in range(2))
         unfixed, repeated = map(values_of_play, plays)
         changed = sorted({name for name, _ in (unfixed & repeated) - fixed})
         if not changed:
@@ -291,7 +291,7 @@ class _Search:
     def _wrong_moment(self) -> int:
         original = self._original
         failed = [call for call in original.calls.values() if call.recorded in self.script.withheld]
-        unrecorded = [call for call in original.live if call.recorded is None]
+        unrecorded = [call for call in original.pending_calls if call.recorded is None]
         moments = [call.moment for call in (*failed, *unrecorded) if call.kind in WORK]
         errors = [error for event, (_, error) in original.handler_errors.items() if event in self._replay.held_events]
         moments += map(original.moment_of, errors)
@@ -358,14 +358,14 @@ class _Search:
         changed = [call.recorded for call in early.calls.values() if call.differs and call.recorded]
         changed = [call for call in changed if call.has_effect]
         missed = [call for call in (*early.matcher.unused, *early.unread) if call.has_answer or call.has_effect]
-        past = [call for call in (*changed, *missed) if call in self._settled_calls]
+        past = [call for call in (*changed, *missed) if call in self._confirmed_calls]
         events = set(self._handled_events())
-        settled = (moment for moment in early.moments if moment.place in self.script.settled)
-        accumulated = {name for moment in settled if moment.recorded in events for name in moment.written}
+        confirmed = (moment for moment in early.moments if moment.step_key in self.script.confirmed)
+        accumulated = {name for moment in confirmed if moment.recorded in events for name in moment.written}
         if not (past or early.omitted or accumulated):
             return Verdict(early)
-        places = {early.moments[call.moment].place for call in early.omitted}
-        late = self._play_late(self._moment_after({*past, *(events if accumulated else ())}, places))
+        step_keys = {early.moments[call.moment].step_key for call in early.omitted}
+        late = self._play_late(self._moment_after({*past, *(events if accumulated else ())}, step_keys))
         names = None if late is None else differing_names(values_of_play(early), values_of_play(late))
         if past or early.omitted:
             if names is not None and not names:
@@ -383,29 +383,31 @@ class _Search:
         doubt = f"The new code computes {_listed(sorted(recomputed))} again from events that the run has handled."
         return Verdict(early, [doubt] if recomputed else [])
 
-    def _moment_after(self, calls: Collection[RecordedCall], places: Collection[Place]) -> int:
+    def _moment_after(self, calls: Collection[RecordedCall], step_keys: Collection[StepKey]) -> int:
         """Returns the first moment of the old code that follows these calls and moments, or else the wrong one."""
         after = 0
         for index, moment in enumerate(self._original.moments):
             has_call = any(call.recorded in calls for call in moment.calls)
             is_event = moment.recorded is not None and moment.recorded.kind == RecordedStep.EVENT
-            if has_call or moment.place in places or (is_event and moment.recorded in calls):
+            if has_call or moment.step_key in step_keys or (is_event and moment.recorded in calls):
                 after = index + 1
         return min(after, self._wrong)
 
     def _doubts(self, play: Play) -> Iterator[str]:
         """Yields what the operator must confirm about the work since the moment that has gone wrong."""
-        live = play.live
-        for call in live:
+        pending_calls = play.pending_calls
+        for call in pending_calls:
             if call.recorded is not None and call.recorded.last.is_running and not can_adopt(call, call.recorded):
                 raise CannotMove(f"A worker still executes {call.target}. Try again when that has ended")
-        unmatched = [call for call, _ in unmatched_work(play) if call not in self._settled_calls or not call.has_ended]
+        unmatched = [
+            call for call, _ in unmatched_work(play) if call not in self._confirmed_calls or not call.has_ended
+        ]
         if unmatched:
             steps = _listed([call.target for call in unmatched])
             yield f"The run has begun {steps}, which the new code would not have done in this way or at this point."
         for name in play.overwritten:
             yield f"The new code changes {name} after its correction."
-        retried = {call.recorded for call in live if not call.differs}
+        retried = {call.recorded for call in pending_calls if not call.differs}
         changed = [call.target for call in (self.script.withheld | self._awaiting_retry) - retried if call.kind in WORK]
         if (changed or self._replay.is_rerun) and not (self.is_faithful and self._draws_alike(play)):
             yield (
@@ -415,20 +417,20 @@ class _Search:
 
     def _draws_alike(self, play: Play) -> bool:
         """Returns False if the new code may have got a recorded value in another place than the old code."""
-        before = {moment.place: moment.draws for moment in self._original.moments if moment.is_past}
-        draws = ((moment.draws, before.get(moment.place, Counter())) for moment in play.moments)
+        before = {moment.step_key: moment.draws for moment in self._original.moments if moment.is_past}
+        draws = ((moment.draws, before.get(moment.step_key, Counter())) for moment in play.moments)
         return all(new[kind] == count for new, old in draws for kind, count in old.items())
 
 
 def unmatched_work(play: Play) -> list[tuple[RecordedCall, PlayedCall | None]]:
     """Returns the work that the code has not asked for as it was done, with the call that it has made instead."""
     found: list[tuple[RecordedCall, PlayedCall | None]] = [(call, None) for call in play.matcher.unused]
-    live = set(play.live)
+    pending_calls = set(play.pending_calls)
     for call in play.calls.values():
         if (recorded := call.recorded) is None:
             continue
-        is_abandoned = not recorded.has_ended and not (call in live and can_continue(call, recorded))
-        if call.differs or is_abandoned or (call in live and recorded.last.is_final):
+        is_abandoned = not recorded.has_ended and not (call in pending_calls and can_continue(call, recorded))
+        if call.differs or is_abandoned or (call in pending_calls and recorded.last.is_final):
             found.append((recorded, call if call.differs else None))
     return sorted((pair for pair in found if pair[0].has_effect), key=lambda pair: pair[0].first.arrival)
 
@@ -463,7 +465,7 @@ def _failure_text(play: Play) -> str:
 
 
 def _targets(play: Play) -> list[str]:
-    return sorted(call.target for call in play.live)
+    return sorted(call.target for call in play.pending_calls)
 
 
 def _listed(names: Sequence[str] | None) -> str:

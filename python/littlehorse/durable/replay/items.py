@@ -13,7 +13,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from littlehorse.durable.machine.tape import TIME, Number
+from littlehorse.durable.machine.recorded_values import TIME, Number
 from littlehorse.durable.migration.objects import CannotMove
 from littlehorse.durable.replay.arguments import Arguments, canonical
 from littlehorse.durable.replay.matching import PlayedCall
@@ -40,7 +40,7 @@ def require_certain_items(play: Play) -> None:
     for call, recorded in paired:
         if not series[_node_of(recorded)].is_same_item(call, recorded):
             raise _refusal(call)
-    new = [call for call in play.live if call.recorded is None or (call.differs and not call.keeps_work)]
+    new = [call for call in play.pending_calls if call.recorded is None or (call.differs and not call.keeps_work)]
     for target, node in {_node_of(recorded) for recorded in dropped}:
         for call in new:
             if call.target == target and not dropped.isdisjoint(series[target, node].resembling(call)):
@@ -52,7 +52,7 @@ def _require_no_later_repetition(play: Play, dropped: set[RecordedCall]) -> None
     assert play.script.original is not None
     originals = play.script.original.calls.values()
     targets = {call.target for call in originals if call.recorded in dropped and not call.is_cleanup}
-    if play.live and any(map(is_iterating, play.last_state.loop.tasks.values())):
+    if play.pending_calls and any(map(is_iterating, play.last_state.loop.tasks.values())):
         for call in play.calls.values():
             if call.target in targets:
                 raise _refusal(call)
@@ -105,11 +105,11 @@ class _Series:
                 self._owners.setdefault(path, {}).setdefault(value, []).append(call)
                 if redrawn.get(call, fields).get(path) != value:
                     drawn.add(path)
-        self._telling = [path for path in self._owners if path not in drawn and self._tells_apart(path)]
+        self._telling = [path for path in self._owners if path not in drawn and self._distinguishes(path)]
         """The paths at which the items themselves differ."""
         self._counts: dict[tuple[str, ...], Counter[tuple[object, ...]]] = {}
 
-    def _tells_apart(self, path: str) -> bool:
+    def _distinguishes(self, path: str) -> bool:
         """A counter, as from `enumerate`, only repeats the place of a call."""
         values = list(self._owners[path])
         count = len(self._fields)

@@ -83,7 +83,7 @@ class Matcher:
         for target, changed in _by_target(call for call in calls if call.recorded is None).items():
             if len(changed) == len(remaining[target]):
                 for call, original in zip(changed, remaining[target], strict=True):
-                    if _is_same_place(call, original, nodes):
+                    if _is_same_call_site(call, original, nodes):
                         call.differs = not _omits_only_defaults(call, original)
                         self._take(call, original.recorded)
 
@@ -131,7 +131,7 @@ def _omits_only_defaults(call: PlayedCall, original: PlayedCall) -> bool:
     return digest_of(without_defaults(original.arguments, original.called, given)) == call.digest
 
 
-def _is_same_place(call: PlayedCall, original: PlayedCall, nodes: Mapping[str, str]) -> bool:
+def _is_same_call_site(call: PlayedCall, original: PlayedCall, nodes: Mapping[str, str]) -> bool:
     """Returns False if the plan pairs one of their nodes with a third one."""
     node = call.open.step.node_name
     paired = nodes.get(original.open.step.node_name)

@@ -34,22 +34,22 @@ from littlehorse.durable.activation.steps import MAIN_BRANCH, OPERATIONS_MAX, fr
 from littlehorse.durable.format.nodes import HANDLE
 from littlehorse.durable.machine.futures import FINISHED, Task
 from littlehorse.durable.machine.operations import Definition
+from littlehorse.durable.machine.recorded_values import TIME, Number, playing
 from littlehorse.durable.machine.scope import scope
-from littlehorse.durable.machine.tape import TIME, Number, playing
 from littlehorse.durable.memory.calls import OpenCall, value_of
 from littlehorse.durable.memory.run import MemoryRun
 from littlehorse.durable.migration.objects import CannotMove
 from littlehorse.durable.migration.rows import inputs_for, migrate
 from littlehorse.durable.replay.arguments import arguments_of, canonical
 from littlehorse.durable.replay.matching import Matcher, PlayedCall
-from littlehorse.durable.replay.record import BEGINNING, Place, Record, RecordedCall, place_of, restart_arguments
+from littlehorse.durable.replay.record import BEGINNING, Record, RecordedCall, StepKey, restart_arguments, step_key_of
 from littlehorse.model import VariableValue
 from littlehorse.worker.calling.activations import run_to_end
 
 _NO_OPERATION = 2**64 - 1
 """Stands for the operation of an event that nothing waits for, which the run then keeps."""
 
-_NOWHERE: Place = -1, 0
+_NOWHERE: StepKey = -1, 0
 
 _OMITTED_MAX = 1_000
 """Number of the new calls in the past that a play leaves out. An endless loop may make them."""
@@ -73,11 +73,11 @@ class Script:
     """The failed calls that count as causes, although the workflow has caught their errors."""
     skipped: set[RecordedCall] = field(default_factory=set)
     """The failed calls that an earlier rescue has skipped."""
-    invented: dict[tuple[Place, str], list[float]] = field(default_factory=dict)
-    """The values that a play has drawn beyond the tape. All later plays get the same."""
+    invented: dict[tuple[StepKey, str], list[float]] = field(default_factory=dict)
+    """The values that a play has drawn beyond the recorded values. All later plays get the same."""
     original: Play | None = None
     """The play of the old code."""
-    settled: set[Place] = field(default_factory=set)
+    confirmed: set[StepKey] = field(default_factory=set)
     """The moments before the one that has gone wrong."""
     is_lenient: bool = False
     """Whether the calls of the old code get recorded outcomes even if they have other arguments now."""
@@ -87,7 +87,7 @@ class Script:
 class Moment:
     """What the workflow has done in reaction to the outcome of a NodeRun."""
 
-    place: Place
+    step_key: StepKey
     recorded: RecordedCall | None
     reaction: RecordedStep | None
     """The activation or the shortcut with which the run itself has reacted."""
@@ -126,12 +126,12 @@ class Play(MemoryRun):
         """All calls so far, by the numbers of their operations."""
         self.omitted: list[PlayedCall] = []
         self.results: list[ActivationResult] = []
-        """The tapes and the call traces of the new code."""
+        """The recorded values and the call traces of the new code."""
         self.handler_errors: dict[str, tuple[int, BaseException]] = {}
         """The moment at which each event's handler has ended with an error."""
         self.paused_messages: dict[str, str] = {}
         self.has_invented = False
-        """Whether the tape lacks a random value that the run has used."""
+        """Whether the record lacks a random value that the run has used."""
         self.overwritten: list[str] = []
         """The corrected variables that the repetition of their moments has changed again."""
         self.last_state = self.state
@@ -165,7 +165,7 @@ class Play(MemoryRun):
         reactions = map(record.reaction_to_correction, record.corrections)
         arrivals = (math.inf if reaction is None else reaction.arrival for reaction in reactions)
         self._corrections = deque((index, arrival) for index, arrival in enumerate(arrivals) if arrival > since)
-        self._originals = {moment.place: moment for moment in script.original.moments} if script.original else {}
+        self._originals = {moment.step_key: moment for moment in script.original.moments} if script.original else {}
         for held_call in held:
             self._expect(held_call)
 
@@ -174,8 +174,8 @@ class Play(MemoryRun):
         start = self.script.start
         assert start is not None
         if start.HasField("delivered"):
-            waiting = [(place.thread_run_number, place.position) for place in start.waiting]
-            return event.last.outcome_order > start.delivered or place_of(event.last) in waiting
+            waiting = [(step.thread_run_number, step.position) for step in start.waiting]
+            return event.last.outcome_order > start.delivered or step_key_of(event.last) in waiting
         waiter = self.open.get(event.last.outcome.operation)
         if waiter is not None and waiter.kind == HANDLE:
             raise CannotMove("Its record does not show which events it had handled")
@@ -216,7 +216,7 @@ class Play(MemoryRun):
         while self._corrections and self.is_new:  # one of them may remove the failure
             self._correct()
         if self.is_new and not self.has_ended:
-            self._go_live()
+            self._enter_present()
 
     def _begin(self) -> None:
         script = self.script
@@ -293,9 +293,9 @@ class Play(MemoryRun):
         if recorded in self.script.skipped:
             outcome.kind = OperationOutcome.SKIPPED
         self._now_ms = max(self._now_ms, min(call.open.due_ms, self.script.request.now_ms))
-        self._react(place_of(step), recorded, self.script.record.reaction_to_outcome(step))
+        self._react(step_key_of(step), recorded, self.script.record.reaction_to_outcome(step))
 
-    def _go_live(self) -> None:
+    def _enter_present(self) -> None:
         """Gives the run the events that it has not read, restarts the timers that have failed it, and resumes it."""
         nodes = self.program.facts["nodes"]
         waits = {node["target"]: name for name, node in nodes.items() if node["kind"] in (HANDLE, "receive")}
@@ -304,7 +304,7 @@ class Play(MemoryRun):
                 continue
             step = BranchStep(operation=_NO_OPERATION, node_name=waits[event.target])
             self.inbox.append(_addressed(event.last.outcome, step))
-        for call in self.live:
+        for call in self.pending_calls:
             if call.kind == RecordedStep.TIMER and call.recorded in self._withheld:
                 self.end(call.open, OperationOutcome.OUTDATED, thread_run_number=-1)
         self._react(_NOWHERE, None, None, resumes=True)
@@ -315,7 +315,7 @@ class Play(MemoryRun):
         return sorted((event for events in self.events.values() for event in events), key=lambda event: event.order)
 
     @property
-    def live(self) -> list[PlayedCall]:
+    def pending_calls(self) -> list[PlayedCall]:
         """The calls for which the run waits."""
         return [] if self.has_ended else [self.calls[number] for number in self.open]
 
@@ -344,7 +344,7 @@ class Play(MemoryRun):
         if index in self.backdated or variable.name not in self.program.plan.variables:
             return
         for moment in reversed(self.moments) if self._is_for_retry(index, arrival) else ():
-            if moment.assignments is not None and moment.place != _NOWHERE:
+            if moment.assignments is not None and moment.step_key != _NOWHERE:
                 self.backdated[index] = moment
                 raise MustBackdate
             if variable.name in moment.written:
@@ -365,7 +365,7 @@ class Play(MemoryRun):
 
     def _react(
         self,
-        place: Place,
+        step_key: StepKey,
         recorded: RecordedCall | None,
         reaction: RecordedStep | None,
         *,
@@ -376,7 +376,7 @@ class Play(MemoryRun):
         request = self.script.request
         if not (is_immediate and self.moments):
             self._now_ms = max(self._now_ms, request.now_ms if reaction is None else reaction.began_ms)
-            self.moments.append(Moment(place, recorded, reaction, len(self._all_changes)))
+            self.moments.append(Moment(step_key, recorded, reaction, len(self._all_changes)))
         moment = self.moments[-1]
         fields: dict[str, Any] = {"key": request.key, "pausable": OPERATIONS_MAX if self.is_new else 0}
         fields["scheduled"] = request.scheduled if request.HasField("scheduled") else None
@@ -384,7 +384,7 @@ class Play(MemoryRun):
         corrected = {}
         for index, earlier in self.backdated.items():
             (variable,) = self.script.record.corrections[index].inputs
-            if earlier.place == place and variable.name in self.program.plan.variables:
+            if earlier.step_key == step_key and variable.name in self.program.plan.variables:
                 self.written.append(_as_correction(variable))
                 corrected[variable.name] = canonical(variable.value)
                 fields["assignments"] = earlier.assignments
@@ -407,7 +407,7 @@ class Play(MemoryRun):
         return RunState.load(self.program, changes[whole:])
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
-        """See `MemoryRun`. It keeps the state of a workflow that has ended, and rewinds the tape for a repetition."""
+        """See `MemoryRun`. It keeps the state of an ended workflow, and gives a repetition the same values."""
         holds = NO_HOLDS
         draws = self.moments[-1].draws
         while True:
@@ -431,16 +431,16 @@ class Play(MemoryRun):
         moment = self.moments[-1]
         index = moment.draws[kind]
         moment.draws[kind] += 1
-        taped = self.script.record.tape.get((moment.place, kind), ())
-        if index < len(taped):
-            return cast(Number, taped[index])  # type: ignore[redundant-cast]  # only for float
-        if kind == TIME or moment.place == _NOWHERE:
+        recorded = self.script.record.recorded_values.get((moment.step_key, kind), ())
+        if index < len(recorded):
+            return cast(Number, recorded[index])  # type: ignore[redundant-cast]  # only for float
+        if kind == TIME or moment.step_key == _NOWHERE:
             return fresh
         self.has_invented |= moment.is_past
-        invented = self.script.invented.setdefault((moment.place, kind), [])
-        if index - len(taped) == len(invented):
+        invented = self.script.invented.setdefault((moment.step_key, kind), [])
+        if index - len(recorded) == len(invented):
             invented.append(fresh)
-        return cast(Number, invented[index - len(taped)])  # type: ignore[redundant-cast]
+        return cast(Number, invented[index - len(recorded)])  # type: ignore[redundant-cast]
 
     def on_reacted(self) -> None:
         """See `Player`."""
@@ -471,14 +471,14 @@ class Play(MemoryRun):
         calls = [self._described(call) for call in self._begun]
         self._begun.clear()
         moment.calls += calls
-        original = self._originals.get(moment.place) if self.is_new else None
+        original = self._originals.get(moment.step_key) if self.is_new else None
         self.find_recorded([call for call in calls if call.kind != RecordedStep.EVENT], original)
-        is_settled = self.is_new and moment.place in self.script.settled
+        is_confirmed = self.is_new and moment.step_key in self.script.confirmed
         # The old code has begun and cancelled these within one activation, so that the server has never seen them.
         unrecorded = {(call.target, call.digest) for call in original.calls if not call.recorded} if original else ()
         for call in calls:
             self.calls[call.open.step.operation] = call
-            is_added = is_settled and call.recorded is None and (call.target, call.digest) not in unrecorded
+            is_added = is_confirmed and call.recorded is None and (call.target, call.digest) not in unrecorded
             if is_added and len(self.omitted) < _OMITTED_MAX and self._has_no_result(call):
                 self._omissible.append(call)
             else:

@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome, RecordedStep, ReplayRequest
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.machine.failures import is_rescuable
-from littlehorse.durable.machine.tape import read_tape
+from littlehorse.durable.machine.recorded_values import read_recorded_values
 from littlehorse.durable.replay.arguments import Arguments, arguments_of, digest_of, given_of
-from littlehorse.durable.values.assignments import argument, spelling
+from littlehorse.durable.values.assignments import argument, argument_binding
 from littlehorse.model import Node, VariableValue
 from littlehorse.runs.fallback.names import node_title
 
-Place = tuple[int, int]
+StepKey = tuple[int, int]
 """The thread and the position of a NodeRun."""
 
-BEGINNING: Place = 0, 0
+BEGINNING: StepKey = 0, 0
 """The NodeRun whose outcome starts the workflow function."""
 
 WORK = (RecordedStep.TASK, RecordedStep.START, RecordedStep.CHILD, RecordedStep.MESSAGE, RecordedStep.FORM)
@@ -31,7 +31,7 @@ WORK = (RecordedStep.TASK, RecordedStep.START, RecordedStep.CHILD, RecordedStep.
 _CALLS = (*WORK, RecordedStep.TIMER, RecordedStep.EVENT)
 
 
-def place_of(step: RecordedStep) -> Place:
+def step_key_of(step: RecordedStep) -> StepKey:
     """Returns the NodeRun of a step."""
     return step.outcome.thread_run_number, step.outcome.position
 
@@ -118,7 +118,8 @@ class Record:
         self.calls = _joined(step for step in steps if step.kind in _CALLS)
         tasks = {step.target: step for step in steps if step.kind == RecordedStep.TASK}
         self.input_names = {
-            target: [given.name for given in step.inputs if given.name != SPELLING] for target, step in tasks.items()
+            target: [given.name for given in step.inputs if given.name != BINDING_INPUT]
+            for target, step in tasks.items()
         }
         self.numbered: defaultdict[int, list[RecordedCall]] = defaultdict(list)
         """The calls by the numbers of their operations. Shortcuts and forced rescues use a number again."""
@@ -132,7 +133,7 @@ class Record:
         self._reactions = [step for step in steps if step.state or step.outcome.follows_shortcuts]
         self.rescued_at = max((step.arrival for step in self._nodes[:-1] if _has_failed_run(step)), default=0)
         """The arrival of the latest failure after which the run has continued."""
-        self.tape = self._read_tapes()
+        self.recorded_values = self._read_recorded_values()
         """The values of each kind that the workflow has drawn in its reaction to an outcome."""
 
     def reaction_to(self, arrival: int, time_ms: int) -> RecordedStep | None:
@@ -145,10 +146,10 @@ class Record:
 
         For example, a failure never shares an activation with the results that a join has kept before it.
         """
-        place = place_of(step)
+        step_key = step_key_of(step)
         for index in range(self._index_of_reaction(step.arrival, step.ended_ms), len(self._reactions)):
             reaction = self._reactions[index]
-            if all((waiting.thread_run_number, waiting.position) != place for waiting in reaction.waiting):
+            if all((waiting.thread_run_number, waiting.position) != step_key for waiting in reaction.waiting):
                 return reaction
         return self.reaction_to(step.arrival, step.ended_ms)
 
@@ -170,22 +171,22 @@ class Record:
         latest = self._nodes[index - 1] if index else RecordedStep()
         return correction.is_running or (_has_failed_run(latest) and latest.ended_ms <= correction.began_ms)
 
-    def _read_tapes(self) -> dict[tuple[Place, str], list[float]]:
+    def _read_recorded_values(self) -> dict[tuple[StepKey, str], list[float]]:
         """Values from after other NodeRuns than those of calls count for the latest outcome before them."""
         ended = sorted((call for call in self.calls if call.has_ended), key=lambda call: call.order)
-        known = {BEGINNING, *(place_of(call.last) for call in ended)}
-        tape: dict[tuple[Place, str], list[float]] = {}
+        known = {BEGINNING, *(step_key_of(call.last) for call in ended)}
+        recorded_values: dict[tuple[StepKey, str], list[float]] = {}
         for activation in filter(lambda step: step.tape, self.activations):
             index = bisect.bisect_right(ended, activation.began_ms, key=lambda call: call.last.ended_ms)
-            latest = place_of(ended[index - 1].last) if index else BEGINNING
-            own: defaultdict[tuple[Place, str], list[float]] = defaultdict(list)
-            others: defaultdict[tuple[Place, str], list[float]] = defaultdict(list)
-            for place, kind, value in read_tape(activation.tape):
-                (own[place, kind] if place in known else others[latest, kind]).append(value)
-            tape |= own  # after a rescue, the workflow has reacted again
+            latest = step_key_of(ended[index - 1].last) if index else BEGINNING
+            own: defaultdict[tuple[StepKey, str], list[float]] = defaultdict(list)
+            others: defaultdict[tuple[StepKey, str], list[float]] = defaultdict(list)
+            for step_key, kind, value in read_recorded_values(activation.tape):
+                (own[step_key, kind] if step_key in known else others[latest, kind]).append(value)
+            recorded_values |= own  # after a rescue, the workflow has reacted again
             for key, values in others.items():
-                tape.setdefault(key, values)
-        return tape
+                recorded_values.setdefault(key, values)
+        return recorded_values
 
 
 def _has_failed_run(step: RecordedStep) -> bool:
@@ -229,10 +230,10 @@ def restart_arguments(call: RecordedCall) -> bytes:
         node.task.retries = node.task.retries if node.HasField("task") else -1
         for given in call.last.inputs:
             assignment = argument(given.value, given.is_masked and not given.is_partly_masked)
-            if given.name != SPELLING:
+            if given.name != BINDING_INPUT:
                 node.task.variables.append(assignment)
             elif given.value.WhichOneof("value"):  # the server adds an empty one for omitted arguments
-                node.task.variables.append(spelling(assignment))
+                node.task.variables.append(argument_binding(assignment))
     elif call.kind == RecordedStep.TIMER:
         node.sleep.timestamp.literal_value.int = call.last.due_ms
     elif call.last.outcome.key and not node.HasField("external_event"):

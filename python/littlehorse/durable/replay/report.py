@@ -59,7 +59,7 @@ def report_of(verdict: Verdict, operations: Sequence[ReplayedOperation], is_forc
 
 
 def _entries(play: Play, operations: Sequence[ReplayedOperation]) -> Iterator[_Entry]:
-    for call, operation in zip(play.live, operations, strict=True):
+    for call, operation in zip(play.pending_calls, operations, strict=True):
         if call.open.kind in (DEADLINE, HANDLE) or (call.differs and call.keeps_work):  # unmatched work stands for it
             continue
         if operation.is_adopted:

@@ -27,7 +27,7 @@ def values_of_play(play: Play) -> Values:
     values = values_of_state(play.last_state)
     if play.last_step is not None:
         values["the result", play.last_step.arguments.hex()] += 1
-    for call in play.live:
+    for call in play.pending_calls:
         arguments = call.arguments if call.kind in WORK and not call.keeps_work else []
         data = {argument.name: json.loads(canonical(argument.value)) for argument in arguments}
         given = {name: value for name, value in sorted(data.items()) if value is not None}

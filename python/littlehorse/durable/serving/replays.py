@@ -17,7 +17,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
 )
 from littlehorse.durable.replay.answer import refusal, replay
 from littlehorse.durable.replay.play import Script
-from littlehorse.durable.replay.record import Record, place_of
+from littlehorse.durable.replay.record import Record, step_key_of
 from littlehorse.durable.serving.states import remove_signatures
 from littlehorse.durable.serving.transfer import read_changes
 from littlehorse.durable.serving.versions import Version, Versions
@@ -65,7 +65,7 @@ def _read_steps(call: ActivationCall) -> Iterator[RecordedStep]:
 
 
 def _read_state(call: ActivationCall, version: Version, activation: RecordedStep) -> list[StateChange]:
-    thread, position = place_of(activation)
+    thread, position = step_key_of(activation)
     request = ActivationRequest(older=StateCursor(thread_run_number=thread, position=position))
     changes = read_changes(call, request, b"")
     remove_signatures(call, version, changes)

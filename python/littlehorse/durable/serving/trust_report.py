@@ -34,7 +34,7 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
         return
     for version in latest.versions:
         if version.id != WfSpecId(name=workflow) or version.header != own.bundle.header:
-            await _prepare_earlier_forms(config, own)
+            await _prepare_earlier_variants(config, own)
         refusal = trust.refusal(version.header, version.code)
         if version.header != own.bundle.header:
             await _report_difference(config, own, version.id, request, is_trusted=not refusal)
@@ -48,7 +48,7 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
             )
 
 
-async def _prepare_earlier_forms(config: LHConfig, own: OwnCode) -> None:
+async def _prepare_earlier_variants(config: LHConfig, own: OwnCode) -> None:
     """Compiles them now if an earlier release has deployed the first version, because the files may change later."""
     first = WfSpecId(name=own.bundle.code["workflow"])
     get = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "GetWfSpecCode")
@@ -58,7 +58,7 @@ async def _prepare_earlier_forms(config: LHConfig, own: OwnCode) -> None:
     except (grpc.RpcError, ValueError) as error:  # the first run that needs them has them compiled
         _log.debug("Workflow %s: its first version was not read: %s", first.name, error)
         return
-    await asyncio.to_thread(own.form_of, stored, stored.code_digest)
+    await asyncio.to_thread(own.variant_of, stored, stored.code_digest)
 
 
 async def _report_difference(
@@ -89,4 +89,4 @@ async def _report_difference(
 
 
 def _has_other_code(own: OwnCode, stored: Bundle) -> bool:
-    return own.form_of(stored, stored.code_digest).bundle.code_digest != stored.code_digest
+    return own.variant_of(stored, stored.code_digest).bundle.code_digest != stored.code_digest

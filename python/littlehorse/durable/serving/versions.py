@@ -8,8 +8,8 @@ import time
 from dataclasses import dataclass, field, replace
 
 from littlehorse.connection.admin.workflow_code_pb2 import WfSpecCode
-from littlehorse.durable.activation.live import missing_parameters
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.activation.worker_supplied import missing_parameters
 from littlehorse.durable.format.bundle import Bundle, digests_in
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.serving.comparison import compare, describe_difference
@@ -86,30 +86,30 @@ class Versions:
         number = f"version {id.major_version}.{id.revision} of {workflow}"
         digests = digests_in(header)
         code = None if digests == digests_in(self.own_header) else call.rpc("GetWfSpecCode", id)
-        form = self._own.form_of(_readable(code), digests[0])
-        own = form.bundle
+        variant = self._own.variant_of(_readable(code), digests[0])
+        own = variant.bundle
         if digests == digests_in(own.header):
             code = None
         with self._loading:
             if key in self._versions:
                 return self._versions[key]
             try:
-                program = Program(own if code is None else self._bundle(trust, header, code, own), form)
+                program = Program(own if code is None else self._bundle(trust, header, code, own), variant)
             except CannotExecute as error:
                 raise CannotExecute(f"This worker cannot execute {number}: {error}", is_of_version=True) from error
             now = time.monotonic()
             version = Version(program, trust, program.bundle.code_digest == own.code_digest, header, now)
             if workflow == self.workflow:
-                self._apply_own_settings(version, number, form, is_stored=code is not None)
+                self._apply_own_settings(version, number, variant, is_stored=code is not None)
             recent = [item for item in self._versions.items() if item[1].last_used > now - UNUSED_SECONDS]
             recent.sort(key=lambda item: item[1].last_used, reverse=True)
             self._versions = dict(recent[: VERSIONS_MAX - 1]) | {key: version}  # other threads read it without the lock
             return version
 
-    def _apply_own_settings(self, version: Version, number: str, form: OwnCode, is_stored: bool) -> None:
+    def _apply_own_settings(self, version: Version, number: str, variant: OwnCode, is_stored: bool) -> None:
         """Gives new runs the data of this process, which may also have changed since it has compiled the workflow."""
         bundle = version.program.bundle
-        found = compare(version.program, bundle.lines.get("provenance") if is_stored else form.provenance, self._own)
+        found = compare(version.program, bundle.lines.get("provenance") if is_stored else variant.provenance, self._own)
         if found.irreplaceable and is_stored:
             reason = describe_difference(found.irreplaceable, self._own)
             version.refusal = f"This worker cannot begin a run of {number}: {reason}"

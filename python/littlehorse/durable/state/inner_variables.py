@@ -4,7 +4,8 @@
         tenant = ContextVar("tenant")
 
 The compiler sees only `Request`. If its entry is `u:3`, rows call the variable `inner:u:3.tenant`. Nor does the
-compiler see the globals that the methods of a live object use. Rows name these by their modules: `inner:shop.tenant`.
+compiler see the globals that the methods of a worker-supplied object use. Rows name these by their modules:
+`inner:shop.tenant`.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ from littlehorse.durable.machine.copies import Copy
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state import tracebacks
 from littlehorse.durable.state.shapes import BY_CLASS, BY_TAG, NotStorable, Shape, flat, pairs
-from littlehorse.durable.state.shapes.registered import REGISTERED, held_form
+from littlehorse.durable.state.shapes.registered import REGISTERED, retained_encoding
 from littlehorse.text.class_names import cached_by_class
 from littlehorse.values.classes import (
     is_declarative_class,
@@ -284,7 +284,7 @@ def _message(name: str, serialized: bytes) -> Message:
 
 def _mapped_parts(model: Any) -> list[object]:
     """Returns the loaded attributes and the changes of a model with a table. It is stored without its session."""
-    fields = orm().held_attributes(model)
+    fields = orm().retained_attributes(model)
     return [type(model), tuple(sorted(getattr(model, "__pydantic_fields_set__", ()))), *flat(fields)]
 
 
@@ -295,7 +295,7 @@ def _mapped_model(cls: type) -> object:
 
 
 def _fill_mapped(model: object, parts: list[Any]) -> None:
-    orm().fill_held(model, dict(pairs(parts, 2)))
+    orm().fill_retained(model, dict(pairs(parts, 2)))
     if not is_declarative_class(type(model)):
         object.__setattr__(model, "__pydantic_fields_set__", set(parts[1]))
 
@@ -348,16 +348,16 @@ BY_TAG.update((shape.tag, shape) for shape in (MAPPED_MODEL, RELATED_MODELS, *_P
 
 
 def shape_of_class(cls: type) -> Shape:
-    """Returns the form of a class that `BY_CLASS` lacks. Raises NotStorable."""
+    """Returns the encoding of a class that `BY_CLASS` lacks. Raises NotStorable."""
     if is_row_class(cls):
         return MAPPED_MODEL
     if is_collection_class(cls):
         return RELATED_MODELS
-    form = None if issubclass(cls, (type, enum.Enum, BaseException)) else held_form(cls)
-    if form is None:
+    encoding = None if issubclass(cls, (type, enum.Enum, BaseException)) else retained_encoding(cls)
+    if encoding is None:
         return built_in_shape(cls)
     # Workers of earlier releases can load the built-in shapes of the classes of Python and Pydantic.
-    if "." not in form.name or form.name.startswith("pydantic"):
+    if "." not in encoding.name or encoding.name.startswith("pydantic"):
         with contextlib.suppress(NotStorable):
             return built_in_shape(cls)
     return REGISTERED

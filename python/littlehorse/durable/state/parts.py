@@ -86,7 +86,7 @@ def part_without_row(table: Table, value: Any) -> Row | None:
     cls = type(value)
     try:
         if not issubclass(cls, type) and is_inline(value):
-            return _inline_form(table, value)
+            return _inline_encoding(table, value)
         name = None if cls in _NAMELESS else table.name_of(value)
     except NotStorable:
         return None  # its row says why
@@ -97,7 +97,7 @@ def part_without_row(table: Table, value: Any) -> Row | None:
     return [NAME, name]
 
 
-def _inline_form(table: Table, value: Any) -> Row:
+def _inline_encoding(table: Table, value: Any) -> Row:
     """Raises NotStorable if a part of the value needs a row."""
     shape = table.shape_of(type(value))
     form: Row = [shape.tag]
@@ -107,7 +107,7 @@ def _inline_form(table: Table, value: Any) -> Row:
         elif isinstance(part, type):
             form.append([NAME, table.name_of(part)])
         elif type(part).__name__ == "TzInfo" or is_inline(part):
-            form.append(_inline_form(table, part))
+            form.append(_inline_encoding(table, part))
         else:
             raise NotStorable(f"a {type(part).__name__} inside a small value")
     return form

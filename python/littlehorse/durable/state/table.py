@@ -8,7 +8,7 @@
 | `generic:[...]` | a generic model, by the names of its class and its arguments |
 | `context:structlog:user` | a context variable that a library has registered |
 | `inner:u:3.tenant` | a context variable inside a class or an object of the project (`inner_variables.py`) |
-| `live:[...]` | a place in the worker's own program (`activation/live.py`) |
+| `live:[...]` | a place in the worker's own program (`activation/worker_supplied.py`) |
 | any other | an entry of the version's own table, which was fixed at its deployment |
 """
 

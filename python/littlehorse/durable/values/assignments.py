@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from littlehorse.definitions.calls import SPELLING_FUNCTION
+from littlehorse.definitions.calls import BINDING_FUNCTION
 from littlehorse.model import VariableAssignment, VariableValue
 
 
@@ -22,9 +22,9 @@ def argument(value: VariableValue, is_masked: bool) -> VariableAssignment:
     return call("masked", literal(value)) if is_masked else literal(value)
 
 
-def spelling(assignment: VariableAssignment) -> VariableAssignment:
-    """Returns the last input of a TASK node whose call has a spelling (04/E-3300)."""
-    return call(SPELLING_FUNCTION, assignment)
+def argument_binding(assignment: VariableAssignment) -> VariableAssignment:
+    """Returns the last input of a TASK node whose call has an argument binding (04/E-3300)."""
+    return call(BINDING_FUNCTION, assignment)
 
 
 UNSET = call("argument")

@@ -18,7 +18,7 @@ from littlehorse.integrations.django.locale import keep_with_runs, language, tim
 from littlehorse.values.notes.records import objects_in
 from littlehorse.values.notes.stand_ins import add_plain_subclass
 from littlehorse.values.registry.contexts import register_context_variable
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding
 from littlehorse.values.registry.hooks import Hooks
 
 
@@ -70,10 +70,10 @@ def _with_queries_sent(result: object) -> object:
 
 
 HOOKS = Hooks(before_workflow=keep_with_runs, after_task=_with_queries_sent)
-_HELD = TypeForm("django.lazy", functional.Promise, _lazy_data, _lazy_string, is_passed=False)
-add_form(_HELD)
-add_form(TypeForm("django.Promise", functional.Promise, _plain_text, None, str, held_as=_HELD))
-add_form(TypeForm("django.QuerySet", QuerySet, list, None, list))
+_RETAINED = TypeEncoding("django.lazy", functional.Promise, _lazy_data, _lazy_string, is_passed=False)
+add_encoding(_RETAINED)
+add_encoding(TypeEncoding("django.Promise", functional.Promise, _plain_text, None, str, retained_as=_RETAINED))
+add_encoding(TypeEncoding("django.QuerySet", QuerySet, list, None, list))
 register_context_variable(language, "django.language")
 register_context_variable(time_zone, "django.time_zone")
 add_plain_subclass(SafeString, refused=("__html__",))  # data must not declare a text as safe

@@ -4,17 +4,17 @@
 |---|---|
 | `state.py` | reads and sets what SQLAlchemy knows about one row |
 | `table.py` | writes that into the notes of a value, and applies it |
-| `held.py` | does the same for the state of a run |
+| `retained.py` | does the same for the state of a run |
 | `sessions.py` | expires stale values when a row enters a session, and refuses a lost update |
 | `recorder.py` | finds what a task has committed or rolled back |
 | `callers.py` | gives that to the rows of its caller |
 | `_masks.py` | finds the columns to mask |
-| `forms.py` | the results of queries, and mutable containers |
+| `encodings.py` | the results of queries, and mutable containers |
 """
 
 from typing import cast
 
-from littlehorse.integrations.sqlalchemy import _masks, callers, forms, held, recorder, state, table  # noqa: F401
+from littlehorse.integrations.sqlalchemy import _masks, callers, encodings, recorder, retained, state, table  # noqa: F401
 from littlehorse.values.registry.hooks import Hooks
 
 
@@ -29,12 +29,12 @@ class _SqlAlchemy:
     unsaved_values = staticmethod(state.unsaved_values)
     columns_of = staticmethod(table.columns_of)
     entry_of = staticmethod(table.entry_of)
-    held_attributes = staticmethod(held.held_attributes)
-    fill_held = staticmethod(held.fill_held)
-    is_collection_class = staticmethod(held.is_collection_class)
-    collection_parts = staticmethod(held.collection_parts)
-    blank_collection = staticmethod(held.blank_collection)
-    fill_collection = staticmethod(held.fill_collection)
+    retained_attributes = staticmethod(retained.retained_attributes)
+    fill_retained = staticmethod(retained.fill_retained)
+    is_collection_class = staticmethod(retained.is_collection_class)
+    collection_parts = staticmethod(retained.collection_parts)
+    blank_collection = staticmethod(retained.blank_collection)
+    fill_collection = staticmethod(retained.fill_collection)
     apply_report = staticmethod(callers.apply_report)
     hand_over = staticmethod(callers.hand_over)
     recorder_for = staticmethod(recorder.Recorder)

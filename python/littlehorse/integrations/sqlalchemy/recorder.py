@@ -35,7 +35,7 @@ class _Followed:
         """The latest values that the database is known to have had, and those that have arrived."""
         self.identity = state.identity_of(row)
         self.was_attached = number < 0
-        self.is_settled = False
+        self.has_transaction_ended = False
         """Whether a commit or a rollback has ended the changes of the caller."""
         self.sent_changes = set(self.unsaved)
         previous = state.previous_values(row)
@@ -61,7 +61,7 @@ class _Followed:
         self.seen |= {name: value for name, value in written.items() if name in self.unsaved}
         self.unsaved = set()
         self.identity = state.identity_of(self.row)
-        self.is_settled = True
+        self.has_transaction_ended = True
         self.look()
 
     def on_rollback(self, session: Session) -> None:
@@ -70,12 +70,12 @@ class _Followed:
             self.rolled_back = set(self.seen)
         if session.in_nested_transaction():  # what was flushed before the savepoint can still be committed
             return
-        if not self.is_settled:
+        if not self.has_transaction_ended:
             kept = {name: value for name, value in self.seen.items() if name not in self.sent_changes}
             self.seen = kept | self.before
             self.has_lost_changes = bool(self.sent_changes)
         self.unsaved = set()
-        self.is_settled = True
+        self.has_transaction_ended = True
 
     def changes(self) -> dict[str, object]:
         """Returns the attributes that have other values than the task has received."""
@@ -154,7 +154,7 @@ class Recorder:
                 updates[followed.number] = self._entry(followed)
             elif self._is_retry:  # an earlier attempt may have committed it
                 updates[followed.number] = Entry(stale=sorted(followed.received))
-            if followed.is_settled and followed.number >= 0:
+            if followed.has_transaction_ended and followed.number >= 0:
                 columns = updates[followed.number].get("columns", {})
                 keys = state.generated_columns(followed.row)
                 saved[followed.number] = {name: value for name, value in columns.items() if name in keys}
@@ -164,7 +164,7 @@ class Recorder:
         row = followed.row
         entry = Entry(stale=sorted(followed.seen.keys() - vars(row).keys()))
         unloaded = followed.received.keys() - followed.seen.keys()
-        if not followed.is_settled:  # expiring an attribute discards its change
+        if not followed.has_transaction_ended:  # expiring an attribute discards its change
             unloaded |= followed.sent_changes - vars(row).keys()
         if unloaded:
             entry["unloaded"] = sorted(unloaded)

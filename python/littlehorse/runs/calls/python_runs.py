@@ -48,17 +48,17 @@ class Source:
             self._infos[key] = step_info(self._program, step.node, step.thread_spec)
         return self._infos[key]
 
-    def site(self, frame: Frame, place: int | None = None) -> Site:
+    def site(self, frame: Frame, call_site: int | None = None) -> Site:
         """Returns a line as a site."""
         statement = self.statements.at(frame)
-        return Site(replace(frame, function=statement.function), statement, self.version, place)
+        return Site(replace(frame, function=statement.function), statement, self.version, call_site)
 
     def sites_of_path(self, call_path: tuple[int, ...]) -> list[Site]:
         """Returns the sites of the places in a call path."""
         if call_path not in self._paths:
             places = self._program.places
-            frames = ((place, places[place]) for place in call_path if place < len(places))
-            self._paths[call_path] = [self.site(frame, place) for place, frame in frames if frame is not None]
+            frames = ((call_site, places[call_site]) for call_site in call_path if call_site < len(places))
+            self._paths[call_path] = [self.site(frame, call_site) for call_site, frame in frames if frame is not None]
         return self._paths[call_path]
 
     def sites_of_node(self, step: StepRecord) -> list[Site]:

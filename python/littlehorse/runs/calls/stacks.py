@@ -18,21 +18,21 @@ class Site(NamedTuple):
     frame: Frame
     statement: Statement
     version: Version
-    place: int | None = None
+    call_site: int | None = None
 
     def is_same(self, other: Site) -> bool:
         """Returns whether both may be the same place. A migration changes lines and numbers."""
         if self is other or self.version != other.version:
             return True
-        is_same_place = self.place is None or other.place is None or self.place == other.place
-        return is_same_place and self.statement.line == other.statement.line
+        is_same_call_site = self.call_site is None or other.call_site is None or self.call_site == other.call_site
+        return is_same_call_site and self.statement.line == other.statement.line
 
     def is_in_comprehension_of(self, caller: Site) -> bool:
         """Returns whether it is in a comprehension of the caller's statement, and not in a recursive call."""
         if not caller.statement.comprehensions or self.statement is not caller.statement:
             return False
         # The compiler numbers the places of a comprehension before those of the function around it.
-        return self.place is None or caller.place is None or self.place < caller.place
+        return self.call_site is None or caller.call_site is None or self.call_site < caller.call_site
 
 
 class Batch(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE, COMPUTING_TASK, PYTHON_RULES, RENEWING, cancel_by
 from littlehorse.model import CHILD, Node, NodeRun, ThreadRun, ThreadVarDef, WfSpec
 
@@ -100,7 +100,7 @@ def has_timeout(node: Node) -> bool:
 
 def is_generated(name: str) -> bool:
     """Returns whether a variable or thread of a Python workflow has a name that is no name of the source."""
-    return name == SPELLING or (name.startswith("_") and ("-" in name or "@" in name))
+    return name == BINDING_INPUT or (name.startswith("_") and ("-" in name or "@" in name))
 
 
 def is_python(wf_spec: WfSpec) -> bool:

@@ -157,7 +157,7 @@ def _of_activation(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None
         advice = "run `lh work` on a file that has it"
         return "no worker", task.name, f"no worker polls the workflow {task.name}: {advice}", None
     if problem is not None:
-        kind: Kind = "no worker" if _misfit(task) else "retry"
+        kind: Kind = "no worker" if _decline_reason(task) else "retry"
         return kind, task.name, f"no worker could continue {task.name}: {reason_of(problem.message)}", None
     if task.is_held:
         return "held", task.name, f"{task.name} waits for the worker of a parent, which may have to cancel it", None
@@ -182,7 +182,7 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
         return "turn", name, f"{name} is paused, and waits until an operator resumes it", None
     if task.turn is not None:
         return "turn", name, f"{name} waits for its turn: {_turn(task.turn, 'task')}", None
-    if reason := _misfit(task):
+    if reason := _decline_reason(task):
         return "no worker", name, f"{name} waits for {awaited_worker(reason)}", None
     if task.workers is None:
         return "queue", name, f"{name} waits for a worker", None
@@ -196,7 +196,7 @@ def _of_task(task: Task) -> tuple[Kind, str, str, Timestamp | None] | None:
     return "queue", name, f"{name} waits for a worker; its workers are busy or have stopped, last heartbeat at", latest
 
 
-def _misfit(task: Task) -> str:
+def _decline_reason(task: Task) -> str:
     """Returns why a worker has declined the attempt that waits (04/E-1300); nothing if none has."""
     problem = task.attempts[-1].problem if task.attempts and task.status == "TASK_SCHEDULED" else None
     return problem.message if problem else ""

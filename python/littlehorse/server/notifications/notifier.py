@@ -51,7 +51,7 @@ class Notifier:
         self._deferred = DeferredMails(BACKOFF)
         self._present: dict[str, list[Problem]] = {}
         self._next_search = 0.0
-        # When each channel was found first, in ns. It distinguishes its first message from that of a deleted namesake.
+        # When each channel was found first, in ns. It distinguishes the first messages of channels that reuse a name.
         self._found_channels: dict[Key, int] = {}
         # By tenant: the long waits, and when they are searched again.
         self._waits: dict[str, tuple[float, list[Problem]]] = {}

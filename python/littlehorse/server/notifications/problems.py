@@ -229,15 +229,17 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
         period_ms = max((limit.period_ms for limit in limits if ("task", name) in subjects_of(limit)), default=0)
         sums = task_sums(services, tenant, [name], now - UNSERVED_MS - period_ms, now)
         has_started = sums[name].task.taskattempt_scheduled_to_running.count > 0
-        misfit, title = _misfit(services, tenant, name), queue_title(name)
-        if not misfit and (has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None):
+        decline_reason, title = _decline_reason(services, tenant, name), queue_title(name)
+        if not decline_reason and (
+            has_started or _first_scheduled_ms(services, tenant, name, TASK_RUNNING) is not None
+        ):
             continue
-        advice = misfit[:_TEXT_LENGTH_MAX] or f"Start a worker for {title}"
+        advice = decline_reason[:_TEXT_LENGTH_MAX] or f"Start a worker for {title}"
         text = f"The oldest one has waited for {duration_text(now - since)}. {advice}."
         yield Problem(
             Topic.QUEUES,
             name,
-            f"No worker {'fits some' if misfit else 'takes the'} tasks of {title}",
+            f"No worker {'fits some' if decline_reason else 'takes the'} tasks of {title}",
             text,
             _page("tasks", {"name": name}),
             since,
@@ -245,7 +247,7 @@ def _unserved_queues(services: Services, tenant: str) -> Iterator[Problem]:
         )
 
 
-def _misfit(services: Services, tenant: str, task_def: str) -> str:
+def _decline_reason(services: Services, tenant: str, task_def: str) -> str:
     """Returns why a worker has declined the oldest waiting task (04/E-1300); nothing if none has."""
     request = SearchTaskRunRequest(task_def_name=task_def, status=TASK_SCHEDULED, limit=1)
     rows = find_task_runs(services, tenant, request, is_exact=False, with_task_runs=True).rows

@@ -10,7 +10,7 @@ from littlehorse.connection.admin.admin_pb2 import AcknowledgeCauseRequest, Ackn
 from littlehorse.server.data_services import Call
 from littlehorse.server.definitions import Kind, MetadataChange
 from littlehorse.server.errors import invalid
-from littlehorse.server.search.acknowledgements import forms_of
+from littlehorse.server.search.acknowledgements import variants_of
 from littlehorse.server.search.failure_counts import Cause
 from littlehorse.server.services import Services
 
@@ -32,8 +32,8 @@ def acknowledge(services: Services, call: Call, request: AcknowledgeCauseRequest
             if json.loads(stored.value)["at_ms"] < now - AGE_MAX_MS:
                 change.delete(stored)
         if request.withdraw:
-            for form in forms_of(cause):
-                if (present := services.definitions.get(Kind.ACKNOWLEDGEMENT, call.tenant, _name(form))) is not None:
+            for variant in variants_of(cause):
+                if (present := services.definitions.get(Kind.ACKNOWLEDGEMENT, call.tenant, _name(variant))) is not None:
                     change.delete(present)
         else:
             name = _name(cause)

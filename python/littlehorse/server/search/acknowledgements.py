@@ -19,14 +19,14 @@ class Acknowledgement:
     principal: str
 
 
-def forms_of(cause: Cause) -> list[Cause]:
+def variants_of(cause: Cause) -> list[Cause]:
     """Returns the forms in which a cause may have been acknowledged, the present one first."""
     return list(dict.fromkeys([cause, replace(cause, cause=earlier_cause(cause.cause))]))
 
 
 def acknowledgement_of(cause: Cause, known: dict[Cause, Acknowledgement]) -> Acknowledgement | None:
     """Returns the acknowledgement of a cause among those that `acknowledged` has returned."""
-    return next((known[form] for form in forms_of(cause) if form in known), None)
+    return next((known[variant] for variant in variants_of(cause) if variant in known), None)
 
 
 def acknowledged(services: DataServices, tenant: str) -> dict[Cause, Acknowledgement]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from littlehorse.model import WfRunId
-from littlehorse.server.cluster.placement.slot_plan import SLOTS, begun, next_move, owners_of, settled, switched
+from littlehorse.server.cluster.placement.slot_plan import SLOTS, after_move, begun, next_move, owners_of, switched
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import CLUSTER_SCOPE, Definitions, Kind
 from littlehorse.server.internal.record_pb2 import SlotTable
@@ -49,5 +49,5 @@ def receiving_shards(services: DataServices) -> set[int]:
     shards: set[int] = set()
     while table and (move := table.move if table.HasField("move") else next_move(table, 0)):
         shards.add(move.target)
-        table = settled(switched(begun(table, move)))
+        table = after_move(switched(begun(table, move)))
     return shards

@@ -1,12 +1,12 @@
-"""Runs a test once for each *story*: a way in which a few things can go wrong in its world (decision 082).
+"""Runs a test once for each *scenario*: a way in which a few things can go wrong in its world (decision 082).
 
 | File | Job |
 |---|---|
 | `decorator.py` | `explore`, and what it prints |
-| `search.py` | chooses the next story, and skips equivalent ones |
-| `faults.py` | offers what can happen at each turn of a story, and makes it happen |
+| `search.py` | chooses the next scenario, and skips equivalent ones |
+| `faults.py` | offers what can happen at each turn of a scenario, and makes it happen |
 | `loops.py` | bounds the loops that wait for a missing event |
-| `story.py` | records the choices of a story, and tells it |
+| `scenario.py` | records the choices of a scenario, and tells it |
 """
 
 SUMMARY_START = "Explored "

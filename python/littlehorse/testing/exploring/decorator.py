@@ -1,4 +1,4 @@
-"""Defines `explore`, which reports the shortest story in which a test fails, or how many it has passed."""
+"""Defines `explore`, which reports the shortest scenario in which a test fails, or how many it has passed."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from typing import overload
 
 from littlehorse.testing.exploring import SUMMARY_START
 from littlehorse.testing.exploring.loops import FAULTY_ROUNDS_MAX, ROUNDS_MAX
-from littlehorse.testing.exploring.search import UNREPEATABLE, Plan, Search, Story
-from littlehorse.testing.exploring.story import Fate, choices_in, end_of, name_of, tell
+from littlehorse.testing.exploring.scenario import Fate, choices_in, end_of, name_of, tell
+from littlehorse.testing.exploring.search import UNREPEATABLE, Plan, Scenario, Search
 from littlehorse.testing.in_memory.director import Endless
 from littlehorse.testing.in_memory.world import World
 
@@ -45,14 +45,14 @@ def explore(
                 assert world.done(release) or world.done(ship)
 
     The test also fails if a run fails with an error that no fault explains. Its other fixtures are created only once.
-    What they have told the fixture `world` applies to each story.
+    What they have told the fixture `world` applies to each scenario.
 
     Args:
         test: A function with the parameter `world`.
-        faults: The most things that go wrong in one story.
+        faults: The most things that go wrong in one scenario.
         cancel: Whether one of them can be the cancellation of a run or a form.
-        story: Runs only this story, whose name a failure has printed.
-        limit: The number of stories beyond which the test fails instead of continuing.
+        story: Runs only this scenario, whose name a failure has printed.
+        limit: The number of scenarios beyond which the test fails instead of continuing.
     """
     if type(faults) is not int or faults < 0:
         raise ValueError(f"faults is a whole number from 0, not {faults!r}")
@@ -63,9 +63,9 @@ def explore(
 
         @functools.wraps(test)
         def explored(*args: object, world: World | None = None, **kwargs: object) -> None:
-            def run(world_of_story: World) -> None:
-                with contextlib.nullcontext() if world is None else world._standing_for(world_of_story):
-                    test(*args, world=world or world_of_story, **kwargs)
+            def run(world_of_scenario: World) -> None:
+                with contextlib.nullcontext() if world is None else world._standing_for(world_of_scenario):
+                    test(*args, world=world or world_of_scenario, **kwargs)
 
             with Search(faults, cancel) as search:
                 summary = _check_all(search, run, limit) if plan is None else _check_one(search, run, plan)
@@ -86,29 +86,31 @@ def _require_explorable(test: Test) -> None:
 
 
 def _check_one(search: Search, test: Callable[[World], None], plan: Plan) -> str:
-    story = Story(search, plan, is_searching=False)
+    scenario = Scenario(search, plan, is_searching=False)
     try:
-        story.run(test)
+        scenario.run(test)
     except BaseException as error:
-        error.add_note(f"\n{tell(story.director.lines, story.director.started)}")
+        error.add_note(f"\n{tell(scenario.director.lines, scenario.director.started)}")
         raise
-    return f"only the story {name_of(plan.choices)}. Left out: all others."
+    return f"only the scenario {name_of(plan.choices)}. Left out: all others."
 
 
 def _check_all(search: Search, test: Callable[[World], None], limit: int) -> str:
     summary = _Summary(search)
-    shortest: Story | None = None
+    shortest: Scenario | None = None
     with _without_worker_logs():
-        for count, story in enumerate(search.stories(test), 1):
-            if shortest is not None and (story.plan.faults > shortest.plan.faults or count > limit):
+        for count, scenario in enumerate(search.scenarios(test), 1):
+            if shortest is not None and (scenario.plan.faults > shortest.plan.faults or count > limit):
                 break
             if count > limit:
-                raise RuntimeError(f"The test has more than {limit:,} stories: use fewer faults or items, or limit=...")
-            summary.add(story)
-            if story.error is not None:
-                if shortest is None or len(story.director.lines) < len(shortest.director.lines):
-                    shortest = story
-                if isinstance(story.error, Endless):  # each of the others could take as long
+                raise RuntimeError(
+                    f"The test has more than {limit:,} scenarios: use fewer faults or items, or limit=..."
+                )
+            summary.add(scenario)
+            if scenario.error is not None:
+                if shortest is None or len(scenario.director.lines) < len(shortest.director.lines):
+                    shortest = scenario
+                if isinstance(scenario.error, Endless):  # each of the others could take as long
                     break
         if shortest is not None and shortest.error is not None:
             shortest.error.add_note(_report(search, test, shortest))
@@ -118,14 +120,14 @@ def _check_all(search: Search, test: Callable[[World], None], limit: int) -> str
     return str(summary)
 
 
-def _report(search: Search, test: Callable[[World], None], failed: Story) -> str:
+def _report(search: Search, test: Callable[[World], None], failed: Scenario) -> str:
     paragraphs = [
-        "\nThe shortest story in which the test fails, with ! before each fault:",
+        "\nThe shortest scenario in which the test fails, with ! before each fault:",
         tell(failed.director.lines, failed.director.started),
-        f'To run only this story, add story="{name_of(failed.plan.choices)}" to @explore.',
+        f'To run only this scenario, add story="{name_of(failed.plan.choices)}" to @explore.',
     ]
     if failed.plan.faults:
-        usual = Story(search, Plan({}), is_searching=False)
+        usual = Scenario(search, Plan({}), is_searching=False)
         usual.check(test)
         if usual.error is not None:
             paragraphs.append(f"The test now fails without any fault too, although it passed at first. {UNREPEATABLE}.")
@@ -148,7 +150,7 @@ class _Summary:
     def __init__(self, search: Search) -> None:
         self._search = search
         self.ends = Counter[str]()
-        self._stories = 0
+        self._scenarios = 0
         self._equivalent = 0
         self._rescued = 0
         self._reliable: set[str] = set()
@@ -156,12 +158,12 @@ class _Summary:
         self._tasks: set[str] = set()
         self._called: set[str] = set()
 
-    def add(self, story: Story) -> None:
-        director = story.director
-        if story.is_equivalent:
+    def add(self, scenario: Scenario) -> None:
+        director = scenario.director
+        if scenario.is_equivalent:
             self._equivalent += 1
             return
-        self._stories += 1
+        self._scenarios += 1
         self._rescued += any(line.move.fate is Fate.RESCUED for line in director.lines)
         self.ends.update(map(end_of, director.started))
         self._reliable |= director.assumptions.reliable
@@ -173,7 +175,7 @@ class _Summary:
     def __str__(self) -> str:
         left_out = ["more faults"]
         if self._equivalent:
-            left_out.append(f"equivalent stories ({self._equivalent:,})")
+            left_out.append(f"equivalent scenarios ({self._equivalent:,})")
         if not self._search.cancels:
             left_out.append("cancellations")
         if self._reliable:
@@ -183,10 +185,10 @@ class _Summary:
         if ROUNDS_MAX in self._reached_maxima:
             left_out.append(f"everything after its round {ROUNDS_MAX}")
         if uncalled := self._tasks - self._called:
-            left_out.append(f"{', '.join(sorted(uncalled))}, which no story calls")
-        noun = "story" if self._stories == 1 else "stories"
+            left_out.append(f"{', '.join(sorted(uncalled))}, which no scenario calls")
+        noun = "scenario" if self._scenarios == 1 else "scenarios"
         ends = ", ".join(f"{count:,} {end}" for end, count in self.ends.most_common())
         return (
-            f"{self._stories:,} {noun} with faults={self._search.faults} ({self._rescued:,} with a rescue). "
+            f"{self._scenarios:,} {noun} with faults={self._search.faults} ({self._rescued:,} with a rescue). "
             f"Runs: {ends}. Left out: {'; '.join(left_out)}."
         )

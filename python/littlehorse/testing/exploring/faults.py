@@ -1,4 +1,4 @@
-"""Plays one story. At each *turn*, it lists the moves that are possible, of which the first is the usual one.
+"""Plays one scenario. At each *turn*, it lists the moves that are possible, of which the first is the usual one.
 
 Only the item that is next can fail, and a fault can move an item to the front or to the back. So n concurrent tasks
 give about 2n orders for each fault, instead of n! in all, and any two of them still appear in both orders.
@@ -19,7 +19,7 @@ from littlehorse.durable.format.nodes import ASK, DEADLINE
 from littlehorse.durable.memory.calls import OpenCall
 from littlehorse.model import ReportTaskRun, VariableValue
 from littlehorse.testing.exploring.loops import FAULTY_ROUNDS_MAX, ROUNDS_MAX, Rounds
-from littlehorse.testing.exploring.story import Fate, Line, Move
+from littlehorse.testing.exploring.scenario import Fate, Line, Move
 from littlehorse.testing.in_memory.agenda import Arrival, Attempt, Rank, Timer
 from littlehorse.testing.in_memory.director import NEVER_MS, Director
 from littlehorse.testing.in_memory.engine import Engine
@@ -32,7 +32,7 @@ from littlehorse.worker.calling.traits import is_coroutine_function
 _DELAYS_MAX = 3
 """Number of the next timers behind which an item can be delayed. The last timer is tried as well."""
 
-_OUTAGE_TEXT = "the story has made this task fail"
+_OUTAGE_TEXT = "the scenario has made this task fail"
 _OUTAGE = replace(
     Failure.of_server("TASK_FAILURE", _OUTAGE_TEXT, ConnectionError),
     fields=fields_of(ConnectionError(_OUTAGE_TEXT), {}),
@@ -45,14 +45,14 @@ _ABSENCE_AFTER_TIMER = timedelta(minutes=1)
 
 
 class Chooser(Protocol):
-    """Decides the turns of a story. It computes faults and the situation only if it needs them."""
+    """Decides the turns of a scenario. It computes faults and the situation only if it needs them."""
 
     def choose(self, moves: list[Move], faults: Callable[[], Iterator[Move]], situation: Callable[[], int]) -> Move:
         """Returns one of the moves or of the further faults."""
 
 
-class StoryDirector(Director):
-    """Also plays the faults of a story, and an operator who rescues each failed run at once."""
+class ScenarioDirector(Director):
+    """Also plays the faults of a scenario, and an operator who rescues each failed run at once."""
 
     def __init__(self, engine: Engine, chooser: Chooser, cancels: bool) -> None:
         super().__init__(engine)
@@ -158,7 +158,7 @@ class StoryDirector(Director):
         if item.rank is not Rank.FIRST:
             yield from self._cancellations()
             yield from self._other_orders(item, others, is_cancelled)
-        # The name of a story has the numbers of its moves, so new kinds of faults come last.
+        # The name of a scenario has the numbers of its moves, so new kinds of faults come last.
         if isinstance(item, Arrival):
             yield from self._dismissals()
         elif not is_cancelled and _may_overrun(item) and item.task.name not in self.assumptions.reliable:
@@ -224,7 +224,7 @@ class StoryDirector(Director):
         return [timedelta(milliseconds=due_ms - self.engine.now_ms) for due_ms in times]
 
     def _situation(self) -> int:
-        """Returns a hash of all that decides the rest of the story, including what the test will see at its end."""
+        """Returns a hash of all that decides the rest of the scenario, including what the test will see at its end."""
         parts: list[object] = [self._history, self.engine.now_ms, self._stop_fate, len(self._outlasting)]
         parts += len(self.overrunning), max(self.workers_return_ms, self.engine.now_ms)
         for run in self.engine.runs.values():
@@ -334,11 +334,11 @@ class StoryDirector(Director):
         self.lines.append(line)
 
     def _attend_to(self, run: ServedRun, failure: Failure) -> None:
-        """Rescues a run if that may help. Raises AssertionError for an error that the story does not explain."""
+        """Rescues a run if that may help. Raises AssertionError for an error that the scenario does not explain."""
         if not _is_among(vars(failure), self._injected | self.assumptions.tolerated):
             advice = f"If that is intended, write world.may_fail_with({failure.class_name})" if failure.classes else ""
             raise AssertionError(f"The run {run.id} fails with {failure}\n{failure.traceback}\n{advice}".strip())
-        identity = run.id, *(run.failure.operations if run.failure else run.held)
+        identity = run.id, *(run.failure.operations if run.failure else run.blocked_operations)
         if identity not in self._rescued and can_rescue(run):
             self._rescued.add(identity)
             self._record(Move(Fate.RESCUED, run, False, failure.class_name))

@@ -7,14 +7,14 @@ from collections import defaultdict
 from littlehorse.testing.in_memory.agenda import Attempt, Timer
 
 FAULTY_ROUNDS_MAX = 3
-"""Number of rounds with further faults. Each fault is a story that plays all rounds again."""
+"""Number of rounds with further faults. Each fault is a scenario that plays all rounds again."""
 
 ROUNDS_MAX = 100
 """Number of rounds after which a run counts as waiting for ever. A loop that gives up usually does so earlier."""
 
 
 class Rounds:
-    """Counts the different times at which each `await` has ended since a story has lost an event."""
+    """Counts the different times at which each `await` has ended since a scenario has lost an event."""
 
     def __init__(self) -> None:
         self.has_lost_event = False

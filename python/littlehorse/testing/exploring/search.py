@@ -1,11 +1,12 @@
-"""Finds all stories within a number of faults, those with fewer faults first.
+"""Finds all scenarios within a number of faults, those with fewer faults first.
 
-The fakes of a test cannot be copied, so each story runs the test from its start. It repeats the choices of an earlier
-story, departs from that at one turn, and then takes the usual moves. Each move that it passes by is a further story.
+The fakes of a test cannot be copied, so each scenario runs the test from its start. It repeats the choices of an
+earlier scenario, departs from that at one turn, and then takes the usual moves. Each move that it passes by is a
+further scenario.
 
-Two stories are *equivalent* from the turn at which they reach the same situation: the same attempts in the same order,
-the same outcomes in each workflow, and the same open work. The second story is then given up. For example, a task that
-fails before its effect and is rescued leads back to the story in which it has not failed.
+Two scenarios are *equivalent* from the turn at which they reach the same situation: the same attempts in the same
+order, the same outcomes in each workflow, and the same open work. The second scenario is then given up. For example, a
+task that fails before its effect and is rescued leads back to the scenario in which it has not failed.
 """
 
 from __future__ import annotations
@@ -17,41 +18,41 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from littlehorse.testing.exploring.faults import StoryDirector
-from littlehorse.testing.exploring.story import Choices, Fate, Move
+from littlehorse.testing.exploring.faults import ScenarioDirector
+from littlehorse.testing.exploring.scenario import Choices, Fate, Move
 from littlehorse.testing.in_memory.catalog import Catalog
 from littlehorse.testing.in_memory.engine import Engine
 from littlehorse.testing.in_memory.world import World
 
 UNREPEATABLE = (
-    "Each story must begin in the same state: create fakes inside the test, and do not let the steps of a workflow "
+    "Each scenario must begin in the same state: create fakes inside the test, and do not let the steps of a workflow "
     "depend on uuid4() or on the real time"
 )
 
 
 class Unrepeatable(RuntimeError):
-    """A test has taken other steps than before, although the story was the same."""
+    """A test has taken other steps than before, although the scenario was the same."""
 
 
 class _Equivalent(BaseException):
-    """Leaves the test, because another story has covered the rest."""
+    """Leaves the test, because another scenario has covered the rest."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """The choices of a story. `expected` is the fate and the situation of the last one, if a search has made it."""
+    """The choices of a scenario. `expected` is the fate and the situation of the last one, if a search has made it."""
 
     choices: Choices
     faults: int = 0
     expected: tuple[Fate, int] | None = None
 
 
-class Story:
+class Scenario:
     """One execution of the test. It implements `Chooser`."""
 
     def __init__(self, search: Search, plan: Plan, is_searching: bool) -> None:
         self.plan = plan
-        self.director = StoryDirector(Engine(search.catalog, search.start_ms), self, search.cancels)
+        self.director = ScenarioDirector(Engine(search.catalog, search.start_ms), self, search.cancels)
         self.error: BaseException | None = None
         self.is_equivalent = False
         self._search = search
@@ -77,7 +78,7 @@ class Story:
         return moves[0]
 
     def _mark(self, move: Move) -> tuple[Fate, int]:
-        """Returns what must be the same when a later story comes to this move."""
+        """Returns what must be the same when a later scenario comes to this move."""
         steps = tuple((line.move.fate, line.call and line.call.target) for line in self.director.lines[-8:])
         return move.fate, hash(steps)
 
@@ -91,8 +92,10 @@ class Story:
 
     def _mismatch(self) -> Unrepeatable:
         if self.plan.expected is None:
-            return Unrepeatable("The test or its workflow has changed, and no longer has this story: remove story=...")
-        return Unrepeatable(f"The test has taken other steps than in an earlier story. {UNREPEATABLE}")
+            return Unrepeatable(
+                "The test or its workflow has changed, and no longer has this scenario: remove story=..."
+            )
+        return Unrepeatable(f"The test has taken other steps than in an earlier scenario. {UNREPEATABLE}")
 
     def run(self, test: Callable[[World], object]) -> None:
         """Executes the test, and raises what it raises."""
@@ -115,7 +118,7 @@ class Story:
 
 
 class Search:
-    """The stories of a test, for a `with` block."""
+    """The scenarios of a test, for a `with` block."""
 
     def __init__(self, faults: int, cancels: bool = True) -> None:
         self.faults = faults
@@ -123,7 +126,7 @@ class Search:
         self.catalog = Catalog(shares_results=True)
         self.start_ms = int(time.time()) * 1000
         self._plans = {0: deque([Plan({})])}
-        """The stories that remain, by their numbers of faults."""
+        """The scenarios that remain, by their numbers of faults."""
         self._situations: set[int] = set()
 
     def __enter__(self) -> Search:
@@ -135,21 +138,21 @@ class Search:
         self.catalog.executor.close()
 
     def add(self, plan: Plan) -> None:
-        """Adds a story to those that remain."""
+        """Adds a scenario to those that remain."""
         self._plans.setdefault(plan.faults, deque()).append(plan)
 
     def is_new(self, situation: int) -> bool:
-        """Records a situation. An earlier story that has reached it had at least as many faults left."""
+        """Records a situation. An earlier scenario that has reached it had at least as many faults left."""
         is_new = situation not in self._situations
         self._situations.add(situation)
         return is_new
 
-    def stories(self, test: Callable[[World], object]) -> Iterator[Story]:
-        """Yields each story after checking it."""
+    def scenarios(self, test: Callable[[World], object]) -> Iterator[Scenario]:
+        """Yields each scenario after checking it."""
         faults = 0
         while plans := self._plans.get(faults):
-            story = Story(self, plans.popleft(), is_searching=True)
-            story.check(test)
-            yield story
+            scenario = Scenario(self, plans.popleft(), is_searching=True)
+            scenario.check(test)
+            yield scenario
             if not plans:
                 faults += 1

@@ -1,4 +1,4 @@
-"""Compiles the workflows of a test once for all its stories, and again if it patches their helpers or constants."""
+"""Compiles the workflows of a test once for all its scenarios, and again if it patches their helpers or constants."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ from littlehorse.testing.in_memory.runs import ServedRun
 from littlehorse.testing.in_memory.sizes import failure_of_result
 from littlehorse.testing.in_memory.tasks import DirectCalls, Effect, TaskFunctions, TaskNotAllowed
 from littlehorse.text.run_ids import run_id_of
-from littlehorse.worker.calling.expected_schemas import add_namesakes
+from littlehorse.worker.calling.expected_schemas import add_caught_names
 
 STEPS_MAX = 100_000
 """Number of activations and attempts in one call of a world, after which its runs count as endless."""
@@ -104,7 +104,7 @@ class Director:
             "world.start() and world.skip() instead of waiting for its end"
         )
 
-    def settle(self) -> None:
+    def play_due(self) -> None:
         """Plays what is due now."""
         self.play(self.engine.now_ms)
 
@@ -216,7 +216,7 @@ class Director:
         if execution.has_returned:
             self.effects.append(Effect(attempt.task, attempt.key, execution))
         if isinstance(outcome, ReportTaskRun) and attempt.task.is_external and attempt.task.application:
-            add_namesakes(outcome, run.version.caught)
+            add_caught_names(outcome, run.version.caught)
         schemas = run.version.schemas
         if isinstance(outcome, VariableValue) and (refusal := schemas.refusal_of_result(attempt.task.name, outcome)):
             return ReportTaskRun(status=TaskStatus.TASK_FAILED, error={"message": refusal})
@@ -268,6 +268,6 @@ class Director:
         self.engine.agenda.move(attempt, retry_ms, Rank.TASK)
 
 
-@functools.lru_cache(maxsize=1024)  # each story has the same ones
+@functools.lru_cache(maxsize=1024)  # each scenario has the same ones
 def _task_run_id(run_id: str, guid: str) -> bytes:
     return TaskRunId(wf_run_id=run_id_of(run_id), task_guid=guid).SerializeToString()

@@ -28,7 +28,7 @@ from littlehorse.text.run_ids import run_id_of, run_name
 
 _FINISHED = OperationOutcome.FINISHED
 
-_HELD_FAILURES_MAX = 200
+_BLOCKED_OPERATIONS_MAX = 200
 """That of the server (03/E-2320)."""
 
 _DEPTH_MAX = 80
@@ -83,7 +83,7 @@ class Engine:
         if run.failure is not None:
             self._fail(run, run.failure)
             return
-        holdable = 0 if run.is_cancelled else _HELD_FAILURES_MAX - len(run.held)
+        holdable = 0 if run.is_cancelled else _BLOCKED_OPERATIONS_MAX - len(run.blocked_operations)
         result = run.activate(
             self.now_ms,
             is_rescued=run.is_rescued,

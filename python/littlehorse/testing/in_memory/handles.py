@@ -88,7 +88,7 @@ class WorldRun(Generic[R]):
 
     def _timeout_error(self, problem: str) -> TimedOut:
         waits = [f"{call.target or call.kind} ({self._run.version.line_of(call)})" for call in self._run.open.values()]
-        if self._run.held or self._run.paused_branches or self._run.status == "ERROR":
+        if self._run.blocked_operations or self._run.paused_branches or self._run.status == "ERROR":
             waits.append("a rescue")
         return TimedOut(f"Run {self.id} {problem}: it waits for {', '.join(waits) or 'a condition'}")
 
@@ -146,12 +146,12 @@ class WorldRun(Generic[R]):
         if refusal := self._run.version.schemas.refusal_of_event(event):
             raise InvalidRequest(refusal)
         self._director.engine.mailboxes.post(self._run, event)
-        self._director.settle()
+        self._director.play_due()
 
     def cancel(self, *, force: bool = False) -> None:
         """Cancels the run with its children. With `force`, they do not clean up."""
         self._director.engine.cancel(self._run, force)
-        self._director.settle()
+        self._director.play_due()
 
     def rescue(self) -> None:
         """Retries what has failed the run or its handlers. Raises Conflict if a server would refuse that."""
@@ -161,4 +161,4 @@ class WorldRun(Generic[R]):
             reason = "it has begun other steps since its failure" if self._run.failure else "nothing in it has failed"
             raise Conflict(f"Run {self.id} is {self._run.status} and cannot be rescued: {reason}")
         rescue(self._director.engine, self._run)
-        self._director.settle()
+        self._director.play_due()

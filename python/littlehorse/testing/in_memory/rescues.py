@@ -15,7 +15,7 @@ from littlehorse.testing.in_memory.runs import ServedRun
 def can_rescue(run: ServedRun) -> bool:
     """Returns whether a run has failed, and has done nothing since then that a rescue would have to undo."""
     if run.status != "ERROR" or run.failure is None:
-        children = [run.children.get(number) for number in run.held]
+        children = [run.children.get(number) for number in run.blocked_operations]
         return run.status == "RUNNING" and any(child is None or can_rescue(child) for child in children)
     if not _can_continue_children(run):
         run.savepoint = None
@@ -37,10 +37,10 @@ def rescue(engine: Engine, run: ServedRun) -> None:
     """Continues a run for which `can_rescue` holds, with its failed children and handlers."""
     if run.status != "RUNNING":
         _return_to_savepoint(engine, run)
-    held = run.held
-    run.held = []
-    run.postponed = [outcome for outcome in run.postponed if outcome.operation not in held]
-    for number in held:
+    blocked_operations = run.blocked_operations
+    run.blocked_operations = []
+    run.postponed = [outcome for outcome in run.postponed if outcome.operation not in blocked_operations]
+    for number in blocked_operations:
         if (child := run.children.get(number)) is not None and child.status == "ERROR" and can_rescue(child):
             rescue(engine, child)
         run.retry(number)

@@ -1,7 +1,7 @@
-"""Lets the stories of a test share the results of equal activations, which are most of them.
+"""Lets the scenarios of a test share the results of equal activations, which are most of them.
 
 That is exact only if the workflow's own code neither reads nor changes anything outside its run. So a version that
-reaches a live global, a mock, or a library that is not listed here, executes every activation.
+reaches a worker-supplied global, a mock, or a library that is not listed here, executes every activation.
 An activation that logs is not shared either, because a test may read the log.
 """
 
@@ -68,7 +68,7 @@ def watching_log() -> Iterator[LogWatcher]:
 class KnownResults:
     """The results of the activations of a version, by their requests.
 
-    A state's id follows from its rows, so stories join again after different orders. A result that cannot depend on
+    A state's id follows from its rows, so scenarios join again after different orders. A result that cannot depend on
     the time is shared between all times, so they also join after the delay of a retry.
     """
 

@@ -217,7 +217,7 @@ class ServedRun(MemoryRun):
         return outcomes
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
-        """Loads the run as a worker without a cache does, or takes the result from an earlier story."""
+        """Loads the run as a worker without a cache does, or takes the result from an earlier scenario."""
         if self._state is not None and len(self._state.heap) <= RELOADED_ROWS_MAX:
             self._state = None
         known = self.version.results
@@ -232,7 +232,7 @@ class ServedRun(MemoryRun):
         if result is None:
             with watching_log() as log:
                 result = super().execute(request)
-            if self._state is not None and self._state.aliases is not None:  # they belong to this story
+            if self._state is not None and self._state.aliases is not None:  # they belong to this scenario
                 return result
             known.add(key, now_ms, result, has_logged=log.has_records)
             if self._state is not None:

@@ -35,7 +35,7 @@ class World:
             world.replace(charge, returns="receipt")
             assert world.run(trial, 999).result() == "receipt"
 
-    pytest has it as the fixture `world`, and `explore` passes one for each story.
+    pytest has it as the fixture `world`, and `explore` passes one for each scenario.
     """
 
     def __init__(self, _director: Director | None = None) -> None:
@@ -47,13 +47,13 @@ class World:
         self._catalog = self._engine.catalog
 
     @contextlib.contextmanager
-    def _standing_for(self, story: World) -> Iterator[None]:
-        """Makes the world that fixtures have prepared, and may still hold, that of one story."""
+    def _standing_for(self, scenario: World) -> Iterator[None]:
+        """Makes the world that fixtures have prepared, and may still hold, that of one scenario."""
         if self._engine.runs:
             raise RuntimeError("A fixture has started a run, which @explore cannot repeat: start it in the test")
         prepared = self._director
-        story._director.adopt(prepared)
-        self._attach(story._director)
+        scenario._director.adopt(prepared)
+        self._attach(scenario._director)
         try:
             yield
         finally:
@@ -101,17 +101,17 @@ class World:
     # ---- what `explore` tries. Elsewhere, these methods have no effect.
 
     def may_raise(self, task: object, *errors: Exception) -> None:
-        """Adds stories in which a task raises one of these exceptions instead of having its effect."""
+        """Adds scenarios in which a task raises one of these exceptions instead of having its effect."""
         if not errors or not all(isinstance(error, Exception) for error in errors):
             raise TypeError("may_raise() takes a task and instances of exceptions, such as Declined()")
         self._director.assumptions.errors.setdefault(self._catalog.task_of(task).name, []).extend(errors)
 
     def rely_on(self, *tasks: object) -> None:
-        """Leaves out the stories in which these tasks use up their retries. They can still be slow or repeated."""
+        """Leaves out the scenarios in which these tasks use up their retries. They can still be slow or repeated."""
         self._director.assumptions.reliable.update(self._catalog.task_of(task).name for task in tasks)
 
     def may_fail_with(self, *classes: type[BaseException]) -> None:
-        """Accepts stories in which a run fails with such an error. Otherwise, only injected errors and timeouts do."""
+        """Accepts scenarios where a run fails with such an error. Otherwise, only injected errors and timeouts do."""
         self._director.assumptions.tolerated.update(cls.__name__ for cls in classes)
 
     # ---- runs
@@ -131,7 +131,7 @@ class World:
             raise Conflict(f"The key {run.id} belongs to a run of {run.version.workflow.name}")
         if run not in self._director.started:
             self._director.started.append(run)
-        self._director.settle()
+        self._director.play_due()
         return WorldRun(self._director, run)
 
     def run(self, workflow: WorkflowDefinition[P, R], /, *args: P.args, **kwargs: P.kwargs) -> WorldRun[R]:
@@ -183,7 +183,7 @@ class World:
         self._director.planned_count += 1
         self._director.planned.append(arrival)
         if self._engine.runs:
-            self._director.settle()
+            self._director.play_due()
 
     @property
     def arrived(self) -> list[str]:

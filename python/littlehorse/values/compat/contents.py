@@ -9,7 +9,7 @@ from __future__ import annotations
 from littlehorse.model.type_definition_pb2 import VariableValue
 from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.notes.stand_ins import add_plain_subclass, base_value
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 
 _OF_MESSAGE = frozenset((*VariableValue.DESCRIPTOR.fields_by_name, "WhichOneof", "HasField", "SerializeToString"))
 
@@ -34,4 +34,4 @@ def caught_content(data: object) -> object:
 
 
 add_plain_subclass(_Content)
-add_state_form("littlehorse.caught-content", _Content, base_value, caught_content)
+add_state_encoding("littlehorse.caught-content", _Content, base_value, caught_content)

@@ -5,7 +5,7 @@ general code in `passing/`, which also raises every error.
 
 | File | Contents |
 |---|---|
-| `converters.py` | `converter_for`, and the functions that it prepares for each kind of border |
+| `converters.py` | `converter_for`, and the functions that it prepares for each kind of boundary |
 | `direct_calls.py` | passes the values of a direct call through them |
 | `writers.py` | generates the function that serializes the usual values of an annotation |
 | `checks.py` | generates the statements that recognise these values |
@@ -15,8 +15,8 @@ general code in `passing/`, which also raises every error.
 | `wire.py` | the bytes of a `VariableValue` |
 """
 
-from littlehorse.values.compiled.converters import Converter, converter_for, variable_form
+from littlehorse.values.compiled.converters import Converter, converter_for, variable_encoder
 from littlehorse.values.compiled.readers import Reader
 from littlehorse.values.compiled.writers import Writer
 
-__all__ = ["Converter", "Reader", "Writer", "converter_for", "variable_form"]
+__all__ = ["Converter", "Reader", "Writer", "converter_for", "variable_encoder"]

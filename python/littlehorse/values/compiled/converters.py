@@ -1,4 +1,4 @@
-"""Prepares the writers and readers of an annotation for each kind of border that its values cross."""
+"""Prepares the writers and readers of an annotation for each kind of boundary that its values cross."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
 from littlehorse.values.compiled.readers import Reader, prepare_reader
-from littlehorse.values.compiled.writers import Form, Writer, compile_writer
+from littlehorse.values.compiled.writers import WriteMode, Writer, compile_writer
 from littlehorse.values.converter import TypeCodec, ValueMismatch
 from littlehorse.values.converter.codec import keeps_integers
 from littlehorse.values.converter.codec_builder import ANYTHING
@@ -27,7 +27,7 @@ from littlehorse.values.passing.sending import (
     ARGUMENT_RULES,
     CLIENT_RULES,
     RESULT_RULES,
-    Border,
+    Boundary,
     Sender,
     read_noted,
     send_to_other_program,
@@ -52,15 +52,15 @@ class Converter:
         self.annotation = annotation
         self._codec = _codec_of(annotation)
         self._is_typed = self._codec is not None and self._codec is not ANYTHING
-        self._makers: dict[Form, Callable[[Writer], Writer]] = {}
+        self._makers: dict[WriteMode, Callable[[Writer], Writer]] = {}
 
-    def _writer(self, form: Form, write_unusual: Callable[[Any], VariableValue]) -> Writer:
+    def _writer(self, mode: WriteMode, write_unusual: Callable[[Any], VariableValue]) -> Writer:
         def serialize_unusual(value: object) -> bytes:
             return write_unusual(value).SerializeToString()
 
-        if form not in self._makers:
-            self._makers[form] = compile_writer(self.annotation if self._is_typed else Any, form)
-        return self._makers[form](serialize_unusual)
+        if mode not in self._makers:
+            self._makers[mode] = compile_writer(self.annotation if self._is_typed else Any, mode)
+        return self._makers[mode](serialize_unusual)
 
     def _is_declared_as(self, declared: TypeDefinition) -> bool:
         """Returns whether a TaskDef has the type of this annotation, and not that of an earlier one."""
@@ -78,7 +78,7 @@ class Converter:
 
     def argument_writer(self, what: str) -> Writer:
         """Returns the writer for a parameter of a `@task` or a `@workflow`. It raises Unstorable."""
-        return self._writer(Form.ARGUMENT, Sender(self.annotation, what, Border.ARGUMENT).send)
+        return self._writer(WriteMode.ARGUMENT, Sender(self.annotation, what, Boundary.ARGUMENT).send)
 
     def task_result_writer(self, what: str, declared: TypeDefinition) -> Writer:
         """Returns the writer for the result of a `@task` whose TaskDef has a `declared` type, or an empty one.
@@ -87,7 +87,7 @@ class Converter:
         """
         if self._codec is None:
             return self.plain_writer(declared)
-        sender = Sender(self.annotation, what, Border.TASK_RESULT)
+        sender = Sender(self.annotation, what, Boundary.TASK_RESULT)
         is_usual = self._is_declared_as(declared)
 
         def write(value: object) -> VariableValue:
@@ -96,7 +96,9 @@ class Converter:
             except Unstorable as error:
                 raise RejectedResult(str(error), value) from None
 
-        return self._writer(Form.TASK_RESULT, write) if is_usual else lambda value: write(value).SerializeToString()
+        return (
+            self._writer(WriteMode.TASK_RESULT, write) if is_usual else lambda value: write(value).SerializeToString()
+        )
 
     def plain_writer(self, declared: TypeDefinition | None = None) -> Writer:
         """Returns the writer for an argument of an external task, or for the result of a function without `@task`.
@@ -110,11 +112,11 @@ class Converter:
             write = functools.partial(send_to_other_program, annotation=self.annotation, declared=declared)
             if self._needs_general_writer():
                 return lambda value: write(value).SerializeToString()
-            return self._writer(Form.UNCHECKED, write)
+            return self._writer(WriteMode.UNCHECKED, write)
         declared = declared_type(self.annotation) if declared is None else declared
         write = value_writer(self.annotation, declared)
         if self._is_declared_as(declared) and (is_checked(self.annotation) or not self._is_typed):
-            return self._writer(Form.UNCHECKED, write)
+            return self._writer(WriteMode.UNCHECKED, write)
         return lambda value: write(value).SerializeToString()
 
     def _needs_general_writer(self) -> bool:
@@ -128,7 +130,7 @@ class Converter:
 
         The annotation must not be None.
         """
-        return self._writer(Form.RUN_RESULT, Sender(self.annotation, what, Border.RUN_RESULT).send)
+        return self._writer(WriteMode.RUN_RESULT, Sender(self.annotation, what, Boundary.RUN_RESULT).send)
 
     @functools.cached_property
     def write_parameter_variable(self) -> Writer:
@@ -136,7 +138,7 @@ class Converter:
 
         It raises Unstorable if the workflow has assigned something else.
         """
-        return self._writer(Form.PARAMETER, Sender(self.annotation, "the variable", Border.PARAMETER).send)
+        return self._writer(WriteMode.PARAMETER, Sender(self.annotation, "the variable", Boundary.PARAMETER).send)
 
     def with_unset_fields(self, written: bytes, value: object) -> bytes:
         """Returns a serialized Variable with the notes that a shortcut must pass on. Raises Unstorable.
@@ -230,14 +232,14 @@ def converter_for(annotation: object) -> Converter:
     return _cached_converter(annotation, "" if type(annotation) is type else repr(annotation))  # unions have an order
 
 
-def _no_form(value: object) -> Any:
+def _no_encoder(value: object) -> Any:
     return None
 
 
 @functools.lru_cache(maxsize=_ANNOTATIONS_MAX)
 def _shown_list_writer(item_class: type) -> Writer:
     item = item_class if is_pydantic_model(item_class) and _codec_of(item_class) else Any
-    return compile_writer(GenericAlias(list, item), Form.SHOWN)(_no_form)
+    return compile_writer(GenericAlias(list, item), WriteMode.SHOWN)(_no_encoder)
 
 
 def _show_list(value: list[Any]) -> bytes | None:
@@ -246,7 +248,7 @@ def _show_list(value: list[Any]) -> bytes | None:
 
 
 @functools.lru_cache(maxsize=_ANNOTATIONS_MAX)
-def variable_form(cls: type) -> Callable[[Any], bytes | None]:
+def variable_encoder(cls: type) -> Callable[[Any], bytes | None]:
     """Returns the function that serializes a local of a class in the JSON form of its Variable.
 
     That function raises nothing. It returns None for a value that needs the general rendering.
@@ -255,5 +257,5 @@ def variable_form(cls: type) -> Callable[[Any], bytes | None]:
         return _show_list
     is_text = cls in (str, NoneType)
     if not is_text and (cls in (bytes, object, Signature.empty) or _codec_of(cls) is None):
-        return _no_form
-    return compile_writer(str if is_text else cls, Form.SHOWN)(_no_form)
+        return _no_encoder
+    return compile_writer(str if is_text else cls, WriteMode.SHOWN)(_no_encoder)

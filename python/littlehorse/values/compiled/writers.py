@@ -47,7 +47,7 @@ class _Options(NamedTuple):
     computed_fields: ComputedFields
 
 
-class Form(Enum):
+class WriteMode(Enum):
     """The ways in which a value is written."""
 
     ARGUMENT = _Options(is_native=True, reads_back=True, has_notes=True, computed_fields=ComputedFields.NONE)
@@ -61,13 +61,13 @@ class Form(Enum):
     """For another program."""
 
 
-def compile_writer(annotation: object, form: Form) -> Callable[[Callable[[Any], Any]], Writer]:
+def compile_writer(annotation: object, mode: WriteMode) -> Callable[[Callable[[Any], Any]], Writer]:
     """Returns a function that makes a writer from the general one, which gets all unusual values."""
     source = Source()
     with source.block("def make(write_unusual)"):
         with source.block("def write(value)"):
             with source.block("try"):
-                _Statements(source, form.value).return_value(annotation, "value")
+                _Statements(source, mode.value).return_value(annotation, "value")
             with source.block("except Exception"):  # the general code meets the same error, and explains it
                 source.add("pass")
             source.add("return write_unusual(value)")

@@ -16,9 +16,9 @@ by reading the JSON in the same way, and comparing. Most values need none.
 | `rows.py` | the identities, relationships and changes of the rows of an ORM in a value |
 | `stand_ins.py` | subclasses of JSON's classes, and what arrives if a class cannot |
 | `credentials.py` | recognises what may be a credential in the objects of libraries |
-| `responses.py` | the form that the responses of all HTTP clients share |
+| `responses.py` | the encoding that the responses of all HTTP clients share |
 | `secrets.py` | the secrets and the masked fields that notes name |
-| `exceptions.py` | the form of an exception that is passed as a value |
+| `exceptions.py` | the encoding of an exception that is passed as a value |
 | `classes.py` | the only ways from a name in a note to a class |
 | `lazy_imports.py` | imports the module of a class that the program imports only inside a function |
 | `program_source.py` | the program's own modules and their syntax trees |

@@ -50,13 +50,13 @@ from littlehorse.values.converter.reflection import (
 )
 from littlehorse.values.converter.unions import UnionCodec
 from littlehorse.values.notes import records
-from littlehorse.values.notes.classes import class_form
-from littlehorse.values.notes.derived import derived_form, remember_metadata, require_pydantic, schema_annotation
-from littlehorse.values.notes.exceptions import EXCEPTION_FORM
+from littlehorse.values.notes.classes import class_encoding
+from littlehorse.values.notes.derived import derived_encoding, remember_metadata, require_pydantic, schema_annotation
+from littlehorse.values.notes.exceptions import EXCEPTION_ENCODING
 from littlehorse.values.notes.messages import data_of_message, json_data
 from littlehorse.values.notes.stand_ins import advice_for
-from littlehorse.values.registry import TypeForm, form_of
-from littlehorse.values.registry.protobuf import message_form
+from littlehorse.values.registry import TypeEncoding, encoding_of
+from littlehorse.values.registry.protobuf import message_encoding
 
 _PYDANTIC_TIMES = {
     **dict.fromkeys(("AwareDatetime", "FutureDatetime", "PastDatetime"), datetime),
@@ -71,11 +71,11 @@ class AnyArgument:
     """Stands for `Any` as the annotation of a parameter, which needs one type in the contract: `{"value": ...}`."""
 
 
-class FormCodec(TypeCodec):
+class EncodingCodec(TypeCodec):
     """A registered type, which is represented by its simpler value."""
 
-    def __init__(self, form: TypeForm, simpler: TypeCodec) -> None:
-        self.form = form
+    def __init__(self, encoding: TypeEncoding, simpler: TypeCodec) -> None:
+        self.encoding = encoding
         self.simpler = simpler
         self.definition = simpler.definition
         self.stands_alone = simpler.stands_alone
@@ -85,13 +85,13 @@ class FormCodec(TypeCodec):
         return None if data is None else self.from_json(data)
 
     def from_json(self, data: object) -> object:
-        if isinstance(data, self.form.cls) and type(data) not in (str, int, float, list, dict):
+        if isinstance(data, self.encoding.cls) and type(data) not in (str, int, float, list, dict):
             return data
         simpler = self.simpler.from_json(data)
         try:
-            return self.form.build(simpler)
+            return self.encoding.build(simpler)
         except Exception as error:  # the function of a registered type may raise anything
-            raise ValueMismatch(f"not a valid {self.form.cls.__qualname__}: {invalid_fields(error)}") from error
+            raise ValueMismatch(f"not a valid {self.encoding.cls.__qualname__}: {invalid_fields(error)}") from error
 
     def matches(self, data: object) -> bool:
         try:
@@ -100,7 +100,7 @@ class FormCodec(TypeCodec):
             return False
 
     def classes(self) -> tuple[type, ...]:
-        return (self.form.cls,)
+        return (self.encoding.cls,)
 
     def parts(self) -> list[TypeCodec]:
         return [self.simpler]
@@ -195,8 +195,8 @@ class _Builder(CodecBuilder):
             cls = get_origin(plain) or plain
             if get_origin(plain) is typing.Literal:
                 return UnionCodec([ANYTHING])
-            if isinstance(cls, type) and (form := remember_metadata(cls, annotation)):
-                return self._form(form, ())
+            if isinstance(cls, type) and (encoding := remember_metadata(cls, annotation)):
+                return self._encoding(encoding, ())
             raise
 
     def _union(self, arguments: tuple[object, ...]) -> TypeCodec:
@@ -224,13 +224,13 @@ class _Builder(CodecBuilder):
     def _class(self, plain: object, kind: type, arguments: tuple[Any, ...]) -> TypeCodec:
         if plain in self._classes:
             return self._classes[plain]
-        form = form_of(kind)
+        encoding = encoding_of(kind)
         if kind is type:
-            return self._form(class_form(*map(unwrapped, arguments[:1])), ())
-        if form is not None and form.cls is Message:
-            return self._form(message_form(kind), ())
-        if form is EXCEPTION_FORM and not has_declared_fields(kind):
-            return self._form(form, ())
+            return self._encoding(class_encoding(*map(unwrapped, arguments[:1])), ())
+        if encoding is not None and encoding.cls is Message:
+            return self._encoding(message_encoding(kind), ())
+        if encoding is EXCEPTION_ENCODING and not has_declared_fields(kind):
+            return self._encoding(encoding, ())
         if is_base_model(kind):
             return UnionCodec([ANYTHING])
         if kind.__module__ == "pydantic.types" and kind.__name__ in _PYDANTIC_TIMES:
@@ -246,24 +246,28 @@ class _Builder(CodecBuilder):
             if kind is _CALLABLE or kind.__name__.endswith(("Iterator", "Generator", "Awaitable", "Coroutine")):
                 raise UnsupportedAnnotation(f"a {kind.__name__} cannot be passed: pass the data that it stands for")
             return UnionCodec([ANYTHING])
-        if form is not None and form.is_passed and (form.cls is kind or class_name(form.cls) == class_name(kind)):
-            return self._form(form, arguments)
+        if (
+            encoding is not None
+            and encoding.is_passed
+            and (encoding.cls is kind or class_name(encoding.cls) == class_name(kind))
+        ):
+            return self._encoding(encoding, arguments)
         if is_pydantic_model(kind):
             return self._model(plain, kind)
         if has_declared_fields(kind):
             return self._record(plain, kind, arguments)
-        if found := derived_form(kind) or (form if form is not None and form.is_passed else None):
-            return self._form(found, arguments)
+        if found := derived_encoding(kind) or (encoding if encoding is not None and encoding.is_passed else None):
+            return self._encoding(found, arguments)
         if records.is_plain_class(kind):
             return RecordCodec(kind, functools.partial(_plain_object, kind), keeps_unknown=True)
         raise UnsupportedAnnotation(f"values of the class {kind.__qualname__} cannot be passed: {advice_for(kind)}")
 
-    def _form(self, form: TypeForm, arguments: tuple[object, ...]) -> TypeCodec:
-        simpler = form.data_annotation
-        if form.cls is collections.Counter and arguments:
+    def _encoding(self, encoding: TypeEncoding, arguments: tuple[object, ...]) -> TypeCodec:
+        simpler = encoding.data_annotation
+        if encoding.cls is collections.Counter and arguments:
             arguments = (*arguments, int)
-        is_container = form.cls.__module__ == "collections" and bool(arguments)
-        return FormCodec(form, self.codec(GenericAlias(simpler, arguments) if is_container else simpler))
+        is_container = encoding.cls.__module__ == "collections" and bool(arguments)
+        return EncodingCodec(encoding, self.codec(GenericAlias(simpler, arguments) if is_container else simpler))
 
     def _model(self, plain: object, kind: Any) -> TypeCodec:
         """Pydantic is the authority on a model. Its fields have codecs only for the parts that need notes."""
@@ -317,8 +321,8 @@ class _Builder(CodecBuilder):
 
 def _is_later_addition(codec: TypeCodec) -> bool:
     """Returns whether released programs could not pass the values of a codec."""
-    if isinstance(codec, FormCodec):
-        return codec.form.is_later_addition
+    if isinstance(codec, EncodingCodec):
+        return codec.encoding.is_later_addition
     if isinstance(codec, ObjectCodec):
         return is_declarative_class(codec.kind) or records.is_plain_standard_class(codec.kind)
     return not isinstance(codec, UnionCodec) and any(map(_is_later_addition, codec.parts()))
@@ -425,7 +429,7 @@ def has_secrets(annotation: object) -> bool:
     """Returns whether an annotation has a secret type, such as `SecretStr`, at any depth. Raises nothing."""
     is_known = is_passable(annotation) and annotation is not inspect.Signature.empty
     codecs = codecs_in(full_codec_for(annotation)) if is_known else []
-    return any(isinstance(codec, FormCodec) and codec.form.is_secret for codec in codecs)
+    return any(isinstance(codec, EncodingCodec) and codec.encoding.is_secret for codec in codecs)
 
 
 def has_aliases(annotation: object) -> bool:

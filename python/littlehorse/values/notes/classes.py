@@ -13,7 +13,7 @@ from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes.lazy_imports import import_class
 from littlehorse.values.notes.records import is_record_class
 from littlehorse.values.notes.stand_ins import can_rebuild
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding
 
 class_sources: list[Callable[[], Mapping[str, type]]] = []
 """Functions that return classes by name which take precedence, such as those of the version that is being executed."""
@@ -64,9 +64,9 @@ def find_class(name: str, annotated: Sequence[type]) -> type:
     last = name.rpartition(".")[2]
     for base in map(origin_of, filter(_may_be_named, annotated)):
         # `dataclass` with slots leaves an earlier class of the same name behind.
-        namesakes = [cls for cls in _family(base) if cls.__name__ == last and class_name(cls) == name]
-        if namesakes and found not in namesakes:
-            found = namesakes[-1]
+        same_named = [cls for cls in _family(base) if cls.__name__ == last and class_name(cls) == name]
+        if same_named and found not in same_named:
+            found = same_named[-1]
     found = found or import_class(name)
     if found is None or not _may_be_named(found):
         raise LookupError(f"this program has no class {name[:200]} that can be passed: import its module")
@@ -79,8 +79,8 @@ def _checked_name(cls: type) -> str:
     return name_of_class(cls)
 
 
-def class_form(bound: Any = object) -> TypeForm:
-    """Returns the form of the classes that `type[bound]` allows, such as that of an expected answer."""
+def class_encoding(bound: Any = object) -> TypeEncoding:
+    """Returns the encoding of the classes that `type[bound]` allows, such as that of an expected answer."""
     bases = [bound] if isinstance(bound, type) and bound not in (object, Any) else []
 
     def find(name: str) -> type:
@@ -89,7 +89,7 @@ def class_form(bound: Any = object) -> TypeForm:
             raise ValueError(f"{cls.__qualname__} is no {bound.__qualname__}")
         return cls
 
-    return TypeForm("littlehorse.class", type, _checked_name, find, str)
+    return TypeEncoding("littlehorse.class", type, _checked_name, find, str)
 
 
-add_form(class_form())
+add_encoding(class_encoding())

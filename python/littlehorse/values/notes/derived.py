@@ -1,4 +1,4 @@
-"""Derives the form of a class that nobody has registered: from Pydantic's schema of it, or from its base class."""
+"""Derives the encoding of a class that nobody has registered: from Pydantic's schema of it, or from its base class."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, get_args, get_origin
 from littlehorse.text.class_names import class_name, is_frozen
 from littlehorse.values.converter import UnsupportedAnnotation
 from littlehorse.values.converter.reflection import is_union
-from littlehorse.values.registry import TypeForm, form_of
+from littlehorse.values.registry import TypeEncoding, encoding_of
 
 PYDANTIC_MIN = (2, 11)
 """The first version that can read the fields of any model by their names."""
@@ -19,7 +19,7 @@ PYDANTIC_MIN = (2, 11)
 _BY_SCHEMA_TYPE = {"string": str, "integer": int, "number": float, "boolean": bool, "array": list, "object": dict}
 _BASES = (str, int, float, list, dict, set, frozenset, tuple)
 
-_derived: dict[type, TypeForm] = {}
+_derived: dict[type, TypeEncoding] = {}
 
 
 def require_pydantic(model: Any) -> None:
@@ -54,7 +54,7 @@ def _class_of_schema(schema: dict[str, Any]) -> object:
     return _BY_SCHEMA_TYPE.get(str(schema.get("type")), Any)
 
 
-def _adapter_form(cls: type, annotation: Any) -> TypeForm | None:
+def _adapter_encoding(cls: type, annotation: Any) -> TypeEncoding | None:
     from pydantic import PydanticUserError, TypeAdapter
 
     try:
@@ -63,7 +63,7 @@ def _adapter_form(cls: type, annotation: Any) -> TypeForm | None:
         return None
     if adapter.core_schema["type"] in ("is-instance", "is-subclass", "callable"):
         return None
-    return TypeForm(
+    return TypeEncoding(
         class_name(cls),
         cls,
         lambda value: adapter.dump_python(value, mode="json", round_trip=True, warnings=False),
@@ -72,16 +72,16 @@ def _adapter_form(cls: type, annotation: Any) -> TypeForm | None:
     )
 
 
-def _subclass_form(cls: Any) -> TypeForm | None:
-    """Returns the form of a class such as `class UserId(str)`, whose instances are created without its constructor."""
+def _subclass_encoding(cls: Any) -> TypeEncoding | None:
+    """Returns the encoding of a class like `class UserId(str)`, whose instances are made without its constructor."""
     base: Any = next((base for base in _BASES if issubclass(cls, base)), None)
     if base in (str, int, float, tuple, frozenset):
-        return TypeForm(class_name(cls), cls, _exact(base), lambda data: base.__new__(cls, data), base)
+        return TypeEncoding(class_name(cls), cls, _exact(base), lambda data: base.__new__(cls, data), base)
     if base is not None and cls.__init__ is base.__init__:
-        return TypeForm(class_name(cls), cls, base, cls, base)
-    inherited = form_of(cls)
+        return TypeEncoding(class_name(cls), cls, base, cls, base)
+    inherited = encoding_of(cls)
     if inherited is not None and inherited.name in ("decimal", "uuid"):
-        return TypeForm(class_name(cls), cls, inherited.to_data, cls, str)
+        return TypeEncoding(class_name(cls), cls, inherited.to_data, cls, str)
     return None
 
 
@@ -89,23 +89,23 @@ def _exact(base: Any) -> Any:
     return base if base in (tuple, frozenset) else lambda value: base.__getnewargs__(value)[0]
 
 
-def derived_form(cls: type) -> TypeForm | None:
-    """Returns the form of a class that is no record, if it can be derived."""
+def derived_encoding(cls: type) -> TypeEncoding | None:
+    """Returns the encoding of a class that is no record, if it can be derived."""
     if cls not in _derived:
         has_schema = hasattr(cls, "__get_pydantic_core_schema__") and importlib.util.find_spec("pydantic")
-        if (form := _adapter_form(cls, cls) if has_schema else _subclass_form(cls)) is None:
+        if (encoding := _adapter_encoding(cls, cls) if has_schema else _subclass_encoding(cls)) is None:
             return None
-        _derived[cls] = form
+        _derived[cls] = encoding
     return _derived[cls]
 
 
-def known_derived_form(cls: type) -> TypeForm | None:
-    """Returns the form of a class that an annotation has named before."""
+def known_derived_encoding(cls: type) -> TypeEncoding | None:
+    """Returns the encoding of a class that an annotation has named before."""
     return _derived.get(cls)
 
 
-def remember_metadata(cls: type, annotation: object) -> TypeForm | None:
-    """Returns the form that a serializer and a validator in `Annotated` give a class.
+def remember_metadata(cls: type, annotation: object) -> TypeEncoding | None:
+    """Returns the encoding that a serializer and a validator in `Annotated` give a class.
 
     It then serves the bare class too, because the stored code of a workflow keeps no metadata.
     """
@@ -113,13 +113,15 @@ def remember_metadata(cls: type, annotation: object) -> TypeForm | None:
     annotated = next((member for member in members if get_origin(member) is typing.Annotated), None)
     metadata = get_args(annotated)[1:]
     if any(hasattr(item, "__get_pydantic_core_schema__") for item in metadata) and (
-        form := _adapter_form(cls, annotated)
+        encoding := _adapter_encoding(cls, annotated)
     ):
-        _derived[cls] = form
+        _derived[cls] = encoding
     return _derived.get(cls)
 
 
-def derived_form_named(name: str) -> TypeForm | None:
-    """Returns a form that this process has derived. Pydantic's own classes only mark annotations, as `ImportString`."""
-    forms = [form for form in list(_derived.values()) if form.name == name and not name.startswith("pydantic.")]
-    return min(forms, key=lambda form: is_frozen(form.cls), default=None)
+def derived_encoding_named(name: str) -> TypeEncoding | None:
+    """Returns an encoding that this process has derived. Pydantic's classes, like `ImportString`, are only markers."""
+    encodings = [
+        encoding for encoding in list(_derived.values()) if encoding.name == name and not name.startswith("pydantic.")
+    ]
+    return min(encodings, key=lambda encoding: is_frozen(encoding.cls), default=None)

@@ -28,10 +28,10 @@ from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.json_values import is_pydantic_model
 from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import records, stand_ins
-from littlehorse.values.notes.annotations import FormCodec, full_codec_for
+from littlehorse.values.notes.annotations import EncodingCodec, full_codec_for
 from littlehorse.values.notes.classes import name_of_class
 from littlehorse.values.notes.constants import names_of_constant
-from littlehorse.values.notes.exceptions import EXCEPTION_FORM
+from littlehorse.values.notes.exceptions import EXCEPTION_ENCODING
 from littlehorse.values.notes.format import AS_WRITTEN, CONTAINERS, LONG_INT, NUMBER_KEY, Kind, Note, compact
 from littlehorse.values.notes.messages import (
     ITEMS,
@@ -39,13 +39,13 @@ from littlehorse.values.notes.messages import (
     Unpassable,
     base_scalar,
     json_data,
-    passed_form,
+    passed_encoding,
     simpler_value,
 )
 from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import RowNumbers, UnpassableRow
 from littlehorse.values.notes.stand_ins import accepts_objects, original_of
-from littlehorse.values.registry import TypeForm, form_named
+from littlehorse.values.registry import TypeEncoding, encoding_named
 from littlehorse.values.registry.hooks import orm
 from littlehorse.values.registry.standard import DICT_SUBCLASSES, is_plain_zone, loses_factory
 
@@ -73,18 +73,18 @@ def _is_same_scalar(value: object, other: object) -> bool:
     return type(value) is type(other) and (repr(value) == repr(other) if type(value) is float else value == other)
 
 
-def _is_same_in_form(form: TypeForm, value: Any, other: Any) -> bool:
-    if form.from_data is None:
-        return is_kept(simpler_value(form, value), other)
-    if not isinstance(other, form.cls) and type(other) is not type(value):
+def _is_same_when_encoded(encoding: TypeEncoding, value: Any, other: Any) -> bool:
+    if encoding.from_data is None:
+        return is_kept(simpler_value(encoding, value), other)
+    if not isinstance(other, encoding.cls) and type(other) is not type(value):
         return False
-    if getattr(passed_form(type(other)), "name", form.name) != form.name:
+    if getattr(passed_encoding(type(other)), "name", encoding.name) != encoding.name:
         return False
-    if not is_kept(simpler_value(form, value), simpler_value(form, other)):
+    if not is_kept(simpler_value(encoding, value), simpler_value(encoding, other)):
         return False
-    if form.cls in (datetime, time) and is_plain_zone(value.tzinfo) and is_plain_zone(other.tzinfo):
+    if encoding.cls in (datetime, time) and is_plain_zone(value.tzinfo) and is_plain_zone(other.tzinfo):
         return bool(value.fold == other.fold)
-    return is_kept(form.details(value), form.details(other))
+    return is_kept(encoding.details(value), encoding.details(other))
 
 
 def _is_conversion(value: object, part: Part) -> bool:
@@ -169,10 +169,10 @@ class Describer:
             return self._member(value, part)
         if value is part.current and isinstance(value, type):
             return None
-        if cls not in _JSON_CLASSES and not part.form_codec(class_name(cls)) and (original := original_of(value)):
+        if cls not in _JSON_CLASSES and not part.encoding_codec(class_name(cls)) and (original := original_of(value)):
             return self._subclass(value, original, part)
-        if (form := passed_form(cls)) is not None:
-            return (self._dict_subclass if cls in DICT_SUBCLASSES else self._registered)(form, value, part)
+        if (encoding := passed_encoding(cls)) is not None:
+            return (self._dict_subclass if cls in DICT_SUBCLASSES else self._registered)(encoding, value, part)
         if is_lh_struct(cls):
             return self._struct(value, part)
         if cls in (WfRunId, VariableValue):  # the contract decides what is kept of them
@@ -232,7 +232,7 @@ class Describer:
             arrived = getattr(part.current, field.python_name, None)
             zone = arrived.tzinfo if isinstance(arrived, datetime) else UTC
             if isinstance(value, datetime) and value.tzinfo != zone:
-                notes[field.python_name] = {"with": Describer()._embedded(form_named("datetime").details(value))}
+                notes[field.python_name] = {"with": Describer()._embedded(encoding_named("datetime").details(value))}
             elif is_lh_struct(type(value)):
                 notes[field.python_name] = self._struct(value, Part(MISSING, ANYTHING, arrived))
         times = {name: note for name, note in notes.items() if note}
@@ -266,41 +266,43 @@ class Describer:
         self._depends()
         return _shortest({"class": name_of_class(cls), "member": member.name if is_named else None})
 
-    def _registered(self, form: TypeForm, value: object, part: Part) -> Note:
-        if form.from_data is None:
-            return self.describe(simpler_value(form, value), part)
-        if form is EXCEPTION_FORM and part.data is MISSING and isinstance(part.current, BaseException):
+    def _registered(self, encoding: TypeEncoding, value: object, part: Part) -> Note:
+        if encoding.from_data is None:
+            return self.describe(simpler_value(encoding, value), part)
+        if encoding is EXCEPTION_ENCODING and part.data is MISSING and isinstance(part.current, BaseException):
             return None  # it is only compared, and has arrived as far as its receiver knows its class
-        if _is_same_in_form(form, value, part.current) or _is_conversion(value, part):
+        if _is_same_when_encoded(encoding, value, part.current) or _is_conversion(value, part):
             return None
         is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
-        is_container |= form.is_later_addition and isinstance(value, tuple) and not isinstance(part.codec, FormCodec)
+        is_container |= (
+            encoding.is_later_addition and isinstance(value, tuple) and not isinstance(part.codec, EncodingCodec)
+        )
         if is_container and not part.is_any and type(value) not in part.codec.classes():  # it is converted
-            return self.describe(simpler_value(form, value), part)
+            return self.describe(simpler_value(encoding, value), part)
         if part.data is MISSING:
             raise _NotInJson
         # Earlier releases have passed an instance of a subclass as one of its base class.
         has_arrived_as_base = type(part.current) in type(value).__mro__[1:] and part.current == value
         kind_before = self.kind
-        note = self._in_form(form, value, part)
+        note = self._in_encoding(encoding, value, part)
         if has_arrived_as_base and not (isinstance(value, datetime) and value.utcoffset() != part.current.utcoffset()):
             self.kind = kind_before
         self._depends(Kind.OPTIONAL if has_arrived_as_base and self.kind is kind_before else Kind.REQUIRED)
-        if form.is_secret:
+        if encoding.is_secret:
             self._depends(Kind.SECRET)
         return note
 
-    def _dict_subclass(self, form: TypeForm, value: object, part: Part) -> Note:
+    def _dict_subclass(self, encoding: TypeEncoding, value: object, part: Part) -> Note:
         """Describes one of `DICT_SUBCLASSES`. Earlier releases ignore the keys that this adds."""
         arrived = part.current
         added: dict[str, object] = {}
         is_declared = part.is_any or type(value) in part.codec.classes()
         if is_declared or type(arrived) not in (dict, type(value)):
-            note = self._registered(form, value, part)
+            note = self._registered(encoding, value, part)
         else:  # the annotation reads its items
-            note = self.describe(simpler_value(form, value), part._replace(current=dict(arrived)))
+            note = self.describe(simpler_value(encoding, value), part._replace(current=dict(arrived)))
             if type(arrived) is dict:
-                added["as"] = [form.name, form.details(value)]
+                added["as"] = [encoding.name, encoding.details(value)]
         is_rebuilt = bool(note or added)
         if loses_factory(value) and (is_rebuilt or getattr(arrived, "default_factory", MISSING) is None):
             added["factory"] = "lost"
@@ -311,24 +313,24 @@ class Describer:
         self._depends(Kind.OPTIONAL)
         return _spelled_out(note) | added
 
-    def _in_form(self, form: TypeForm, value: object, part: Part) -> Note:
-        simpler = simpler_value(form, value)
-        details = form.details(value)
-        note: dict[str, Any] = {"type": form.name}
+    def _in_encoding(self, encoding: TypeEncoding, value: object, part: Part) -> Note:
+        simpler = simpler_value(encoding, value)
+        details = encoding.details(value)
+        note: dict[str, Any] = {"type": encoding.name}
         if type(simpler) is not str:
-            note["of"] = self.describe(simpler, part.simpler(form))
-        elif self._is_built(form, value, part.data, None):  # the JSON may spell it in another way
-            return form.name
-        elif not self._is_built(form, value, part.data, details):
+            note["of"] = self.describe(simpler, part.simpler(encoding))
+        elif self._is_built(encoding, value, part.data, None):  # the JSON may spell it in another way
+            return encoding.name
+        elif not self._is_built(encoding, value, part.data, details):
             raise _NotInJson
         if details is not None:
-            note["secret" if form.is_secret else "with"] = self._embedded(details)
+            note["secret" if encoding.is_secret else "with"] = self._embedded(details)
         return _shortest(note)
 
     @staticmethod
-    def _is_built(form: TypeForm, value: object, data: object, details: object) -> bool:
+    def _is_built(encoding: TypeEncoding, value: object, data: object, details: object) -> bool:
         try:
-            return _is_same_in_form(form, value, form.build(data, details))
+            return _is_same_when_encoded(encoding, value, encoding.build(data, details))
         except Exception:  # the function of a registered type may raise anything
             return False
 

@@ -22,7 +22,7 @@ from littlehorse.values.classes import (
 )
 from littlehorse.values.errors import RECEIVED
 from littlehorse.values.notes import records
-from littlehorse.values.registry.forms import TypeForm, add_form, form_of
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, encoding_of
 
 exception_builders: list[Callable[[list[str], str, dict[str, Any]], BaseException | None]] = []
 """Functions that take precedence over `_rebuild`, such as one with the classes of the version that is executed."""
@@ -41,9 +41,9 @@ def _is_data(value: Any, depth: int = 0) -> bool:
     elif has_declared_fields(cls) and records.is_record_class(cls) and not is_installed(cls):
         parts = records.fields_of(value).values()
     else:
-        form = form_of(cls)
-        is_standard = form is not None and "." not in form.name and not form.is_later_addition
-        return form is not None and form.is_passed and (is_standard or form.name.endswith(".Response"))
+        encoding = encoding_of(cls)
+        is_standard = encoding is not None and "." not in encoding.name and not encoding.is_later_addition
+        return encoding is not None and encoding.is_passed and (is_standard or encoding.name.endswith(".Response"))
     return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)
 
 
@@ -97,7 +97,7 @@ def _exception(data: dict[str, Any], details: list[Any] | None = None) -> BaseEx
     return _rebuild(names, data["message"], attributes)
 
 
-EXCEPTION_FORM = TypeForm(
+EXCEPTION_ENCODING = TypeEncoding(
     "exception", BaseException, _data, _exception, dict[str, Any], _details, is_later_addition=True
 )
-add_form(EXCEPTION_FORM)
+add_encoding(EXCEPTION_ENCODING)

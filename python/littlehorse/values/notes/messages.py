@@ -21,9 +21,9 @@ from littlehorse.values.classes import (
 )
 from littlehorse.values.converter.json_values import dump_json, is_pydantic_model, to_json_value
 from littlehorse.values.notes import records
-from littlehorse.values.notes.derived import derived_form, known_derived_form
+from littlehorse.values.notes.derived import derived_encoding, known_derived_encoding
 from littlehorse.values.notes.stand_ins import StandIn, accepts_objects, advice_for, base_value, object_stand_in
-from littlehorse.values.registry import TypeForm, form_of
+from littlehorse.values.registry import TypeEncoding, encoding_of
 from littlehorse.values.registry.standard import local_offset
 
 DEPTH_MAX = 64
@@ -56,22 +56,22 @@ class Unpassable(ValueError):
         return Unpassable(self.reason, f"[{key!r}]{self.path}")
 
 
-def passed_form(cls: type) -> TypeForm | None:
-    """Returns the form in which the values of a class are passed; None for JSON's classes, records and enums."""
+def passed_encoding(cls: type) -> TypeEncoding | None:
+    """Returns the encoding in which the values of a class are passed; None for JSON's classes, records and enums."""
     if cls in _SCALARS or cls in (list, tuple, set, frozenset, dict) or issubclass(cls, Enum):
         return None
     if has_declared_fields(cls) and records.is_record_class(cls):
         return None
-    form = form_of(cls)
-    if form is not None and form.is_passed:
-        return form
-    return derived_form(cls) if hasattr(cls, "__get_pydantic_core_schema__") else known_derived_form(cls)
+    encoding = encoding_of(cls)
+    if encoding is not None and encoding.is_passed:
+        return encoding
+    return derived_encoding(cls) if hasattr(cls, "__get_pydantic_core_schema__") else known_derived_encoding(cls)
 
 
-def simpler_value(form: TypeForm, value: object) -> Any:
+def simpler_value(encoding: TypeEncoding, value: object) -> Any:
     """Returns what stands for a value of a registered type. Raises Unpassable."""
     try:
-        return form.to_data(value)
+        return encoding.to_data(value)
     except Exception as error:  # the function of a registered type may raise anything
         raise Unpassable(f"this {type(value).__qualname__} cannot be converted: {error}") from error
 
@@ -133,8 +133,8 @@ class JsonWriter:
             return self.data(value.value, depth + 1)
         if isinstance(value, StandIn):
             return self.data(base_value(value), depth + 1)
-        if (form := passed_form(cls)) is not None:
-            return self.data(self._simpler(form, value), depth + 1)
+        if (encoding := passed_encoding(cls)) is not None:
+            return self.data(self._simpler(encoding, value), depth + 1)
         if is_lh_struct(cls) or cls is WfRunId:
             return to_json_value(value)
         if records.is_record_class(cls):
@@ -149,8 +149,8 @@ class JsonWriter:
             return self.data(object_stand_in(value), depth + 1)
         raise Unpassable(f"a value of the class {cls.__qualname__} cannot be passed: {advice_for(cls)}")
 
-    def _simpler(self, form: TypeForm, value: object) -> object:
-        return form.details(value) if form.is_secret and self._shows_secrets else simpler_value(form, value)
+    def _simpler(self, encoding: TypeEncoding, value: object) -> object:
+        return encoding.details(value) if encoding.is_secret and self._shows_secrets else simpler_value(encoding, value)
 
     def _item(self, item: object, key: object, depth: int) -> object:
         try:
@@ -197,8 +197,8 @@ class JsonWriter:
         """Returns a value in a type of the contract, as far as it has that. With no type, its own one decides."""
         kind = definition.WhichOneof("defined_type")
         is_text = kind == "primitive_type" and definition.primitive_type == VariableType.STR
-        while not (isinstance(value, (bytes, datetime)) and not is_text) and (form := passed_form(type(value))):
-            value = self._simpler(form, value)
+        while not (isinstance(value, (bytes, datetime)) and not is_text) and (encoding := passed_encoding(type(value))):
+            value = self._simpler(encoding, value)
         if kind == "inline_array_def" and isinstance(value, ITEMS):
             items = enumerate(value)
             return VariableValue(
@@ -255,7 +255,7 @@ def json_message(data: object) -> VariableValue:
 
 
 def data_of_message(message: VariableValue) -> Any:
-    """Returns a value of the contract as JSON data, which is the same for all of its forms. Raises SerdeException."""
+    """Returns a value of the contract as JSON data, which is the same for all its encodings. Raises SerdeException."""
     case = message.WhichOneof("value")
     if case == "utc_timestamp":
         return message.utc_timestamp.ToDatetime(UTC).isoformat()

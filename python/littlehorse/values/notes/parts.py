@@ -17,9 +17,9 @@ from littlehorse.values.converter.codec_builder import ANYTHING
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.records import ObjectCodec
 from littlehorse.values.converter.unions import UnionCodec
-from littlehorse.values.notes.annotations import FormCodec, full_codec_for
+from littlehorse.values.notes.annotations import EncodingCodec, full_codec_for
 from littlehorse.values.notes.classes import is_kind_of
-from littlehorse.values.registry import TypeForm
+from littlehorse.values.registry import TypeEncoding
 
 MISSING: Any = object()
 """Stands for data that the JSON lacks, and for a value that has not been read."""
@@ -90,15 +90,15 @@ class Part(NamedTuple):
         member = self._member(DictCodec)
         return ANYTHING if member is None else member.key
 
-    def simpler(self, form: TypeForm) -> Part:
+    def simpler(self, encoding: TypeEncoding) -> Part:
         """Returns the part for the simpler value of a registered type."""
-        member = self.form_codec(form.name)
+        member = self.encoding_codec(encoding.name)
         return Part(self.data, ANYTHING, self.data) if member is None else Part(self.data, member.simpler)
 
-    def form_codec(self, name: str) -> FormCodec | None:
-        """Returns the member of its annotation that has a form."""
-        members = (member for member in _members(self.codec) if isinstance(member, FormCodec))
-        return next((member for member in members if member.form.name == name), None)
+    def encoding_codec(self, name: str) -> EncodingCodec | None:
+        """Returns the member of its annotation that has an encoding."""
+        members = (member for member in _members(self.codec) if isinstance(member, EncodingCodec))
+        return next((member for member in members if member.encoding.name == name), None)
 
     def as_record(self, cls: type) -> Part:
         """Returns the part as that of a record. Only a class that the annotation names reads it."""

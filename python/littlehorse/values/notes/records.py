@@ -25,7 +25,7 @@ from littlehorse.values.classes import (
 )
 from littlehorse.values.converter import ValueMismatch
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.registry import form_of
+from littlehorse.values.registry import encoding_of
 from littlehorse.values.registry.hooks import orm
 
 _TYPE_ERRORS = ("_type", "_parsing", "missing", "literal_error", "enum", "extra_forbidden", "int_from_float")
@@ -55,9 +55,11 @@ def _is_record_class(cls: type) -> bool:
 
 
 def is_record_class(cls: type) -> bool:
-    """Returns whether the instances of a class are passed by their fields. A registered form takes precedence."""
-    form = form_of(cls)
-    return _is_record_class(cls) and not (form is not None and form.is_passed and _is_record_class(form.cls))
+    """Returns whether the instances of a class are passed by their fields. A registered encoding takes precedence."""
+    encoding = encoding_of(cls)
+    return _is_record_class(cls) and not (
+        encoding is not None and encoding.is_passed and _is_record_class(encoding.cls)
+    )
 
 
 @cached_by_class

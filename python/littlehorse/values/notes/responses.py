@@ -1,4 +1,4 @@
-"""Gives the HTTP responses of all libraries one form, without the credentials of their requests (03/E-2214)."""
+"""Gives the HTTP responses of all libraries one encoding, without the credentials of their requests (03/E-2214)."""
 
 from __future__ import annotations
 

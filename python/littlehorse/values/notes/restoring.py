@@ -31,7 +31,7 @@ from littlehorse.values.converter.reflection import is_named_tuple
 from littlehorse.values.notes import records, stand_ins
 from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.constants import names_of_constant, resolve_constant
-from littlehorse.values.notes.derived import derived_form_named
+from littlehorse.values.notes.derived import derived_encoding_named
 from littlehorse.values.notes.format import (
     AS_WRITTEN,
     CONTAINERS,
@@ -44,7 +44,7 @@ from littlehorse.values.notes.format import (
 )
 from littlehorse.values.notes.parts import MISSING, Failed, Part, codec_of_key
 from littlehorse.values.notes.rows import Table, earlier_rows, received_tickets
-from littlehorse.values.registry import TypeForm, form_named
+from littlehorse.values.registry import TypeEncoding, encoding_named
 from littlehorse.values.registry.hooks import orm
 from littlehorse.values.registry.standard import DICT_SUBCLASSES
 
@@ -142,7 +142,7 @@ class _Restorer:
             if not self._rules.is_lenient:
                 raise ValueMismatch(error.args[0]) from None
             target = None
-        if isinstance(target, TypeForm):
+        if isinstance(target, TypeEncoding):
             return self._registered(target, note, part)
         if isinstance(target, str):
             return _scalar(target, part.data)
@@ -174,8 +174,8 @@ class _Restorer:
         value = self.restore(inner or None, part)
         if "as" in note and type(value) is dict:
             name, details = note["as"]
-            if (form := form_named(name)).cls in DICT_SUBCLASSES:
-                value = form.build(value, details)
+            if (encoding := encoding_named(name)).cls in DICT_SUBCLASSES:
+                value = encoding.build(value, details)
         if "factory" in note and type(value) is defaultdict and value.default_factory is None:
             value.default_factory = stand_ins.missing_function("custom factory of a defaultdict")
         return value
@@ -186,13 +186,13 @@ class _Restorer:
         for name in times.keys() & fields.keys():
             if isinstance(moment := fields[name], datetime):
                 details = self._embedded(times[name]["with"])
-                object.__setattr__(struct, name, form_named("datetime").build(moment.isoformat(), details))
+                object.__setattr__(struct, name, encoding_named("datetime").build(moment.isoformat(), details))
             else:
                 self._struct(times[name].get("times", {}), fields[name])
         return struct
 
     def _target(self, note: dict[str, Any], part: Part) -> Any:
-        """Returns the form, the class or the scalar type that a note names; None if what was read has the right one."""
+        """Returns the encoding, class or scalar type that a note names; None if what was read has the right one."""
         if "class" in note:
             cls = find_class(note["class"], part.codec.classes())
             if part.names(cls) or (part.is_any and self._rules.makes_unnamed_records):
@@ -203,10 +203,10 @@ class _Restorer:
             return cls
         if (name := note.get("type")) is None:
             return None
-        codec = part.form_codec(name)
-        target: Any = name if name in SCALARS else CONTAINERS.get(name) or (codec and codec.form)
-        target = target or derived_form_named(name) or form_named(name)
-        if isinstance(target, TypeForm) and not target.is_passed:
+        codec = part.encoding_codec(name)
+        target: Any = name if name in SCALARS else CONTAINERS.get(name) or (codec and codec.encoding)
+        target = target or derived_encoding_named(name) or encoding_named(name)
+        if isinstance(target, TypeEncoding) and not target.is_passed:
             raise LookupError(f"a {name} cannot be passed")
         cls = _class_of(target, part.data)
         if part.is_any or part.names(cls) or isinstance(part.current, cls):
@@ -232,11 +232,11 @@ class _Restorer:
         data = json.loads(text)
         return self.restore(embedded[1] if len(embedded) > 1 else None, Part(data, codec, data))
 
-    def _registered(self, form: TypeForm, note: dict[str, Any], part: Part) -> Any:
-        embedded = note.get("secret" if form.is_secret else "with")
+    def _registered(self, encoding: TypeEncoding, note: dict[str, Any], part: Part) -> Any:
+        embedded = note.get("secret" if encoding.is_secret else "with")
         details = None if embedded is None else self._embedded(embedded)
-        simpler = part.data if form.data_annotation is str else self.restore(note.get("of"), part.simpler(form))
-        return form.build(simpler, details)
+        simpler = part.data if encoding.data_annotation is str else self.restore(note.get("of"), part.simpler(encoding))
+        return encoding.build(simpler, details)
 
     @staticmethod
     def _member(cls: Any, note: dict[str, Any], part: Part) -> Any:
@@ -392,7 +392,7 @@ def _keys_of(data: object) -> list[str]:
 
 
 def _class_of(target: Any, data: object) -> type:
-    if isinstance(target, TypeForm):
+    if isinstance(target, TypeEncoding):
         return target.cls
     if isinstance(target, str):
         return {AS_WRITTEN: type(data), LONG_INT: int}.get(target, float)

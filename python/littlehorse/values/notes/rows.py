@@ -1,7 +1,8 @@
 """Numbers the entries of the table with the identities, relationships and changes of the rows in a value (03/E-2213).
 
 The JSON has only the columns of the rows that the value itself contains. The note of each has its number in the table.
-Relationships name rows by these numbers, so they may form cycles, and a row that occurs twice arrives as one object.
+Relationships name rows by these numbers, so they may form cycles, and a row that occurs twice arrives as one
+object.
 """
 
 from __future__ import annotations

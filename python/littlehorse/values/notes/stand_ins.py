@@ -1,4 +1,4 @@
-"""Keeps the rule "the same class, or an error" for the classes that have no form of their own (03/E-3101).
+"""Keeps the rule "the same class, or an error" for the classes that have no encoding of their own (03/E-3101).
 
 Their JSON is that of a simpler value: the base class of a subclass of `str` or `dict`, or the public attributes of a
 library's object. A subclass of the program's own is rebuilt. Anything else arrives as a *stand-in*, which answers what
@@ -24,7 +24,7 @@ from littlehorse.text.class_names import cached_by_class, class_name, loaded_cla
 from littlehorse.values.classes import NEUTRAL_BASES, attributes_of, has_declared_fields, is_installed, is_named_tuple
 from littlehorse.values.errors import refuse_use
 from littlehorse.values.notes.credentials import is_public_url, suggests_secret
-from littlehorse.values.registry.forms import add_state_form, form_of
+from littlehorse.values.registry.encodings import add_state_encoding, encoding_of
 
 BASES = (str, int, float, dict, list, tuple, set, frozenset)
 
@@ -140,8 +140,12 @@ def original_of(value: object) -> Original | None:
         return cls._lh_original
     if not _is_subclass(cls):
         return None
-    form = form_of(cls)
-    if form is not None and form.is_passed and (form.cls is cls or form.cls.__module__ != "collections"):
+    encoding = encoding_of(cls)
+    if (
+        encoding is not None
+        and encoding.is_passed
+        and (encoding.cls is cls or encoding.cls.__module__ != "collections")
+    ):
         return None
     for plain, members in _plain_subclasses.items():
         if issubclass(cls, plain):
@@ -192,7 +196,7 @@ class _StaysBehind(Exception):
 def object_stand_in(value: object, depth: int = 0) -> object:
     """Returns the stand-in for an object. It has the public attributes that are data and suggest no credential."""
     attributes = {}
-    has_data = not callable(value) and form_of(type(value)) is None
+    has_data = not callable(value) and encoding_of(type(value)) is None
     for name, part in getattr(value, "__dict__", {}).items() if has_data else ():
         try:
             if not name.startswith("_") and not suggests_secret(name):
@@ -206,15 +210,17 @@ def _public_data(value: Any, depth: int) -> object:
     cls = type(value)
     if depth > _OBJECT_DEPTH_MAX or (cls is str and "://" in value and not is_public_url(value)):
         raise _StaysBehind
-    form = form_of(cls)
-    is_single = form is not None and form.is_passed and form.data_annotation is str and "." not in form.name
+    encoding = encoding_of(cls)
+    is_single = (
+        encoding is not None and encoding.is_passed and encoding.data_annotation is str and "." not in encoding.name
+    )
     if cls in (NoneType, bool, int, float, str) or issubclass(cls, Enum) or is_single:
         return value
     if cls in (list, tuple):
         return cls(_public_data(item, depth + 1) for item in value)
     if cls is dict and not any(suggests_secret(str(key)) for key in value):
         return {key: _public_data(item, depth + 1) for key, item in value.items()}
-    if form is not None or not hasattr(value, "__dict__") or callable(value) or isinstance(value, abc.Iterable):
+    if encoding is not None or not hasattr(value, "__dict__") or callable(value) or isinstance(value, abc.Iterable):
         raise _StaysBehind
     return object_stand_in(value, depth + 1)
 
@@ -296,7 +302,7 @@ def _equals(value: StandIn, other: object) -> bool:
     return (is_comparable and bool(base_value(value) == other)) or value._lh_refuse("==")
 
 
-add_state_form(
+add_state_encoding(
     "littlehorse.stand-in",
     StandIn,
     lambda value: [base_value(value), *value._lh_original],

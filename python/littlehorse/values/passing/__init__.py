@@ -1,4 +1,4 @@
-"""Has the rules by which values cross the borders between clients, workflows, tasks and other programs.
+"""Has the rules by which values cross the boundaries between clients, workflows, tasks and other programs.
 
 | File | Contents |
 |---|---|

@@ -147,9 +147,9 @@ def fields_of(cls: Any) -> dict[str, Type]:
         return {name: type_of(hints[name]) for name in record_fields(cls)}
     decorators, config = cls.__pydantic_decorators__, cls.model_config
     options = ("serialize_by_alias", "use_enum_values", "json_encoders", "ser_json_timedelta", "ser_json_temporal")
-    has_own_form = decorators.field_serializers or decorators.model_serializers or any(map(config.get, options))
+    has_own_encoding = decorators.field_serializers or decorators.model_serializers or any(map(config.get, options))
     return {
-        name: ANY if has_own_form or field.is_excluded else _model_field(hints[name])
+        name: ANY if has_own_encoding or field.is_excluded else _model_field(hints[name])
         for name, field in validated_fields(cls).items()
     }
 

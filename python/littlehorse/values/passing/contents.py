@@ -20,7 +20,7 @@ from littlehorse.values.notes.restoring import Rules, restore
 from littlehorse.values.passing.annotations import class_of, known_fields, type_of
 from littlehorse.values.passing.sending import ARGUMENT_RULES, send_content
 from littlehorse.values.passing.types import ANY, NUMBERS, Kind, Type
-from littlehorse.values.registry.forms import add_state_form
+from littlehorse.values.registry.encodings import add_state_encoding
 
 _DEPTH_MAX = 80
 """Maximum number of runs above each other (03/E-1166)."""
@@ -33,7 +33,7 @@ class NotedContent(NamedTuple):
     notes: bytes
 
 
-add_state_form("littlehorse.content", NotedContent, list, NotedContent._make)
+add_state_encoding("littlehorse.content", NotedContent, list, NotedContent._make)
 
 
 def content_of(message: VariableValue, member: str | None = None) -> Any:

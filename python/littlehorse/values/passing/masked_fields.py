@@ -16,7 +16,7 @@ from littlehorse.values.converter import TypeCodec
 from littlehorse.values.converter.containers import DictCodec, ListCodec, TupleCodec
 from littlehorse.values.converter.records import ObjectCodec
 from littlehorse.values.converter.unions import WRAPPER, UnionCodec
-from littlehorse.values.notes.annotations import FormCodec, codecs_in, full_codec_for, is_passable
+from littlehorse.values.notes.annotations import EncodingCodec, codecs_in, full_codec_for, is_passable
 from littlehorse.values.notes.secrets import ANY_KEY, Path
 from littlehorse.values.passing.sending import is_wrapped
 
@@ -38,7 +38,7 @@ def masked_paths(annotation: object, name: str, masked: Iterable[str]) -> list[P
 
 
 def _has_secrets(codec: TypeCodec) -> bool:
-    return any(isinstance(part, FormCodec) and part.form.is_secret for part in codecs_in(codec))
+    return any(isinstance(part, EncodingCodec) and part.encoding.is_secret for part in codecs_in(codec))
 
 
 def _secret_paths(codec: TypeCodec, enclosing: tuple[TypeCodec, ...]) -> Iterator[Path]:
@@ -52,7 +52,7 @@ def _secret_paths(codec: TypeCodec, enclosing: tuple[TypeCodec, ...]) -> Iterato
             yield from _secret_paths(part, inner)
     elif isinstance(codec, DictCodec) and not _has_secrets(codec.key):
         yield from ([ANY_KEY, *path] for path in _secret_paths(codec.value, inner))
-    elif isinstance(codec, ObjectCodec) and _has_fixed_places(codec.kind):
+    elif isinstance(codec, ObjectCodec) and _has_fixed_keys(codec.kind):
         for name, field in codec.fields.items():
             yield from _in_field(codec, name, _secret_paths(field, inner))
     else:
@@ -67,7 +67,7 @@ def _named_paths(codec: TypeCodec, keys: Sequence[str]) -> Iterator[Path]:
             yield from _named_paths(part, keys)
     elif isinstance(codec, DictCodec):
         yield from ([keys[0], *path] for path in _named_paths(codec.value, keys[1:]))
-    elif isinstance(codec, ObjectCodec) and codec.fields and _has_fixed_places(codec.kind):
+    elif isinstance(codec, ObjectCodec) and codec.fields and _has_fixed_keys(codec.kind):
         if keys[0] in codec.fields:
             yield from _in_field(codec, keys[0], _named_paths(codec.fields[keys[0]], keys[1:]))
     elif object in codec.classes():
@@ -94,7 +94,7 @@ def _converted_fields(cls: type) -> set[str]:
     return {name for converter in converters if converter.info.mode != "after" for name in converter.info.fields}
 
 
-def _has_fixed_places(cls: type) -> bool:
+def _has_fixed_keys(cls: type) -> bool:
     """Returns whether each field of a record is in its JSON under one of its names."""
     if (decorators := getattr(cls, "__pydantic_decorators__", None)) is None:
         return not is_lh_struct(cls)

@@ -11,17 +11,17 @@ from littlehorse.lh_struct import is_lh_struct
 from littlehorse.model.common_enums_pb2 import VariableType
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.values.borders import (
+from littlehorse.values.boundaries import (
     ARGUMENT_RULES as ARGUMENT_RULES,
 )
-from littlehorse.values.borders import (
+from littlehorse.values.boundaries import (
     CLIENT_RULES as CLIENT_RULES,
 )
-from littlehorse.values.borders import (
+from littlehorse.values.boundaries import (
     RESULT_RULES as RESULT_RULES,
 )
-from littlehorse.values.borders import (
-    Border as Border,
+from littlehorse.values.boundaries import (
+    Boundary as Boundary,
 )
 from littlehorse.values.converter import TypeCodec
 from littlehorse.values.converter.codec_builder import ANYTHING
@@ -35,7 +35,7 @@ from littlehorse.values.notes.messages import (
     Unpassable,
     data_of_message,
     json_message,
-    passed_form,
+    passed_encoding,
     simpler_value,
 )
 from littlehorse.values.notes.parts import Failed, Part
@@ -75,26 +75,26 @@ def read_noted(
 
 
 class Sender:
-    """Writes the values of an annotation for one border. `what` names them in errors."""
+    """Writes the values of an annotation for one boundary. `what` names them in errors."""
 
-    def __init__(self, annotation: object, what: str, border: Border) -> None:
+    def __init__(self, annotation: object, what: str, boundary: Boundary) -> None:
         self._has_annotation = annotation is not Signature.empty
         self._annotation = annotation if self._has_annotation else Any
         self._what = what
-        self._border = border
+        self._boundary = boundary
         self._codec = full_codec_for(self._annotation)
         self._definition = _NO_TYPE if self._codec is ANYTHING else self._codec.definition
-        self._writer = JsonWriter(border.value.computed_fields)
-        self._rules = border.value.rules
+        self._writer = JsonWriter(boundary.value.computed_fields)
+        self._rules = boundary.value.rules
 
     def send(self, value: object, declared: TypeDefinition | None = None) -> VariableValue:
         """Returns a value with its notes. A TaskDef may have `declared` another type. Raises Unstorable."""
         if value is None:
             return VariableValue()
-        if not self._has_annotation and self._border is Border.TASK_RESULT:
+        if not self._has_annotation and self._boundary is Boundary.TASK_RESULT:
             return send_unannotated(value, declared or _NO_TYPE, self._what)
         try:
-            with accepting_objects(self._border.value.accepts_objects):
+            with accepting_objects(self._boundary.value.accepts_objects):
                 message = self._message(value, declared)
                 return _with_notes(value, message, self._codec, Describer(), self._rules)
         except Unpassable as error:
@@ -107,16 +107,16 @@ class Sender:
     def _message(self, value: object, declared: TypeDefinition | None) -> VariableValue:
         if is_wrapped(self._codec):
             return json_message({WRAPPER: self._writer.data(value)})
-        if self._border is Border.RUN_RESULT:
+        if self._boundary is Boundary.RUN_RESULT:
             is_struct = self._definition.HasField("struct_def_id") and is_lh_struct(type(value))
             is_native = is_struct or isinstance(value, bytes) or type(value) is float
             return self._writer.message(value, _NO_TYPE) if is_native else json_message(self._writer.data(value))
         message = self._writer.message(value, self._definition)
-        if self._definition != _NO_TYPE and any(_misfits(value, message, self._definition)):
+        if self._definition != _NO_TYPE and any(_mismatches(value, message, self._definition)):
             value = received(value, self._annotation)
             message = self._writer.message(value, self._definition)
-            for misfit in _misfits(value, message, self._definition):
-                raise Unstorable(f"{self._what} is declared as {_name_of(self._annotation)}, but {misfit}")
+            for mismatch in _mismatches(value, message, self._definition):
+                raise Unstorable(f"{self._what} is declared as {_name_of(self._annotation)}, but {mismatch}")
         return message if declared is None else self._writer.message(value, declared)
 
 
@@ -150,19 +150,19 @@ def _name_of(annotation: Any) -> str:
     )
 
 
-def _misfits(value: Any, written: VariableValue, definition: TypeDefinition, path: str = "") -> Iterator[str]:
+def _mismatches(value: Any, written: VariableValue, definition: TypeDefinition, path: str = "") -> Iterator[str]:
     """Describes the parts of a value that were written as another type of the contract."""
     case = written.WhichOneof("value")
     place = f" at {path}" if path else ""
-    while case in ("array", "map") and (form := passed_form(type(value))):
-        value = simpler_value(form, value)
+    while case in ("array", "map") and (encoding := passed_encoding(type(value))):
+        value = simpler_value(encoding, value)
     if case == "array":
         for index, (item, written_item) in enumerate(zip(value, written.array.items, strict=True)):
-            yield from _misfits(item, written_item, definition.inline_array_def.array_type, f"{path}[{index}]")
+            yield from _mismatches(item, written_item, definition.inline_array_def.array_type, f"{path}[{index}]")
     elif case == "map":
         for (key, item), entry in zip(value.items(), written.map.entries, strict=True):
-            yield from _misfits(key, entry.key, definition.inline_map_def.key_type, path)
-            yield from _misfits(item, entry.value, definition.inline_map_def.value_type, f"{path}[{key!r}]")
+            yield from _mismatches(key, entry.key, definition.inline_map_def.key_type, path)
+            yield from _mismatches(item, entry.value, definition.inline_map_def.value_type, f"{path}[{key!r}]")
     elif case == "str" and type(value) is int and definition.primitive_type == VariableType.INT:
         yield f"has a number of more than 64 bits{place}: declare it as Decimal or str"
     elif case and (
@@ -174,7 +174,7 @@ def _misfits(value: Any, written: VariableValue, definition: TypeDefinition, pat
 def send_unannotated(value: object, declared: TypeDefinition, what: str) -> VariableValue:
     """Returns the result of a task without an annotation. Raises Unstorable."""
     try:
-        return _send_as_before(value, declared, Border.UNANNOTATED_RESULT)
+        return _send_as_before(value, declared, Boundary.UNANNOTATED_RESULT)
     except _CONVERSION_ERRORS as error:
         raise Unstorable(f"{what}{', ' if getattr(error, 'path', '') else ': '}{error}") from error
 
@@ -186,7 +186,7 @@ def send_content(value: object, declared: TypeDefinition = _NO_TYPE) -> Variable
     """
     if value is None or type(value) in (str, bool, float, int, VariableValue):
         return to_typed_value(value, declared)
-    return _send_as_before(value, declared, Border.CONTENT)
+    return _send_as_before(value, declared, Boundary.CONTENT)
 
 
 def send_from_workflow(value: object) -> VariableValue:
@@ -203,9 +203,9 @@ def send_for_display(value: object) -> VariableValue:
     return message
 
 
-def _send_as_before(value: object, declared: TypeDefinition, border: Border) -> VariableValue:
+def _send_as_before(value: object, declared: TypeDefinition, boundary: Boundary) -> VariableValue:
     """Writes a value that earlier releases have sent unchecked. What they could send goes on to reach every worker."""
-    crossing = border.value
+    crossing = boundary.value
     was_sendable = _is_sendable_without_notes(value, declared)
     describer = Describer(crossing.gives_hints)
     with accepting_objects(crossing.accepts_objects and was_sendable):
@@ -231,7 +231,7 @@ def default_value(value: object, annotation: object, declared: TypeDefinition) -
     """Returns the default of a parameter for its definition. Raises SerdeException, TypeError or ValueError."""
     if is_checked(annotation) or not is_passable(annotation):  # in the spelling of all releases
         return value_writer(annotation, declared)(value)
-    return Sender(annotation, "it", Border.PARAMETER).send(value)
+    return Sender(annotation, "it", Boundary.PARAMETER).send(value)
 
 
 def workflow_default(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
@@ -239,7 +239,7 @@ def workflow_default(value: object, annotation: object, declared: TypeDefinition
     stored = default_value(value, annotation, declared)
     if notes_of(stored) or not has_timestamps(declared):
         return stored
-    notes = notes_of(Sender(annotation, "it", Border.PARAMETER).send(value))
+    notes = notes_of(Sender(annotation, "it", Boundary.PARAMETER).send(value))
     return with_notes(stored, notes and Kind.OPTIONAL.value + notes[1:])
 
 
@@ -255,7 +255,7 @@ def has_timestamps(declared: TypeDefinition) -> bool:
 def send_to_other_program(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
     """Returns an argument of an external task: the contract's value alone, with its secrets. Raises ValueError."""
     writer = JsonWriter(
-        Border.OTHER_LANGUAGE.value.computed_fields, shows_secrets=has_secrets(annotation), uses_aliases=True
+        Boundary.OTHER_LANGUAGE.value.computed_fields, shows_secrets=has_secrets(annotation), uses_aliases=True
     )
     if is_checked(annotation):
         value_writer(annotation, declared)(value)  # refuses what only notes could express, such as NaN

@@ -90,10 +90,10 @@ def _look_the_same(first: object, second: object) -> bool:
     if issubclass(first, Enum) and issubclass(second, Enum):
         values = [member.value for member in first]
         return len(second) > 0 and all(member.value in values for member in second)
-    return (form := _form(first)) is not None and form == _form(second)
+    return (shape := _shape(first)) is not None and shape == _shape(second)
 
 
-def _form(cls: Any) -> object:
+def _shape(cls: Any) -> object:
     """Returns all that decides which data a record accepts; None if it is no record, or has code for that."""
     if not (is_pydantic_model(cls) or dataclasses.is_dataclass(cls)) or has_validators(cls):
         return None

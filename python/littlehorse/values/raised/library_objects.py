@@ -16,7 +16,7 @@ from littlehorse.values.notes.responses import (
     WITHHELD_HEADER,
     shown_url,
 )
-from littlehorse.values.registry import form_of
+from littlehorse.values.registry import encoding_of
 from littlehorse.values.registry.hooks import load_library
 
 RESPONSE_MARK = "lh_is_response"
@@ -48,8 +48,8 @@ def library_attributes(value: object, attributes: Mapping[str, object], error_te
 def _response_attributes(response: Any, error_text: str) -> dict[str, object]:
     """Returns those of a response of httpx or requests. A body that nobody has read is not fetched."""
     found = {name: getattr(response, name) for name in _RESPONSE_ATTRIBUTES if hasattr(response, name)}
-    form = form_of(type(response.headers))  # that of a passed response refuses to list what has stayed behind
-    headers = response.headers if form is None else form.to_data(response.headers)
+    encoding = encoding_of(type(response.headers))  # that of a passed response refuses to list what has stayed behind
+    headers = response.headers if encoding is None else encoding.to_data(response.headers)
     found["headers"] = {
         name.lower(): WITHHELD_HEADER
         if len(text) > _HEADER_LENGTH_MAX or suggests_secret(name, SECRET_HEADERS)

@@ -4,7 +4,7 @@ A *part* is a JSON scalar or a list that begins with a tag:
 
 | Part | Value |
 |---|---|
-| `[tag, text]` | a value of `TEXT_FORMS` |
+| `[tag, text]` | a value of `TEXT_ENCODINGS` |
 | `[tag, *parts]` | a container of `CONTAINERS`; a dict has keys and values in turn |
 | `["enum", class, name, value, text]` | a member of an enumeration |
 | `["object", class, attributes]` | a record or any other object; a renamed field is there under each name |
@@ -52,7 +52,7 @@ from littlehorse.values.compiled.checks import is_plain_json
 from littlehorse.values.errors import RECEIVED, original_classes, shown_text, state_of
 from littlehorse.values.notes.stand_ins import BASES, StandIn, base_value, original_of
 from littlehorse.values.raised.library_objects import library_attributes
-from littlehorse.values.registry import form_of
+from littlehorse.values.registry import encoding_of
 
 MISSING = ["missing"]
 
@@ -86,7 +86,7 @@ def _time(text: str) -> dt.datetime:
 
 
 # Bytes stay readable, so that the server finds the masked texts in them (01/MSK-5).
-TEXT_FORMS: dict[str, tuple[type, Callable[[Any], str], Callable[[str], Any]]] = {
+TEXT_ENCODINGS: dict[str, tuple[type, Callable[[Any], str], Callable[[str], Any]]] = {
     "int": (int, str, int),
     "float": (float, repr, float),
     "str": (str, lambda it: json.dumps(it), lambda text: str(json.loads(text))),
@@ -269,25 +269,27 @@ class _Writer:
             plain = self._part(base_value(value))
             is_needed = bool(original.refused)
             return [*self._spend(["stand-in", *original]), plain] if is_needed else plain
-        for tag, (base, write, _) in TEXT_FORMS.items():
+        for tag, (base, write, _) in TEXT_ENCODINGS.items():
             if isinstance(value, base):
                 return self._spend([tag, write(value)])
-        form = None if is_record_type(cls) else form_of(cls)
-        is_object = is_record_type(cls) or (form is not None and not form.serves_exceptions)  # even if it is a dict
+        encoding = None if is_record_type(cls) else encoding_of(cls)
+        is_object = is_record_type(cls) or (
+            encoding is not None and not encoding.serves_exceptions
+        )  # even if it is a dict
         for tag, base in () if is_object else CONTAINERS.items():
             if isinstance(value, base):
                 items: Iterable[Any] = itertools.chain.from_iterable(value.items()) if tag == "dict" else value
                 return [self._spend(tag), *map(self._part, items)]
         if (
-            form is not None
-            and form.is_passed
-            and not form.is_later_addition
-            and form.serves_exceptions
-            and not form.name.startswith("pydantic")  # its URLs may have passwords
+            encoding is not None
+            and encoding.is_passed
+            and not encoding.is_later_addition
+            and encoding.serves_exceptions
+            and not encoding.name.startswith("pydantic")  # its URLs may have passwords
         ):
-            data = self._part(form.to_data(value))
-            head = self._spend(["registered", form.name])
-            return data if form.from_data is None else [*head, data, self._part(form.details(value))]
+            data = self._part(encoding.to_data(value))
+            head = self._spend(["registered", encoding.name])
+            return data if encoding.from_data is None else [*head, data, self._part(encoding.details(value))]
         if callable(value) or isinstance(value, types.ModuleType):
             return self._spend(MISSING)
         attributes = _sent_attributes(value, text_of(self._errors[0]))

@@ -1,4 +1,4 @@
-"""Loads the modules in `integrations/`, and declares what the core may ask of them besides their forms.
+"""Loads the modules in `integrations/`, and declares what the core may ask of them besides their encodings.
 
 These hooks are private to the package.
 """
@@ -79,11 +79,11 @@ class Orm(Protocol):
         """Applies such entries to the rows that have been read."""
 
     # The rows in a run's state
-    def held_attributes(self, row: object, /) -> dict[str, object]:
+    def retained_attributes(self, row: object, /) -> dict[str, object]:
         """Returns what a run stores of a row."""
 
-    def fill_held(self, row: object, attributes: dict[str, object], /) -> None:
-        """Reverses `held_attributes`."""
+    def fill_retained(self, row: object, attributes: dict[str, object], /) -> None:
+        """Reverses `retained_attributes`."""
 
     def is_collection_class(self, cls: type, /) -> bool:
         """Returns whether a class is that of the collections in relationships."""
@@ -110,7 +110,7 @@ class Orm(Protocol):
 
 @dataclass(frozen=True)
 class Hooks:
-    """What an integration does besides registering forms and context variables. Each hook is optional."""
+    """What an integration does besides registering encodings and context variables. Each hook is optional."""
 
     before_workflow: Callable[[], None] | None = None
     """Is called before a workflow that uses the package is first executed."""

@@ -9,15 +9,15 @@ from google.protobuf.message import Message
 
 from littlehorse.model.object_id_pb2 import WfRunId
 from littlehorse.model.type_definition_pb2 import VariableValue
-from littlehorse.values.registry.forms import TypeForm, add_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding
 
 
 def _full_name(message: Message) -> str:
     return message.DESCRIPTOR.full_name
 
 
-def message_form(annotated: type[Message] = Message) -> TypeForm:
-    """Returns the form for an annotation. The details can name only a message that the program has loaded."""
+def message_encoding(annotated: type[Message] = Message) -> TypeEncoding:
+    """Returns the encoding for an annotation. The details can name only a message that the program has loaded."""
 
     def build(data: Any, name: str = "") -> Message:
         cls = annotated
@@ -27,11 +27,11 @@ def message_form(annotated: type[Message] = Message) -> TypeForm:
 
     is_object = annotated is not Message and annotated.DESCRIPTOR.file.package != "google.protobuf"
     simpler = dict[str, Any] if is_object else Any
-    return TypeForm(
+    return TypeEncoding(
         "protobuf", annotated, json_format.MessageToDict, build, simpler, _full_name, is_later_addition=True
     )
 
 
-add_form(message_form())
-for _cls in (VariableValue, WfRunId):  # the contract has its own forms for them
-    add_form(TypeForm(_cls.__name__, _cls, str, None, is_passed=False))
+add_encoding(message_encoding())
+for _cls in (VariableValue, WfRunId):  # the contract has its own encodings for them
+    add_encoding(TypeEncoding(_cls.__name__, _cls, str, None, is_passed=False))

@@ -20,7 +20,7 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from littlehorse.values.converter.json_values import base64_text, duration_of, duration_text
-from littlehorse.values.registry.forms import TypeForm, add_form, add_later_form
+from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
 
 DICT_SUBCLASSES = (collections.Counter, collections.defaultdict, collections.OrderedDict)
 """They look up or compare in their own way, so they keep their class where a `dict` is declared."""
@@ -32,7 +32,7 @@ _FACTORIES: dict[str, type] = {
 
 
 def _add_text(name: str, cls: type, parse: Callable[[str], Any], write: Callable[[Any], str] = str) -> None:
-    add_form(TypeForm(name, cls, write, parse, str))
+    add_encoding(TypeEncoding(name, cls, write, parse, str))
 
 
 def _decode_base64(text: str) -> bytes:
@@ -122,11 +122,13 @@ def _timezone_name(zone: Any) -> str | None:
     return next(iter(zone.__getinitargs__()[1:]), None)
 
 
-add_form(TypeForm("datetime", datetime, datetime.isoformat, _datetime, str, _datetime_details))
-add_form(TypeForm("time", time, time.isoformat, _time, str, lambda value: [value.tzinfo, value.fold]))
+add_encoding(TypeEncoding("datetime", datetime, datetime.isoformat, _datetime, str, _datetime_details))
+add_encoding(TypeEncoding("time", time, time.isoformat, _time, str, lambda value: [value.tzinfo, value.fold]))
 _add_text("zone", ZoneInfo, ZoneInfo, _zone_key)
-add_form(
-    TypeForm("timezone", timezone, lambda zone: zone.utcoffset(None).total_seconds(), _timezone, float, _timezone_name)
+add_encoding(
+    TypeEncoding(
+        "timezone", timezone, lambda zone: zone.utcoffset(None).total_seconds(), _timezone, float, _timezone_name
+    )
 )
 
 
@@ -154,13 +156,17 @@ def _pattern(text: str, flags: int = 0) -> re.Pattern[str]:
     return re.compile(text, flags & ~re.DEBUG)
 
 
-add_form(TypeForm("deque", collections.deque, list, collections.deque, list, lambda items: items.maxlen))
-add_form(TypeForm("ordered-dict", collections.OrderedDict, dict, collections.OrderedDict, dict))
-add_form(TypeForm("counter", collections.Counter, dict, lambda counts: collections.Counter(dict(counts)), dict))
-add_form(TypeForm("defaultdict", collections.defaultdict, dict, _defaultdict, dict, _factory_name))
-add_form(TypeForm("namespace", types.SimpleNamespace, vars, lambda fields: types.SimpleNamespace(**fields), dict))
-add_form(TypeForm("range", range, lambda span: [span.start, span.stop, span.step], lambda ends: range(*ends), list))
-add_form(TypeForm("pattern", re.Pattern, lambda pattern: pattern.pattern, _pattern, str, _pattern_flags))
+add_encoding(TypeEncoding("deque", collections.deque, list, collections.deque, list, lambda items: items.maxlen))
+add_encoding(TypeEncoding("ordered-dict", collections.OrderedDict, dict, collections.OrderedDict, dict))
+add_encoding(TypeEncoding("counter", collections.Counter, dict, lambda counts: collections.Counter(dict(counts)), dict))
+add_encoding(TypeEncoding("defaultdict", collections.defaultdict, dict, _defaultdict, dict, _factory_name))
+add_encoding(
+    TypeEncoding("namespace", types.SimpleNamespace, vars, lambda fields: types.SimpleNamespace(**fields), dict)
+)
+add_encoding(
+    TypeEncoding("range", range, lambda span: [span.start, span.stop, span.step], lambda ends: range(*ends), list)
+)
+add_encoding(TypeEncoding("pattern", re.Pattern, lambda pattern: pattern.pattern, _pattern, str, _pattern_flags))
 
 
 # ---- Buffers and native tuples
@@ -183,10 +189,10 @@ def _named_only_fields(value: Any) -> dict[str, Any]:
     return dict(value.__reduce__()[1][1])
 
 
-add_later_form(
+add_later_encoding(
     "bytes-buffer", io.BytesIO, lambda buffer: base64_text(buffer.getvalue()), _bytes_buffer, str, io.BytesIO.tell
 )
-add_later_form("text-buffer", io.StringIO, io.StringIO.getvalue, _text_buffer, str, io.StringIO.tell)
-add_later_form("memoryview", memoryview, bytes, None, bytes)
-add_later_form("time.struct_time", struct_time, list, struct_time, list, _named_only_fields)
-add_later_form("os.stat_result", os.stat_result, list, os.stat_result, list, _named_only_fields)
+add_later_encoding("text-buffer", io.StringIO, io.StringIO.getvalue, _text_buffer, str, io.StringIO.tell)
+add_later_encoding("memoryview", memoryview, bytes, None, bytes)
+add_later_encoding("time.struct_time", struct_time, list, struct_time, list, _named_only_fields)
+add_later_encoding("os.stat_result", os.stat_result, list, os.stat_result, list, _named_only_fields)

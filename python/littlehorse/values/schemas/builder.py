@@ -173,7 +173,7 @@ class SchemaBuilder:
         return schema
 
     def _single(self, cls: Any) -> Schema:
-        has_own_form = {
+        has_own_encoding = {
             str: self._config.get("coerce_numbers_to_str"),
             bytes: bool(self._config),  # Pydantic has several encodings
             timedelta: self._config.get("strict"),  # it writes years, which the server reads only in lax models
@@ -182,7 +182,7 @@ class SchemaBuilder:
         options = {"minLength": "str_min_length", "maxLength": "str_max_length"} if cls is str else {}
         lengths = {keyword: self._config[it] for keyword, it in options.items() if self._config.get(it) is not None}
         lengths |= {STRIPPED: True} if lengths and self._config.get("str_strip_whitespace") else {}
-        return _SINGLE[cls] | lengths | ({UNCHECKED: True} if has_own_form.get(cls) else {})
+        return _SINGLE[cls] | lengths | ({UNCHECKED: True} if has_own_encoding.get(cls) else {})
 
     def _container(self, container: Container) -> Schema:
         if container.is_row:
@@ -273,12 +273,14 @@ class SchemaBuilder:
             required += [stored] if field.is_required else []
         schema = properties["root"] if is_root_model(cls) else _record(properties, required)
         whole = (*decorators.model_validators.values(), *decorators.root_validators.values())
-        has_own_form = getattr(cls, "__pydantic_custom_init__", False) or any(it.info.mode != "after" for it in whole)
+        has_own_encoding = getattr(cls, "__pydantic_custom_init__", False) or any(
+            it.info.mode != "after" for it in whole
+        )
         # Pydantic would read such a field under its alias again, after the server has renamed it.
         has_swap = any(
             path[0] in properties.keys() - {name} for name, it in properties.items() for path in it.get(ALIASES, ())
         )
-        marks = {UNCHECKED: has_own_form or has_swap, OWN_DEFAULTS: has_validators(cls)}
+        marks = {UNCHECKED: has_own_encoding or has_swap, OWN_DEFAULTS: has_validators(cls)}
         closed = {"additionalProperties": False} if self._config.get("extra") == "forbid" else {}
         schema = schema | {"additionalProperties": {}} if self._config.get("extra") == "allow" else schema
         return schema | closed | {LAX: not self._config.get("strict")} | {key: True for key, it in marks.items() if it}

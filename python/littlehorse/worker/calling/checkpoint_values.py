@@ -13,7 +13,7 @@ from typing import Any, get_type_hints
 from littlehorse.logs import Log
 from littlehorse.model.service_pb2 import ScheduledTask
 from littlehorse.model.type_definition_pb2 import TypeDefinition, VariableValue
-from littlehorse.values.borders import Border
+from littlehorse.values.boundaries import Boundary
 from littlehorse.values.compat.checkpoint_labels import restore_by_label
 from littlehorse.values.compiled import converter_for
 from littlehorse.values.compiled.checks import is_plain_json
@@ -43,7 +43,7 @@ def return_annotation(function: Callable[..., Any]) -> Any:
         return Any
 
 
-def stored_form(
+def encode_checkpoint(
     result: object, annotation: object, task: ScheduledTask, keeps_secrets: bool = True
 ) -> tuple[VariableValue, Label]:
     """Returns the value to store, and its label. Only a value that the server itself stores `keeps_secrets`."""
@@ -67,11 +67,11 @@ def _written(result: object, annotation: object) -> tuple[VariableValue, Label]:
         return json_value(result), {}
     if annotation is not Any:
         with suppress(Exception):  # the annotation does not describe the result
-            value = Sender(annotation, "it", Border.CHECKPOINT).send(result, TypeDefinition())
+            value = Sender(annotation, "it", Boundary.CHECKPOINT).send(result, TypeDefinition())
             label = _label(result, value, annotation, "annotation")
             if is_kept(result, restore(label, value, annotation)):
                 return value, label
-    value = Sender(Any, "it", Border.CHECKPOINT).send(result)
+    value = Sender(Any, "it", Boundary.CHECKPOINT).send(result)
     return value, _label(result, value, annotation, "notes")
 
 

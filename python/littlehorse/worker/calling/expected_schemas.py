@@ -86,13 +86,13 @@ class Caller:
             self._result.apply(output, self._result.writer, self._result.reader)
 
 
-def add_namesakes(report: ReportTaskRun, caught: list[str]) -> None:
+def add_caught_names(report: ReportTaskRun, caught: list[str]) -> None:
     """Adds the names by which a caller that has declared a task knows its exception (02/E-4262)."""
     raised = ReportExtension.FromString(report.SerializeToString()).exception.classes
     own = [name for name in raised if (cls := loaded_class(name)) and not is_installed(cls)]
     unknown = {name.rpartition(".")[2] for name in own if name not in caught}
-    if namesakes := [name for name in caught if name.rpartition(".")[2] in unknown]:
-        report.MergeFromString(ReportExtension(exception={"classes": namesakes}).SerializeToString())
+    if same_named := [name for name in caught if name.rpartition(".")[2] in unknown]:
+        report.MergeFromString(ReportExtension(exception={"classes": same_named}).SerializeToString())
 
 
 def _lacking(raised: Mapping[str, list[list[str]]]) -> Iterator[str]:

@@ -37,7 +37,7 @@ def heartbeat_timeouts_of(function: Callable[..., Any], is_in_process: bool, giv
     """Returns the timeouts that a function has declared, or that are `given` for all functions, or the defaults.
 
     Silence does not end the attempt of a function in a thread, which would continue while another worker repeats its
-    task. That does no harm to an activation, which takes effect only with its report.
+    task. That is harmless to an activation, which takes effect only with its report.
     """
     traits = traits_of(function)
     if traits.heartbeat_timeout is not None:

@@ -83,7 +83,7 @@ def _pattern_of(text: str) -> str:
 
 
 def _texts_in(value: VariableValue, is_masked: bool) -> Iterator[str]:
-    yield from _forms_of(secret_contents(value))
+    yield from _quotations_of(secret_contents(value))
     match kind := value.WhichOneof("value"):
         case "struct":
             for field in value.struct.struct.fields.values():
@@ -97,18 +97,18 @@ def _texts_in(value: VariableValue, is_masked: bool) -> Iterator[str]:
         case _ if not is_masked:
             pass
         case "json_obj" | "json_arr":
-            yield from _forms_of(json.loads(getattr(value, kind), parse_float=lambda text: [text, float(text)]))
+            yield from _quotations_of(json.loads(getattr(value, kind), parse_float=lambda text: [text, float(text)]))
         case "utc_timestamp":
-            yield from _forms_of(value.utc_timestamp.ToDatetime(UTC).isoformat())
+            yield from _quotations_of(value.utc_timestamp.ToDatetime(UTC).isoformat())
         case "str" | "int" | "double" | "bytes":
-            yield from _forms_of(getattr(value, kind))
+            yield from _quotations_of(getattr(value, kind))
 
 
-def _forms_of(data: Any) -> Iterator[str]:
+def _quotations_of(data: Any) -> Iterator[str]:
     """Yields the texts by which the parts of a value may be quoted. JSON has times and bytes as text."""
     if isinstance(data, (list, dict)):
         for part in data.values() if isinstance(data, dict) else data:
-            yield from _forms_of(part)
+            yield from _quotations_of(part)
     elif isinstance(data, bytes):
         yield from (repr(data)[2:-1], data.hex(), base64.b64encode(data).decode(), data.decode(errors="replace"))
     elif isinstance(data, str):
@@ -117,7 +117,7 @@ def _forms_of(data: Any) -> Iterator[str]:
         yield from (ascii(data)[1:-1], repr(raw)[2:-1], quote(raw), quote(raw, safe=""), quote_plus(raw))
         yield from (piece for piece in map(str.strip, _ESCAPED.split(data)) if len(piece) > _WORD_LENGTH_MAX)
         with contextlib.suppress(ValueError):  # it is no time
-            yield from _forms_of_time(datetime.fromisoformat(data))
+            yield from _quotations_of_time(datetime.fromisoformat(data))
         with contextlib.suppress(ValueError):  # it is no Base64
             decoded = base64.b64decode(data, validate=True)
             yield repr(decoded)
@@ -127,7 +127,7 @@ def _forms_of(data: Any) -> Iterator[str]:
         yield from (str(data), *((f"{data}.0",) if isinstance(data, int) else (str(data).removesuffix(".0"),)))
 
 
-def _forms_of_time(time: datetime) -> Iterator[str]:
+def _quotations_of_time(time: datetime) -> Iterator[str]:
     plain = time.replace(tzinfo=None)
     yield from (str(plain), plain.isoformat(), str(time.date()))
     yield from (repr(each).partition("(")[2][:-1] for each in (plain, time.date()))

@@ -8,10 +8,10 @@ from functools import partial
 from inspect import Parameter, Signature
 
 from littlehorse.definitions.calls import (
-    SPELLING_ANNOTATION,
+    BINDING_ANNOTATION,
+    ArgumentBinding,
     Arguments,
-    Spelling,
-    checked_spelling,
+    checked_binding,
     has_arguments,
     joined,
 )
@@ -39,21 +39,24 @@ def outermost_signature(function: Callable[..., object]) -> Signature:
     return written_signature(function, follows_wrapped=False)
 
 
-def read_spelling(value: VariableValue) -> Spelling:
-    """Returns the content of the input SPELLING. Raises SerdeException and ValueError."""
-    return checked_spelling(converter_for(SPELLING_ANNOTATION).read(value) if value.WhichOneof("value") else None)
+def read_binding(value: VariableValue) -> ArgumentBinding:
+    """Returns the content of the input BINDING_INPUT. Raises SerdeException and ValueError."""
+    return checked_binding(converter_for(BINDING_ANNOTATION).read(value) if value.WhichOneof("value") else None)
 
 
 def written_call(
-    function: Callable[..., object], parameters: Sequence[Parameter], values: Sequence[object], spelling: Spelling
+    function: Callable[..., object],
+    parameters: Sequence[Parameter],
+    values: Sequence[object],
+    argument_binding: ArgumentBinding,
 ) -> Arguments:
-    """Returns the arguments for a function. Raises TypeError and ValueMismatch for a spelling that evades a check."""
-    call = joined(parameters, values, spelling)
-    is_by_name = spelling == {"positional": 0}
+    """Returns the arguments for a function. Raises TypeError and ValueMismatch for a binding that evades a check."""
+    call = joined(parameters, values, argument_binding)
+    is_by_name = argument_binding == {"positional": 0}
     if is_by_name and not _accepts(outermost_signature(function), call):  # its sender could not use positions
-        return joined(parameters, values, Spelling())
-    if has_arguments(spelling):
-        _check_arguments(function, parameters, call, spelling)
+        return joined(parameters, values, ArgumentBinding())
+    if has_arguments(argument_binding):
+        _check_arguments(function, parameters, call, argument_binding)
     return call
 
 
@@ -66,14 +69,14 @@ def _accepts(signature: Signature, call: Arguments) -> bool:
 
 
 def _check_arguments(
-    function: Callable[..., object], parameters: Sequence[Parameter], call: Arguments, spelling: Spelling
+    function: Callable[..., object], parameters: Sequence[Parameter], call: Arguments, argument_binding: ArgumentBinding
 ) -> None:
-    """Applies the bounds of parameters to the arguments in a spelling, which no schema has checked."""
-    unchecked = dict(spelling.get("kwargs", {}))
+    """Applies the bounds of parameters to the arguments in an argument binding, which no schema has checked."""
+    unchecked = dict(argument_binding.get("kwargs", {}))
     if fixed := sorted(unchecked.keys() & _fixed_keywords(function)):
         raise TypeError(f"{function_name(function)} has a fixed value for {', '.join(fixed)}")
     declared = written_signature(function)
-    if "args" in spelling and _accepts(declared, call):
+    if "args" in argument_binding and _accepts(declared, call):
         unchecked |= declared.bind_partial(*call.args).arguments
     for parameter in parameters:
         if parameter.name in unchecked and has_conditions(parameter):

@@ -50,7 +50,7 @@ _EXIT_WAIT_SECONDS = 5
 CALL_SECONDS = 5
 """Deadline of a call. A server waits 1.5 s for a shard without a leader."""
 
-SETTLEMENTS_PER_CALL = 1000
+CLAIMS_PER_CALL = 1000
 """The limit of a server."""
 
 _OLD_RESULT_SECONDS = 10
@@ -120,7 +120,7 @@ class Claims:
         """Must be called for an attempt that ends without an acknowledged report, so that it does not begin again."""
         self._unconfirmed.add(_key_of(attempt))
         if len(self._unconfirmed) > _UNCONFIRMED_MAX and self._rounds is None:
-            self.settle_soon()
+            self.reconcile_soon()
 
     def on_stream_opened(self) -> PollOrigin:
         """Returns the origin of a new stream."""
@@ -132,7 +132,7 @@ class Claims:
         """Must be called once no more tasks of a stream can arrive."""
         self._open_streams.discard(origin.stream)
 
-    def settle_soon(self) -> None:
+    def reconcile_soon(self) -> None:
         """Begins the rounds in which lost attempts are returned, or begins them again."""
         if not self._connections:
             return
@@ -142,10 +142,10 @@ class Claims:
         if self._rounds is None:  # in the caller's context, it would log as part of an attempt
             self._rounds = asyncio.create_task(self._run_rounds(), context=contextvars.Context())
 
-    async def wait_until_settled(self) -> None:
+    async def wait_until_reconciled(self) -> None:
         """Returns when no lost attempt is likely to be left, or no server responds."""
         if self._is_cut_off:  # a server may have returned since the last try
-            self.settle_soon()
+            self.reconcile_soon()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_EXIT_WAIT_SECONDS):
                 await self._may_exit.wait()
@@ -176,14 +176,14 @@ class Claims:
 
     async def send(self, settlements: Sequence[ClaimSettlement]) -> None:
         """Tells the servers what has become of claims. Raises grpc.RpcError."""
-        for start in range(0, len(settlements), SETTLEMENTS_PER_CALL):
-            await self._call(SettleClaimsRequest(settlements=settlements[start : start + SETTLEMENTS_PER_CALL]))
+        for start in range(0, len(settlements), CLAIMS_PER_CALL):
+            await self._call(SettleClaimsRequest(settlements=settlements[start : start + CLAIMS_PER_CALL]))
 
     async def _run_rounds(self) -> None:
         try:
             while self._rounds_done < len(_PAUSES_SECONDS):
                 await self._pause(_PAUSES_SECONDS[self._rounds_done])
-                if not await self._settle_completely():
+                if not await self._reconcile_completely():
                     return
                 self._rounds_done = 0 if self._has_broken.is_set() else self._rounds_done + 1
                 if self._rounds_done >= _ROUNDS_BEFORE_EXIT:
@@ -200,13 +200,13 @@ class Claims:
         await asyncio.sleep(_PAUSES_SECONDS[0])
         self._has_broken.clear()
 
-    async def _settle_completely(self) -> bool:
+    async def _reconcile_completely(self) -> bool:
         """Repeats a round until all shards have taken part. Returns False if the servers refuse it."""
         delay = settings.RECONNECT_MIN_SECONDS
         while True:
             try:
                 self._is_cut_off = False
-                if await self._settle():
+                if await self._reconcile():
                     return True
             except Exception as error:  # the channels of a program's own configuration may raise anything
                 if not isinstance(error, grpc.RpcError) or error.code() in _LASTING_CODES:
@@ -220,7 +220,7 @@ class Claims:
             await self._pause(delay)
             delay = min(delay * 2, settings.RECONNECT_MAX_SECONDS)
 
-    async def _settle(self) -> bool:
+    async def _reconcile(self) -> bool:
         """Executes one round. Returns whether all shards have listed their claims. Raises grpc.RpcError."""
         unconfirmed_before = set(self._unconfirmed)
         listed = await self._call(SettleClaimsRequest(worker=self._worker))

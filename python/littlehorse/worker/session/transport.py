@@ -56,7 +56,7 @@ class SessionStream(PollStream):
         self._claims.on_stream_ended(self._origin)
         # A server that ends a stream by itself has taken this worker for dead or blocked.
         if ended.cancelled() or ended.exception() is not None or not self.is_withdrawn:
-            self._claims.settle_soon()
+            self._claims.reconcile_soon()
 
     def send_polls(self, count: int) -> None:
         """See `PollStream`."""
@@ -150,7 +150,7 @@ class Transport:
     async def _serve_in_session(self, session: WorkerSession) -> None:
         """Opens a new stream whenever the polls were withdrawn: on request, or while this process was paused."""
         if self._session_stream_number:  # a server that was frozen may have claimed tasks for the last stream just now
-            self._claims.settle_soon()
+            self._claims.reconcile_soon()
         await self._claims.wait_for_old_results()
         number = 0
         while session.is_open and not self._is_stopping:

@@ -17,7 +17,7 @@ from littlehorse.workflow.checks.static_types import StaticTypes, kind_of
 from littlehorse.workflow.checks.unmasked_copies import GetDefinition
 from littlehorse.workflow.references import assignments_in
 
-_NATIVE_FORMS = {
+_NATIVE_TYPES = {
     ("JSON_ARR", "inline_array_def"),
     ("JSON_OBJ", "inline_map_def"),
     ("JSON_OBJ", "struct_def_id"),
@@ -46,9 +46,9 @@ def adapt_containers(request: PutWfSpecRequest, get: GetDefinition) -> bool:
 
 def _convert(value: VariableAssignment, source: TypeDefinition | None, target: TypeDefinition) -> None:
     kinds = kind_of(source), kind_of(target)
-    if kinds in _NATIVE_FORMS and value.HasField("literal_value") and not target.HasField("struct_def_id"):
+    if kinds in _NATIVE_TYPES and value.HasField("literal_value") and not target.HasField("struct_def_id"):
         value.literal_value.CopyFrom(with_escaped_json(to_typed_value(extract_value(value.literal_value), target)))
-    elif kinds in _NATIVE_FORMS or kinds[::-1] in _NATIVE_FORMS:
+    elif kinds in _NATIVE_TYPES or kinds[::-1] in _NATIVE_TYPES:
         value.target_type.CopyFrom(target)
         value.target_type.masked = False
 

@@ -41,7 +41,7 @@ class _Flow:
     def shown_values(self) -> Iterator[tuple[str, str]]:
         of_child = f" of the child workflow {self.wf_spec.id.name}" if self.parent else ""
         for thread, name, node in self._nodes():
-            for place, source in _readable_places(node):
+            for place, source in _unmaskable_values(node):
                 for origin in sorted(set(self._origins(thread, source, set()))):
                     yield origin, f"{place} of step {name}{of_child}"
             has_reads = any(reads_copied_by(source) for source in node.run_child_wf.inputs.values())
@@ -150,7 +150,7 @@ def _thread_inputs(node: Node, name: str, owners: Mapping[str, object]) -> Itera
         yield node.start_multiple_threads.iterable
 
 
-def _readable_places(node: Node) -> Iterator[tuple[str, Message]]:
+def _unmaskable_values(node: Node) -> Iterator[tuple[str, Message]]:
     """Yields the values of a node that cannot be masked; those that the node lacks are empty."""
     yield "the failure", node.exit.failure_def
     yield "the event", node.throw_event

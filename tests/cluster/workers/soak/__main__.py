@@ -31,7 +31,7 @@ def main() -> int:
     outcome = run_soak(plan, folder)
     print(f"{outcome.faults.total()} faults: {dict(outcome.faults)}")
     print(f"{outcome.orders} orders with {outcome.effects} effects, and {outcome.repeated} calls with a repeated key")
-    print(f"{outcome.continued} runs have continued by a late word")
+    print(f"{outcome.continued} runs have continued by a late report")
     print("\n".join(outcome.violations) or f"no violation in {time.monotonic() - began:.0f} s")
     if outcome.violations:
         return 1

@@ -17,7 +17,7 @@ from littlehorse.values.notes.annotations import declared_type
 from littlehorse.values.notes.format import Kind, encode_notes, with_notes
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
-from tests.durable.values.borders import as_result
+from tests.durable.values.boundaries import as_result
 from tests.durable.values.library_types.everyday_values import Author, Book, Declined, Table, status_error
 from tests.durable.values.library_types.saving_programs import session_at
 from tests.durable.values.modules import main_with, module_of, result_of

@@ -1,4 +1,4 @@
-"""HTTP responses are passed and held, without the credentials of their requests (03/E-2214, E-3103)."""
+"""HTTP responses are passed and retained, without the credentials of their requests (03/E-2214, E-3103)."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ import requests
 from littlehorse.values.errors import MissingPart
 from tests.durable.simulated.runs import simulate
 from tests.durable.simulated.workers import Mode
-from tests.durable.values.borders import arrivals, as_result
+from tests.durable.values.boundaries import arrivals, as_result
 from tests.durable.values.modules import main_with, module_of, result_of
 
 pytestmark = pytest.mark.parametrize("library", [httpx, httpx2, requests], ids=lambda library: library.__name__)

@@ -78,7 +78,7 @@ async def test_generated_operations(first: int, is_async: bool) -> None:
 
 
 @pytest.mark.parametrize("mode", variants(list(Mode), quick=[Mode.ALTERNATING]))
-def test_generated_operations_on_a_held_row(mode: Mode) -> None:
+def test_generated_operations_on_a_retained_row(mode: Mode) -> None:
     for seed in range(SEEDS):
         steps = steps_of(seed, has_children=seed % 2 == 0)
         is_refused(steps, asyncio.run(in_plain_python(steps)), simulate(programs.operate, steps, mode=mode))

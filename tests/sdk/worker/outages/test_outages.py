@@ -50,7 +50,7 @@ async def expect_completed_once(site: Site, jobs: dict[Path, str]) -> None:
 
 @pytest.mark.parametrize("how", ["crash", "pause"])
 def test_downtime_does_not_count_against_any_worker(site: Site, how: str) -> None:
-    """04/E-2800: this worker has no late word, like a published one. The attempt without a report still times out."""
+    """04/E-2800: this worker has no late report, like a published one. The attempt without a report still times out."""
     deploy(programs.in_thread)
     runs = [site.client.task(programs.in_thread, timeout=5)("") for _ in range(2)]
     with session(site.relay.address) as hand:
@@ -108,7 +108,7 @@ async def test_a_finished_checkpoint_outlasts_an_outage(
     assert len(process_ids(path)) == checkpoints
 
 
-async def test_a_worker_that_was_taken_for_dead_settles_everything(site: Site, tmp_path: Path) -> None:
+async def test_a_worker_that_was_taken_for_dead_reconciles_all_claims(site: Site, tmp_path: Path) -> None:
     """04/E-2821, E-2810: three functions finish while it is cut off, and a fourth task has never reached it."""
     async with Workers(KINDS, in_processes=["in-process"]) as workers:
         await workers.ready()

@@ -27,7 +27,7 @@ from tests.support.relay import Relay
 
 
 def settle(server: ServerProcess, worker: int, *settlements: ClaimSettlement) -> list[TaskClaim]:
-    """Applies settlements, and returns the claims of a worker."""
+    """Applies reconciliations, and returns the claims of a worker."""
     request = SettleClaimsRequest(worker=worker, settlements=settlements)
     with grpc.insecure_channel(server.address) as channel:
         response = AdminClient(channel).call("SettleClaims", request, SECONDS)
@@ -64,7 +64,7 @@ def test_a_worker_sees_only_its_own_running_attempts(
 def test_a_missing_attempt_is_offered_first_and_only_once(
     server: ServerProcess, jobs: Jobs, hand: HandSession, worker: int
 ) -> None:
-    """04/E-2301: the repeated settlement must not take the attempt from the stream that has it by then."""
+    """04/E-2301: the repeated reconciliation must not take the attempt from the stream that has it by then."""
     run = jobs.start()
     hand.poll(jobs.name, worker=worker)
     hand.read_until(lambda: hand.tasks)
@@ -95,7 +95,7 @@ def test_the_claims_of_a_broken_session_are_marked_until_the_worker_holds_them(
 
 
 @pytest.mark.parametrize("count", [1, 1001])
-def test_bad_settlements_are_refused(server: ServerProcess, count: int) -> None:
+def test_bad_reconciliations_are_refused(server: ServerProcess, count: int) -> None:
     """04/E-2301: a claim without a run, and too many."""
     with pytest.raises(grpc.RpcError, match="wf_run_id" if count == 1 else "1000 claims at most") as refusal:
         settle(server, 0, *[ClaimSettlement()] * count)

@@ -283,7 +283,7 @@ class WorkerSoak:
         for run in [run for run, status in self._statuses.items() if status == LHStatus.ERROR]:
             listed = self._call("ListTaskRuns", ListTaskRunsRequest(wf_run_id=WfRunId(id=run))).results
             *overruled, last = sorted(listed, key=lambda task: task.source.task_node.node_run_id.position)
-            # A late word may have continued the run since it failed, with another TaskRun (04/E-2812).
+            # A late report may have continued the run since it failed, with another TaskRun (04/E-2812).
             assert all(task.status == TaskStatus.TASK_TIMEOUT for task in overruled), overruled
             has_continued = bool(overruled) and last.status in _NOT_FAILED
             error = last.attempts[-1].error.message

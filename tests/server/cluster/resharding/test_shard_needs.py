@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.server.cluster.placement.slot_plan import SLOTS, next_move, owners_of, settled, switched
+from littlehorse.server.cluster.placement.slot_plan import SLOTS, after_move, next_move, owners_of, switched
 from littlehorse.server.cluster.resharding.shard_needs import (
     BUSY_LOAD,
     BUSY_SECONDS,
@@ -126,7 +126,7 @@ def test_splits_by_load_come_to_an_end(seed: int) -> None:
             wanted.owners[:], wanted.shards = owners_of(table), wanted.wanted_shards
             table = wanted
             while (move := next_move(table, 1)) is not None:
-                table = settled(switched(SlotTable(shards=table.shards, owners=table.owners, move=move)))
+                table = after_move(switched(SlotTable(shards=table.shards, owners=table.owners, move=move)))
             policy.reset()
     assert max(shares) < BUSY_LOAD
     assert table.shards == 8

@@ -98,7 +98,7 @@ def _digests_of(source: str) -> Collection[str]:
     with output_to_stderr():
         module = import_program(source)
         deployment = decorated_among(vars(module).values(), module, source)
-    return {form.bundle.code_digest for code in deployment.own_codes.values() for form in code.forms}
+    return {variant.bundle.code_digest for code in deployment.own_codes.values() for variant in code.variants}
 
 
 def _versions_in_use(connection: Connection, workflow: str) -> list[Version]:

@@ -14,7 +14,7 @@ from littlehorse.connection.admin.task_claims_pb2 import ClaimSettlement, Settle
 
 def report_death(config: LHConfig, workers: Sequence[int]) -> None:
     """Ends the attempts that were claimed under these numbers. If that fails, the heartbeat timeout ends them."""
-    from littlehorse.worker.session.claims import SETTLEMENTS_PER_CALL  # a supervisor rarely needs that package
+    from littlehorse.worker.session.claims import CLAIMS_PER_CALL  # a supervisor rarely needs that package
 
     try:
         settlements = [
@@ -22,8 +22,8 @@ def report_death(config: LHConfig, workers: Sequence[int]) -> None:
             for worker in workers
             for claim in _call(config, SettleClaimsRequest(worker=worker)).claims
         ]
-        for start in range(0, len(settlements), SETTLEMENTS_PER_CALL):
-            _call(config, SettleClaimsRequest(settlements=settlements[start : start + SETTLEMENTS_PER_CALL]))
+        for start in range(0, len(settlements), CLAIMS_PER_CALL):
+            _call(config, SettleClaimsRequest(settlements=settlements[start : start + CLAIMS_PER_CALL]))
     except grpc.RpcError as error:
         print(f"lh: The end of a worker process cannot be reported: {error.details()}", file=sys.stderr, flush=True)
 

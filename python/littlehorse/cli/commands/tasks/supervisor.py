@@ -38,8 +38,8 @@ _DELAY_MIN_SECONDS, _DELAY_MAX_SECONDS = 0.5, 30
 
 
 @dataclass(slots=True)
-class _Place:
-    """The place of a working process. `start_time` is when that process has started, or when the next will start."""
+class _ProcessSlot:
+    """The slot of a working process. `start_time` is when that process has started, or when the next will start."""
 
     number: int
     child: ChildProcess | None = None
@@ -73,7 +73,7 @@ class Supervisor:
         self._calls = ThreadPoolExecutor(thread_name_prefix="lh-claims")
         self._watched_source = watched_source
         self.ends_with_child = count is None and watched_source is None
-        self._places = [_Place(number + 1) for number in range(count or 1)]
+        self._slots = [_ProcessSlot(number + 1) for number in range(count or 1)]
         self._retiring: list[ChildProcess] = []
         self._signals: queue.SimpleQueue[int] = queue.SimpleQueue()
         self._is_stopping = self._has_worked = False
@@ -81,8 +81,8 @@ class Supervisor:
 
     def statuses(self) -> list[ProcessStatus]:
         """Returns the status of each working process. May be called from any thread."""
-        with ThreadPoolExecutor(len(self._places)) as threads:
-            return list(threads.map(_Place.status, self._places))
+        with ThreadPoolExecutor(len(self._slots)) as threads:
+            return list(threads.map(_ProcessSlot.status, self._slots))
 
     def stop(self) -> None:
         """Has the effect of SIGTERM. May be called from any thread."""
@@ -94,8 +94,8 @@ class Supervisor:
         for number in stopping + program_signals():
             signal.signal(number, lambda received, _frame: self._signals.put(received))
         while not self._is_stopping or self._children():
-            for place in self._places:
-                self._check(place)
+            for slot in self._slots:
+                self._check(slot)
             for child in [child for child in self._retiring if child.has_ended()]:
                 self._retiring.remove(child)
                 self._end_attempts(child)
@@ -110,35 +110,35 @@ class Supervisor:
         return self._exit_code
 
     def _children(self) -> list[ChildProcess]:
-        return [place.child for place in self._places if place.child is not None] + self._retiring
+        return [slot.child for slot in self._slots if slot.child is not None] + self._retiring
 
     def _pass_on(self, number: int, stops: bool) -> None:
         self._is_stopping |= stops
         for child in self._children():
             child.send_signal(signal.SIGTERM if stops and number != signal.SIGINT else number)
 
-    def _check(self, place: _Place) -> None:
-        if (child := place.child) is not None:
+    def _check(self, slot: _ProcessSlot) -> None:
+        if (child := slot.child) is not None:
             has_ended = child.has_ended()
             self._has_worked |= child.facts.has_worked
             # At most as many processes retire as work, so that their memory stays bounded.
-            if child.facts.wants_successor and (has_ended or len(self._retiring) < len(self._places)):
+            if child.facts.wants_successor and (has_ended or len(self._retiring) < len(self._slots)):
                 child.on_replaced()
                 self._retiring.append(child)
-                place.child = None
+                slot.child = None
             elif has_ended:
-                place.child = None
+                slot.child = None
                 self._end_attempts(child)
-                self._on_ended(place, child)
-        elif not self._is_stopping and self._signals.empty() and time.monotonic() >= place.start_time:
-            place.child = self._start_child({**self._environment, IS_SUCCESSOR: "1" if self._has_worked else ""})
-            place.start_time = time.monotonic()
+                self._on_ended(slot, child)
+        elif not self._is_stopping and self._signals.empty() and time.monotonic() >= slot.start_time:
+            slot.child = self._start_child({**self._environment, IS_SUCCESSOR: "1" if self._has_worked else ""})
+            slot.start_time = time.monotonic()
 
     def _end_attempts(self, child: ChildProcess) -> None:
         if child.exit_code != 0 and self._config is not None:
             self._calls.submit(report_death, self._config, child.facts.workers)
 
-    def _on_ended(self, place: _Place, child: ChildProcess) -> None:
+    def _on_ended(self, slot: _ProcessSlot, child: ChildProcess) -> None:
         code = child.exit_code
         # A successor may fail to start only because its predecessor still holds a port or a lock.
         is_failed_successor = self._has_worked and not child.facts.has_worked
@@ -158,12 +158,12 @@ class Supervisor:
             self._exit_code = code
             self._pass_on(signal.SIGTERM, stops=True)
         else:
-            if time.monotonic() - place.start_time >= _DELAY_MAX_SECONDS:
-                place.delay = _DELAY_MIN_SECONDS
-            text = f"lh: Worker process {place.number} {_ending(code)}. Another starts in {place.delay:g} s."
+            if time.monotonic() - slot.start_time >= _DELAY_MAX_SECONDS:
+                slot.delay = _DELAY_MIN_SECONDS
+            text = f"lh: Worker process {slot.number} {_ending(code)}. Another starts in {slot.delay:g} s."
             print(text, file=sys.stderr, flush=True)
-            place.start_time = time.monotonic() + place.delay
-            place.delay = min(2 * place.delay, _DELAY_MAX_SECONDS)
+            slot.start_time = time.monotonic() + slot.delay
+            slot.delay = min(2 * slot.delay, _DELAY_MAX_SECONDS)
 
     def _reap_orphans(self) -> None:
         """Keeps the programs that process 1 of a container inherits from staying behind as zombies."""

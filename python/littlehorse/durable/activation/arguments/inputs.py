@@ -8,16 +8,16 @@ from inspect import Parameter
 
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationVariable
 from littlehorse.definitions.calls import (
+    BINDING_ANNOTATION,
+    BINDING_INPUT,
     OMITTED,
-    SPELLING,
-    SPELLING_ANNOTATION,
     Arguments,
-    checked_spelling,
+    checked_binding,
     has_arguments,
     is_omitted,
     null_selects_default,
 )
-from littlehorse.durable.activation.borders import converting, read_value
+from littlehorse.durable.activation.boundaries import converting, read_value
 from littlehorse.durable.activation.masks import Masks
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.machine.tracking import mark_changed
@@ -26,14 +26,16 @@ from littlehorse.worker.calling.written_calls import written_call
 
 
 def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:
-    """Records a spelling or an omitted argument. Returns False for any other variable. Raises Fault."""
+    """Records an argument binding or an omitted argument. Returns False for any other variable. Raises Fault."""
     inputs = state.loop.inputs
-    if written.name == SPELLING:
+    if written.name == BINDING_INPUT:
         if inputs is not None:
-            spelling = read_value(written.value, SPELLING_ANNOTATION, "the spelling of the call", written.is_masked)
-            mark_changed(inputs)[SPELLING] = spelling
-            if written.is_masked and has_arguments(spelling):
-                masks.on_unknown_place()
+            argument_binding = read_value(
+                written.value, BINDING_ANNOTATION, "the spelling of the call", written.is_masked
+            )
+            mark_changed(inputs)[BINDING_INPUT] = argument_binding
+            if written.is_masked and has_arguments(argument_binding):
+                masks.on_unknown_call_site()
         return True
     name = state.program.plan.variables[written.name].name
     if not is_omitted(written.value):
@@ -62,10 +64,10 @@ def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object])
         else:
             values.append(inputs.get(parameter.name))
     with converting("Invalid input", masks.has_sources):
-        spelling = checked_spelling(inputs.pop(SPELLING, None))
-        if rules.is_spelled:
-            spelling.setdefault("positional", rules.positions)
-        return written_call(program.main, parameters, values, spelling)
+        argument_binding = checked_binding(inputs.pop(BINDING_INPUT, None))
+        if rules.needs_binding:
+            argument_binding.setdefault("positional", rules.positions)
+        return written_call(program.main, parameters, values, argument_binding)
 
 
 def _omitted_value(state: RunState, masks: Masks, parameter: Parameter) -> object:

@@ -45,7 +45,7 @@ SourcesIn = Callable[[Flows], Iterable[Source] | None]
 """Looks up the sources of one value; None stands for any."""
 
 _EVERYTHING = "*"
-"""The source of a masked value whose place is unknown."""
+"""The source of a masked value whose call site is unknown."""
 
 _READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
 _UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct")
@@ -97,7 +97,7 @@ def _texts_in(value: object) -> Iterator[str]:
             yield text
 
 
-def _at_any_place(source: Source) -> Source:
+def _at_any_call_site(source: Source) -> Source:
     """Returns `charge#` for `charge#3`."""
     return source.rstrip("0123456789")
 
@@ -130,8 +130,10 @@ class Masks:
             self.hide_columns(program.encrypted_columns)
         if self.is_active:
             self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
-            if notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest:  # places have moved
-                self._add(*(_at_any_place(source) for source in self._sources if "#" in source))
+            if (
+                notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest
+            ):  # call sites have moved
+                self._add(*(_at_any_call_site(source) for source in self._sources if "#" in source))
 
     @property
     def has_sources(self) -> bool:
@@ -184,7 +186,7 @@ class Masks:
         self._add(*([name] if is_named else self._flows["unnamed"]))
         self._add_texts(value)
 
-    def on_unknown_place(self) -> None:
+    def on_unknown_call_site(self) -> None:
         """Records that a masked value has arrived, which any other value may derive from."""
         self._add(_EVERYTHING)
 
@@ -224,7 +226,7 @@ class Masks:
     def _is_masked(self, source: Source) -> bool:
         """Returns whether a source, or a field of one, has had a secret."""
         root = source.removeprefix(ITSELF).partition(FIELD_SEPARATOR)[0]
-        if "#" in root and _at_any_place(root) in self._sources:
+        if "#" in root and _at_any_call_site(root) in self._sources:
             return True
         mask = self._notes.get("partly", {}).get(root)
         return root in self._sources and (mask is None or source not in mask["public"])
@@ -259,7 +261,7 @@ class Masks:
         own = {
             source
             for source in sources
-            if source in masks and not ("#" in source and _at_any_place(source[1:]) in self._sources)
+            if source in masks and not ("#" in source and _at_any_call_site(source[1:]) in self._sources)
         }
         if self._derives_from_masked(set(sources) - own):
             return None
@@ -347,8 +349,8 @@ class Masks:
             return True
         if not self._sources:
             return False
-        places = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
-        sources = partial(_sources_of_lines, list(places))
+        call_sites = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
+        sources = partial(_sources_of_lines, list(call_sites))
         # The text of a Fault has no values, and the machine raises these others without any.
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
         said = [text_of(error), *(part for part in (*error.args, *vars(error).values()) if isinstance(part, str))]
@@ -356,7 +358,7 @@ class Masks:
 
 
 def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) -> Iterator[str]:
-    """Describes each place at which a value that is declared as masked is in what people read (01/MSK-3)."""
+    """Describes each call site at which a value that is declared as masked is in what people read (01/MSK-3)."""
     results = {task.name for task in tasks if RESULT in task.options.masked}
     showing = {child.name for child in children if RESULT not in child.options.masked}
     for name, node in bundle.code["nodes"].items():

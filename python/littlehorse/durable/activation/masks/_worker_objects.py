@@ -18,14 +18,14 @@ from collections.abc import Iterable, Mapping
 from types import FunctionType, MappingProxyType, MethodType, ModuleType, SimpleNamespace
 from typing import cast
 
-from littlehorse.durable.activation.live import is_settings_class
 from littlehorse.durable.activation.run_state import RunState
+from littlehorse.durable.activation.worker_supplied import is_settings_class
 from littlehorse.durable.machine.tracking import Tracked
 from littlehorse.durable.state.instances import INSTANCE
 from littlehorse.text.class_names import cached_by_class
 from littlehorse.values.classes import is_installed, is_record_type
 from littlehorse.values.converter.json_values import is_pydantic_model
-from littlehorse.values.notes.messages import passed_form
+from littlehorse.values.notes.messages import passed_encoding
 
 _SEARCHED_MAX = 5_000
 """Number of the members of one global that an activation looks at, the outermost first. It takes about 2 ms."""
@@ -72,7 +72,7 @@ def _kind_of(cls: type) -> _Kind:
         return _Kind.PLAIN
     if cls is SimpleNamespace or is_record_type(cls) or not is_installed(cls):
         return _Kind.RECORD
-    return _Kind.FOREIGN if issubclass(cls, Mapping) or passed_form(cls) is None else _Kind.PLAIN
+    return _Kind.FOREIGN if issubclass(cls, Mapping) or passed_encoding(cls) is None else _Kind.PLAIN
 
 
 def _members(value: object, limit: int | None = None) -> _Members:
@@ -155,10 +155,10 @@ class WorkerObjects:
             self.is_complete &= _add_objects(root, self._objects)
         self.with_rows = [value for value in self._objects.values() if state.heap.parts_of(value) is not None]
         """The objects that have rows in the run's state."""
-        for value in self._held():  # a helper may hold it now, and return it days later
+        for value in self._retained():  # a helper may hold it now, and return it days later
             self._remember(value)
 
-    def _held(self) -> list[object]:
+    def _retained(self) -> list[object]:
         """Returns those of the objects that the run may store by value."""
         heap = self._state.heap
         held = self.with_rows

@@ -6,20 +6,20 @@ name from the workflow function on, and decides for each object how a later work
     RATE = 19                       frozen as rows, because it follows from the source
     def fee(cents): ...             frozen as a syntax tree, whose names are followed in turn
     from math import ceil           imported, because it is installed
-    client = Client()               live: each worker uses its own, because it belongs to that process
+    client = Client()               worker-supplied: each worker uses its own, because it belongs to that process
     @task async def charge(): ...   a name and a signature; the code of a task is never frozen
 
 | File | Job |
 |---|---|
 | `freezer.py` | makes that decision: begin there |
-| `review.py` | revises it where only all units together show that something must stay live |
+| `review.py` | revises it where only all units together show that something must stay worker-supplied |
 | `references.py`, `checks.py`, `lookup.py` | rewrite the names in a definition, and refuse what a run cannot do |
 | `constants.py` | writes constants as rows |
 | `decorators.py`, `decorator_uses.py` | replace the decorators of libraries by ones that a run can resume |
 | `unit_table.py`, `units.py` | hold the units while they are collected |
 | `methods.py` | leaves out the `async` methods that nothing names |
 | `classes.py` | decides whether the statement of a class can be executed again |
-| `live.py` | finds the classes that live code can reach |
+| `worker_supplied.py` | finds the classes that worker-supplied code can reach |
 | `settings/` | decides whether a variable follows from the source, or belongs to the worker |
 | `_variables.py` | defines the variables of modules and closures |
 | `sources.py` | reads the source of the project |

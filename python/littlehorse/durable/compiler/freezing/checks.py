@@ -7,7 +7,7 @@ A run can be suspended only in frozen code, and must not depend on the worker th
     with redirect_stdout(out):  await inside a context that affects the whole process
         await step()
 
-A plain function that does any of this is not refused, but stays live: it ends within one activation.
+A plain function that does any of this is not refused, but stays worker-supplied: it ends within one activation.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from types import FunctionType, ModuleType
 
 from littlehorse.durable import primitives
 from littlehorse.durable.compiler.freezing.classes import is_async_function
-from littlehorse.durable.compiler.freezing.lookup import Binding, Lookup, StaysLive
+from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, Lookup
 from littlehorse.durable.compiler.freezing.methods import ANY_METHOD
 from littlehorse.durable.compiler.freezing.sources import changed_path
 from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes
@@ -45,10 +45,10 @@ class Checks(Lookup):
         self._decorators += tuple(function.decorator_list)
 
     def _refuse(self, reason: str, node: ast.expr | ast.stmt) -> None:
-        """Refuses a node in a coroutine. Anywhere else, it raises StaysLive."""
+        """Refuses a node in a coroutine. Anywhere else, it raises CannotFreeze."""
         coroutine = self._coroutine
         if coroutine is None:
-            raise StaysLive
+            raise CannotFreeze
         refuse = partial(self._table.refuse, reason, self._unit, node.lineno)
         if self._unit.kind == "class":
             self._methods.refusals.append((coroutine.name, refuse))
@@ -123,7 +123,7 @@ class Checks(Lookup):
         owner = self._owner(callee)
         entry = self._entry_of(owner.value, owner.variable, is_needed=True, line=operand.lineno)
         is_own = self._table.project.has_function(inspect.unwrap(function))
-        if (is_own and not self._table.is_live(entry)) or entry in self._table.definitions:
+        if (is_own and not self._table.is_worker_supplied(entry)) or entry in self._table.definitions:
             return
         is_decorated = is_own and function is value and hasattr(function, "__wrapped__")
         why = "has a decorator from a package" if is_decorated else "is not deployed with the workflow"

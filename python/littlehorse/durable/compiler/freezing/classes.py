@@ -7,7 +7,7 @@ something sees the class being defined:
     class Card(Payment): ...
 
 Such a statement is frozen without its decorator or hook, and the attributes that these have set are frozen as
-constants. A class that an installed package would see again, such as that of an ORM, stays live.
+constants. A class that an installed package would see again, such as that of an ORM, stays worker-supplied.
 """
 
 from __future__ import annotations

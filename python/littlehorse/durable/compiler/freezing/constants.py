@@ -3,7 +3,7 @@
     LIMITS = [Decimal("9.99"), Tier.GOLD]     ["list", ["decimal", "9.99"], ["member", ["@", "u:4"], "GOLD"]]
 
 The classes and functions that a constant refers to become units in turn. An object that is a service rather than data,
-such as a client, has no rows, so the constant that holds it stays live.
+such as a client, has no rows, so the constant that holds it stays worker-supplied.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from littlehorse.durable.compiler.freezing import decorators
 from littlehorse.durable.compiler.freezing._variables import variable_at
 from littlehorse.durable.compiler.freezing.checks import Checks
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines
-from littlehorse.durable.compiler.freezing.settings._stored import place_of_options
+from littlehorse.durable.compiler.freezing.settings._stored import path_of_options
 from littlehorse.durable.compiler.syntax.names import Definition
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, resolve
 from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call
@@ -26,7 +26,7 @@ from littlehorse.durable.policies import (
     policy_of_loop,
     tenacity_options,
 )
-from littlehorse.durable.policy_settings import Place, with_settings
+from littlehorse.durable.policy_settings import OptionsPath, with_settings
 
 
 class DecoratorUses(Checks):
@@ -77,21 +77,21 @@ class DecoratorUses(Checks):
         if isinstance(node, ast.Call):
             return None
         if decorators.is_member(type(value), "tenacity", "AsyncRetrying"):
-            make = decorators.bind_policy(module().AsyncRetrying, policy_of_loop(value), self._place(node))
+            make = decorators.bind_policy(module().AsyncRetrying, policy_of_loop(value), self._options_path(node))
             return self._policy_call(make, node)
         if is_retry_decorator(value) and self._is_target_async(node, parent):
-            decorate = decorators.bind_policy(module().decorate, policy_of_decorator(value), self._place(node))
+            decorate = decorators.bind_policy(module().decorate, policy_of_decorator(value), self._options_path(node))
             return self._policy_name(decorate, node)
         return None
 
-    def _place(self, node: ast.expr) -> Place | None:
+    def _options_path(self, node: ast.expr) -> OptionsPath | None:
         """Returns where a worker has the options that a path stands for, if they depend on settings."""
         first, *rest = path_of(node)
         binding = self._lookup(first)
         if binding is None or binding.variable is None:
             return None
         variable, attributes = variable_at(binding.variable.namespace, (binding.variable.name, *rest))
-        return place_of_options(variable, attributes, self._table)
+        return path_of_options(variable, attributes, self._table)
 
     def _context_package(self, decorator: ast.expr) -> str | None:
         """Returns the package of a decorator such as `logger.catch` or `logger.bind(...).catch(...)`."""
@@ -133,7 +133,7 @@ class DecoratorUses(Checks):
         for keyword in node.keywords if isinstance(node, ast.Call) else ():
             if name := self._shared_options(keyword):
                 shared[keyword] = name
-                keyword.value = ast.Constant(None)  # so that the global does not become a live unit
+                keyword.value = ast.Constant(None)  # so that the global does not become a worker-supplied unit
         visited = super().visit(node)
         for keyword, name in shared.items():
             keyword.value = name
@@ -141,14 +141,14 @@ class DecoratorUses(Checks):
         return visited
 
     def _shared_options(self, keyword: ast.keyword) -> ast.expr | None:
-        """Freezes a global with strategies of tenacity, because a run could not store the functions in a live one."""
+        """Freezes a global with strategies of tenacity, because a run could not store their functions otherwise."""
         value = self._static(keyword.value)
         options = {keyword.arg: value} if keyword.arg else value
         if type(options) is not dict or "tenacity" not in map(package_of, options.values()):
             return None
         policy = tenacity_options(options)
         part = policy[keyword.arg] if keyword.arg else policy
-        if place := self._place(keyword.value):
+        if place := self._options_path(keyword.value):
             return self._policy_call(partial(with_settings, part, place), keyword.value)
         return self._policy_name(part, keyword.value)
 

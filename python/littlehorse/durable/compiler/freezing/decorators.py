@@ -24,7 +24,7 @@ from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.policies import RETRY_FACTORIES, LibraryFunction, package_of
-from littlehorse.durable.policy_settings import Place, apply_with_settings
+from littlehorse.durable.policy_settings import OptionsPath, apply_with_settings
 from littlehorse.durable.state.shapes import Shape
 from littlehorse.durable.state.table import Table
 
@@ -56,7 +56,7 @@ def add_replacement(package: str, table: UnitTable, user: Unit) -> ModuleType:
     return importlib.import_module(f"{LIBRARY}decorators.{'tenacity' if package == 'stamina' else package}")
 
 
-def bind_policy(apply: Callable[..., object], policy: object, place: Place | None) -> partial[object]:
+def bind_policy(apply: Callable[..., object], policy: object, place: OptionsPath | None) -> partial[object]:
     """Gives a function its policy, which takes the worker's settings from a place if there is one."""
     return partial(apply, policy) if place is None else partial(apply_with_settings, apply, policy, place)
 
@@ -67,7 +67,7 @@ class PolicyTable(ConstantTable):
     def own_name(self, value: object) -> str | None:
         """Stores a strategy by value even if a global has it, so that open runs do not need that global."""
         if is_mock(value):  # the test reads its calls, so a copy would not do
-            return self._units.live(None, value).entry
+            return self._units.worker_supplied(None, value).entry
         is_strategy = package_of(value) == "tenacity" and type(value) is not FunctionType
         return None if is_strategy else super().own_name(value)
 

@@ -23,12 +23,12 @@ from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.compiler.freezing import classes, constants, decorators
 from littlehorse.durable.compiler.freezing._variables import Global, is_table
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
-from littlehorse.durable.compiler.freezing.lookup import StaysLive, Use
+from littlehorse.durable.compiler.freezing.lookup import CannotFreeze, Use
 from littlehorse.durable.compiler.freezing.methods import Methods
 from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
 from littlehorse.durable.compiler.freezing.settings._closures import trace_closure
-from littlehorse.durable.compiler.freezing.settings._stored import place_of_wrapper
+from littlehorse.durable.compiler.freezing.settings._stored import path_of_wrapper
 from littlehorse.durable.compiler.freezing.settings.origins import Origin
 from littlehorse.durable.compiler.freezing.settings.services import code_to_freeze, find_services
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
@@ -37,7 +37,7 @@ from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTabl
 from littlehorse.durable.compiler.freezing.units import (
     Cells,
     Unit,
-    import_places,
+    import_paths,
     lasting_key,
     name_defaults,
     renew_defaults,
@@ -91,8 +91,8 @@ class Freezer(UnitTable):
 
     def __init__(self, function: Callable[..., object], project: Project, revisions: Revisions) -> None:
         super().__init__(project, revisions)
-        has_spelled_call = hasattr(function, "__wrapped__") and not stores_settings.get()
-        self._below_decorators = inspect.unwrap(function) if has_spelled_call else None
+        has_call_with_binding = hasattr(function, "__wrapped__") and not stores_settings.get()
+        self._below_decorators = inspect.unwrap(function) if has_call_with_binding else None
         self.packages: set[str] = set()
         """The installed ones that it uses."""
         self.protocol_methods: set[str] = set()
@@ -136,7 +136,7 @@ class Freezer(UnitTable):
 
     def _unit_of(self, value: object, variable: Global | None, user: Unit | None, is_needed: bool, line: int) -> Unit:
         if variable is not None and self._is_rebound(variable, user):
-            unit = self.live(variable, value)
+            unit = self.worker_supplied(variable, value)
             assert unit.stored["kind"] == "live"
             unit.stored["is_rebound"] = True
             return unit
@@ -152,16 +152,18 @@ class Freezer(UnitTable):
         return self._code_unit(unit) or self._value_unit(unit)
 
     def _service_entry(self, variable: Global) -> Entry | None:
-        """Returns the entry of a service, which is live if none of its code can be frozen; None for other globals."""
+        """Returns the entry of a service, which is worker-supplied if no code can be frozen; None for other globals."""
         service = self.origins.defining(variable)
         if lasting_key(service) not in self.revisions.services:
             return None
         key = "service", lasting_key(service)
         if key not in self._known:
             unit = self._add(Unit(service.value, variable=service, is_needed=True), key)
-            original = self.live(service, service.value)
+            original = self.worker_supplied(service, service.value)
             code = code_to_freeze(service, self)
-            frozen = {name: code[name] for name in code if not self.is_live(self.entry_of(code[name], None, unit))}
+            frozen = {
+                name: code[name] for name in code if not self.is_worker_supplied(self.entry_of(code[name], None, unit))
+            }
             rows = ConstantTable(self, unit).rows(frozen)
             assert rows is not None
             unit.stored = ValueUnit(kind="value", rows=rows, service=original.entry, name=service.name)
@@ -215,9 +217,9 @@ class Freezer(UnitTable):
         return self._import_unit(unit)
 
     def _import_unit(self, unit: Unit) -> Unit | None:
-        place = next(import_places(unit, self.project, self.origins), None)
+        place = next(import_paths(unit, self.project, self.origins), None)
         if place is None:
-            return self._make_live(self._add(unit)) if isinstance(unit.value, type) else None
+            return self._make_worker_supplied(self._add(unit)) if isinstance(unit.value, type) else None
         is_code = isinstance(unit.value, type) or inspect.isroutine(unit.value)
         key = None if is_code else ("import", *place)
         if key in self._known:
@@ -243,11 +245,11 @@ class Freezer(UnitTable):
             if type(context) is contextlib._AsyncGeneratorContextManager:
                 rows = ConstantTable(self, unit).rows([vars(context)[name] for name in ("func", "args", "kwds")])
                 if rows is None:
-                    return self._make_live(unit)
+                    return self._make_worker_supplied(unit)
                 stored["rows"] = rows
                 decorator = contextlib.asynccontextmanager
         if decorator is None:
-            return self._make_live(unit)
+            return self._make_worker_supplied(unit)
         stored["function"] = self.entry_of(wrapped, None, unit)
         stored["decorator"] = self.entry_of(decorator, None, unit)
         return unit
@@ -262,13 +264,13 @@ class Freezer(UnitTable):
         self.revisions.reads_annotations |= package == "pydantic"
         decorate = decorators.add_replacement(package, self, unit).decorate
         innermost = inspect.unwrap(wrapped)
-        place = place_of_wrapper(unit, innermost, self)
+        place = path_of_wrapper(unit, innermost, self)
         decorator = self.policy_entry(decorators.bind_policy(decorate, policy, place), innermost.__globals__, unit)
         if decorator is None:
-            return self._make_live(unit)
+            return self._make_worker_supplied(unit)
         function = self.entry_of(wrapped, None, unit)
-        if self.is_live(function):
-            return self._make_live(unit)
+        if self.is_worker_supplied(function):
+            return self._make_worker_supplied(unit)
         unit.stored = DecoratedUnit(kind="decorated", options=None, function=function, decorator=decorator)
         return unit
 
@@ -277,7 +279,7 @@ class Freezer(UnitTable):
         unit = self._add(Unit(policy, callers=user.callers), ("policy", len(self.units)))
         unit.data = decorators.PolicyTable(self, unit, Global(variables, "")).rows(policy)
         if unit.data is None:
-            self._make_live(unit)
+            self._make_worker_supplied(unit)
             return None
         self.policies.append(unit)
         user.uses.add(unit.entry)
@@ -300,8 +302,8 @@ class Freezer(UnitTable):
         self._add(unit)
         unit.file = function.__code__.co_filename
         source = self.project.function_source(function)
-        if source is None or id(function) in self.revisions.live_ids:
-            return self._make_live(unit)
+        if source is None or id(function) in self.revisions.worker_supplied_ids:
+            return self._make_worker_supplied(unit)
         qualname = re.sub(r"<\w+comp>\.", "", function.__qualname__)  # as from Python 3.12 on
         closure = Cells(f"{qualname} {unit.variable.name if unit.variable else ''}".strip(), function)
         if function in _library_parts:
@@ -346,17 +348,19 @@ class Freezer(UnitTable):
             return unit
         self._add(unit)
         unit.origin = Origin.COMPUTED
-        if id(cls) in self.revisions.live_ids:
-            return self._make_live(unit)
+        if id(cls) in self.revisions.worker_supplied_ids:
+            return self._make_worker_supplied(unit)
         source = self.project.class_source(cls)
         if source is None:  # a call has made it
             variable = self.origins.defining(Global(globals_of(cls.__module__), cls.__name__))
             is_literal = variable.value is cls and self.origins.of(variable) is Origin.LITERAL
-            return unit if is_literal and self._freeze_assignment(unit, variable) else self._make_live(unit)
+            return unit if is_literal and self._freeze_assignment(unit, variable) else self._make_worker_supplied(unit)
         unit.statement = statement = classes.ClassStatement(cls, source, self.project)
-        is_better_live = statement.is_registered and not any(map(classes.has_async_methods, self.project.family(cls)))
-        if is_better_live or not statement.can_be_repeated():
-            return self._make_live(unit)
+        is_better_worker_supplied = statement.is_registered and not any(
+            map(classes.has_async_methods, self.project.family(cls))
+        )
+        if is_better_worker_supplied or not statement.can_be_repeated():
+            return self._make_worker_supplied(unit)
         self._locate(unit, source.module, globals_of(cls.__module__), self._closure_of_class(cls))
         unit.stored = stored = ClassUnit(
             kind="class",
@@ -374,7 +378,7 @@ class Freezer(UnitTable):
     def _generic_unit(self, unit: Unit, origin: type, arguments: tuple[object, ...]) -> Unit:
         unit.stored = stored = GenericUnit(kind="generic", rows=[])
         stored["rows"] = ConstantTable(self, self._add(unit)).rows((origin, arguments)) or []
-        return unit if stored["rows"] else self._make_live(unit)
+        return unit if stored["rows"] else self._make_worker_supplied(unit)
 
     def _closure_of_class(self, cls: type) -> Cells:
         """Returns the variables that the statement of a local class has read in a function that has ended."""
@@ -391,7 +395,7 @@ class Freezer(UnitTable):
         """Freezes a type by the statement that has made it. Returns False if there is not exactly one."""
         module = self.project.source(variable.namespace)
         tree = constants.type_expression(self.origins.statements(variable))
-        if module is None or tree is None or id(unit.value) in self.revisions.live_ids:
+        if module is None or tree is None or id(unit.value) in self.revisions.worker_supplied_ids:
             return False
         self._locate(unit, module, variable.namespace, Cells(""))
         is_lazy = module.has_lazy_annotations
@@ -403,13 +407,13 @@ class Freezer(UnitTable):
         return True
 
     def _value_unit(self, unit: Unit) -> Unit:
-        """Adds the unit of a constant, or a live one."""
+        """Adds the unit of a constant, or a worker-supplied one."""
         value = unit.value
         origin = self._origin(unit)
         is_type = constants.is_annotation(value)
         is_code = is_type or is_table(value)
         if not (_is_constant(unit, origin) or is_code or constants.holds_coroutines(value)):
-            return self.live(unit.variable, value)
+            return self.worker_supplied(unit.variable, value)
         source = unit.variable and self.origins.defining(unit.variable)
         is_known_by_variable = is_type or constants.is_atom(value)
         key = "value", source.key if source and is_known_by_variable else id(value)
@@ -421,7 +425,7 @@ class Freezer(UnitTable):
             return unit
         rows = ConstantTable(self, unit, source).rows(value)
         if rows is None:
-            return self._make_live(unit)
+            return self._make_worker_supplied(unit)
         if origin is Origin.LITERAL or is_code:
             unit.stored = ValueUnit(kind="value", rows=rows)
         else:
@@ -457,8 +461,8 @@ class Freezer(UnitTable):
                 unit.tree = self._library_tree(unit, unit.tree)
             else:
                 unit.tree = References(self, unit, self.methods).rewritten(unit.tree)
-        except StaysLive:
-            self.revisions.live_ids.add(id(unit.value))
+        except CannotFreeze:
+            self.revisions.worker_supplied_ids.add(id(unit.value))
         self._depth -= 1
 
     def _library_tree(self, unit: Unit, tree: ast.AST) -> ast.AST:
@@ -489,8 +493,8 @@ class Freezer(UnitTable):
             entries = [self.entry_of(cls, None, unit) for cls in subclasses if self.project.has_class(cls)]
             for earlier, later in itertools.pairwise(entries):
                 self.unit(later).stored["after"] = earlier
-            if any(map(self.is_live, entries)):
-                self.revisions.live_ids.add(id(unit.value))
+            if any(map(self.is_worker_supplied, entries)):
+                self.revisions.worker_supplied_ids.add(id(unit.value))
         return len(self.units) > count
 
 

@@ -42,7 +42,7 @@ _REPLACED_MODULES = ("asyncio", "contextlib", "datetime", "decimal", "itertools"
 _OWN_VARIABLES = ("_rt_", "_live_", "__class__", "__module__", "__qualname__")
 
 
-class StaysLive(Exception):
+class CannotFreeze(Exception):
     """A definition works only in the worker's own program, for example because it uses a real event loop."""
 
 
@@ -136,7 +136,7 @@ class Lookup(ScopedTransformer):
         return Binding(name, UNKNOWN, Global(self._unit.variables, name))
 
     def _unless_chosen(self, binding: Binding) -> Binding:
-        """Hides the value of a variable that stays live, so that nothing in the version depends on it."""
+        """Hides the value of a variable that stays worker-supplied, so that nothing in the version depends on it."""
         choices = self._table.revisions.choices
         if is_unbound_proxy(binding.value):
             return binding._replace(value=UNKNOWN, is_choice=True, replaces_path=True)
@@ -188,8 +188,8 @@ class Lookup(ScopedTransformer):
         key = lasting_key(self._table.origins.defining(outer.variable))
         if key in self._table.revisions.services:
             return False
-        is_live = key in self._table.revisions.settings
-        return not is_live or holds_coroutines(outer.value)
+        is_worker_supplied = key in self._table.revisions.settings
+        return not is_worker_supplied or holds_coroutines(outer.value)
 
     def _execute_imports(self, function: NamedFunction) -> None:
         """Executes the imports of a function now if they bring something that is frozen, or that a run would store."""
@@ -215,7 +215,7 @@ class Lookup(ScopedTransformer):
         return not top or top in _REPLACED_MODULES or self._table.project.has_module(name)
 
     def _execute_import(self, statement: Import, module: str, function: NamedFunction) -> list[Binding] | None:
-        """Returns what a statement binds; None if it fails. Raises StaysLive if it fails outside a coroutine."""
+        """Returns what a statement binds; None if it fails. Raises CannotFreeze if it fails outside a coroutine."""
         package = self._unit.variables.get("__package__")
         names = {"__package__": package, "__name__": self._unit.module}
         try:
@@ -223,7 +223,7 @@ class Lookup(ScopedTransformer):
             source = vars(importlib.import_module(module, str(package or "")))
         except Exception as error:
             if not (isinstance(function, ast.AsyncFunctionDef) or self._coroutine):
-                raise StaysLive from error
+                raise CannotFreeze from error
             may_be_expected = isinstance(error, ImportError) and statement.col_offset != function.body[0].col_offset
             if not may_be_expected:
                 self._table.refuse(

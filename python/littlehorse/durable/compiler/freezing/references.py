@@ -20,7 +20,7 @@ from types import ModuleType
 from littlehorse.durable.compiler.freezing._variables import Global, is_unbound_proxy
 from littlehorse.durable.compiler.freezing.checks import CONTEXT_METHODS, NOT_A_VARIABLE, needs_event_loop
 from littlehorse.durable.compiler.freezing.decorator_uses import DecoratorUses
-from littlehorse.durable.compiler.freezing.lookup import Binding, Import, StaysLive
+from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, Import
 from littlehorse.durable.compiler.freezing.methods import DeferredMethod
 from littlehorse.durable.compiler.syntax.names import Definition, Function, NamedFunction, is_lowered
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, keep_annotation, resolve
@@ -37,7 +37,7 @@ class References(DecoratorUses):
     _annotation_depth = 0
 
     def rewritten(self, tree: ast.AST) -> ast.AST:
-        """Returns the tree of the unit. Raises StaysLive."""
+        """Returns the tree of the unit. Raises CannotFreeze."""
         is_type = self._unit.kind != "function" and not isinstance(tree, ast.Module)
         return self._annotation(tree) if is_type else self.rewrite(tree)
 
@@ -62,8 +62,8 @@ class References(DecoratorUses):
     def _visit_deferred(self, method: ast.AsyncFunctionDef) -> None:
         try:
             self._visit_now(method)
-        except StaysLive:
-            self._table.revisions.live_ids.add(id(self._unit.value))
+        except CannotFreeze:
+            self._table.revisions.worker_supplied_ids.add(id(self._unit.value))
 
     def _visit_now(self, node: Definition) -> None:
         if not isinstance(node, ast.Lambda):
@@ -184,7 +184,7 @@ class References(DecoratorUses):
         if binding is None or (self._annotation_depth and (binding.value is UNKNOWN or not is_read)):
             return node
         if binding.value is UNKNOWN and not any(isinstance(scope.node, Function) for scope in self.scopes):
-            raise StaysLive  # the statement has read a variable that no longer exists
+            raise CannotFreeze  # the statement has read a variable that no longer exists
         if not is_read and self._coroutine:
             self._refuse(NOT_A_VARIABLE.format(node.id), node)
         return self._reference(node, binding)
@@ -214,10 +214,10 @@ class References(DecoratorUses):
             is_needed = self._coroutine is not None and not binding.name.startswith("__")
             entry = self._entry_of(value, binding.variable, is_needed, node.lineno)
         else:
-            entry = self._table.live(binding.variable, value).entry
+            entry = self._table.worker_supplied(binding.variable, value).entry
         if binding.variable is not None and not self._unit.is_library:
             self._record_read(binding.name, binding.variable, entry, node.lineno)
-        is_variable = self._table.is_live(entry) and not (isinstance(value, type) and is_read)
+        is_variable = self._table.is_worker_supplied(entry) and not (isinstance(value, type) and is_read)
         if is_variable and not self._annotation_depth:  # the worker's program may assign it at any time
             looked_up = ast.Subscript(ast.Name("_live_", ast.Load()), ast.Constant(entry), node.ctx)
             return ast.fix_missing_locations(ast.copy_location(looked_up, node))

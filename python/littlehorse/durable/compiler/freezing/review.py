@@ -1,7 +1,8 @@
 """Finds what must stay the worker's own, as far as only all units together show that.
 
-A constant looks frozen until a function of a later module turns out to change it, and a class until a live object turns
-out to use it (`live.py`). The review records these as revisions, with which freezing begins again.
+A constant looks frozen until a function of a later module turns out to change it, and a class until a worker-supplied
+object turns out to use it (`worker_supplied.py`). The review records these as revisions, with which freezing begins
+again.
 """
 
 from __future__ import annotations
@@ -12,14 +13,14 @@ from types import ModuleType
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.compiler.freezing._variables import Global
-from littlehorse.durable.compiler.freezing.live import Reach, changed_by
 from littlehorse.durable.compiler.freezing.sources import attribute, globals_of
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.freezing.worker_supplied import Reach, changed_by
 
 
 def review(table: UnitTable) -> set[str]:
-    """Adds revisions, and the classes that live code may give a run. Returns the installed packages that are used."""
+    """Adds revisions, and the classes that worker-supplied code may give a run. Returns the packages in use."""
     frozen = [unit for unit in table.units if unit.kind != "live"]
     imports = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
     roots = [unit.variable for unit in table.units if unit.kind == "live" and unit.variable]
@@ -38,7 +39,7 @@ def review(table: UnitTable) -> set[str]:
             _review_class(table, unit, unit.value, is_shared)
     for cls in sorted(reach.classes.values(), key=lambda cls: (stable_module_name(cls.__module__), cls.__qualname__)):
         if not table.knows(cls):
-            table.live(None, cls)
+            table.worker_supplied(None, cls)
     installed = [name for name in (*imports, *reach.modules) if not table.project.has_module(name)]
     return {name.partition(".")[0] for name in installed} - sys.stdlib_module_names - {"littlehorse"}
 
@@ -56,9 +57,11 @@ def _review_class(table: UnitTable, unit: Unit, cls: type, is_shared: bool) -> N
     if any(table.has_methods(member, _is_coroutine) for member in family):
         return
     if unit.kind == "member":  # it is frozen as a part of the outermost class
-        table.revisions.live_ids.add(id(attribute(sys.modules[cls.__module__], cls.__qualname__.partition(".")[0])))
+        table.revisions.worker_supplied_ids.add(
+            id(attribute(sys.modules[cls.__module__], cls.__qualname__.partition(".")[0]))
+        )
     else:
-        table.revisions.live_ids.add(id(cls))
+        table.revisions.worker_supplied_ids.add(id(cls))
 
 
 def _is_coroutine(node: ast.AST) -> bool:

@@ -18,14 +18,21 @@ from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.syntax.names import is_lowered
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition
-from littlehorse.durable.format.units import UNIT_PREFIX, Entry, LiveUnit, StoredNamespace, unit_entry, unit_index
+from littlehorse.durable.format.units import (
+    UNIT_PREFIX,
+    Entry,
+    StoredNamespace,
+    WorkerSuppliedUnit,
+    unit_entry,
+    unit_index,
+)
 
 
 @dataclass
 class Revisions:
     """What freezing finds out only after it has decided otherwise. It then begins again, and knows these."""
 
-    live_ids: set[int] = field(default_factory=set)
+    worker_supplied_ids: set[int] = field(default_factory=set)
     """The ids of the functions and classes that must stay the worker's own."""
     changing_variables: set[VariableKey] = field(default_factory=set)
     """The variables that another module changes."""
@@ -34,9 +41,9 @@ class Revisions:
     shared_packages: set[str] = field(default_factory=set)
     """The installed packages that are frozen like the program's own. With a further one, all revisions are void."""
     settings: frozenset[VariableKey] = frozenset()
-    """The computed variables that stay live although a coroutine reads them."""
+    """The computed variables that stay worker-supplied although a coroutine reads them."""
     choices: frozenset[VariableKey] = frozenset()
-    """The variables that stay live whatever they hold, by their `lasting_key`."""
+    """The variables that stay worker-supplied whatever they hold, by their `lasting_key`."""
     services: set[VariableKey] = field(default_factory=set)
     """The settings of which only the code is frozen, by their `lasting_key`."""
     has_services: bool = False
@@ -50,7 +57,9 @@ class Revisions:
 
     def count(self) -> int:
         """Returns a number that grows with each revision."""
-        return len(self.live_ids) + len(self.changing_variables) + len(self.services) + self.reads_annotations
+        return (
+            len(self.worker_supplied_ids) + len(self.changing_variables) + len(self.services) + self.reads_annotations
+        )
 
 
 class UnitTable(abc.ABC):
@@ -84,8 +93,8 @@ class UnitTable(abc.ABC):
         """As in `OwnCode`."""
         self._known: dict[Hashable, Unit] = {}
         """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
-        self._live_variables: dict[tuple[str, str], VariableKey] = {}
-        """The variable that each live module and name stand for."""
+        self._worker_supplied_variables: dict[tuple[str, str], VariableKey] = {}
+        """The variable that each worker-supplied module and name stand for."""
 
     @abc.abstractmethod
     def entry_of(
@@ -119,7 +128,7 @@ class UnitTable(abc.ABC):
         """Returns whether an object has a unit of its own."""
         return id(value) in self._known
 
-    def is_live(self, entry: Entry) -> bool:
+    def is_worker_supplied(self, entry: Entry) -> bool:
         """Returns whether each worker takes an entry from its own program."""
         return entry.startswith(UNIT_PREFIX) and self.unit(entry).kind == "live"
 
@@ -138,12 +147,12 @@ class UnitTable(abc.ABC):
                 return True
         return False
 
-    def live(self, variable: Global | None, value: object) -> Unit:
+    def worker_supplied(self, variable: Global | None, value: object) -> Unit:
         """Returns the unit of something that each worker takes from its own program."""
         key = "live", variable.key if variable else id(value)
         if key in self._known:
             return self._known[key]
-        return self._make_live(self._add(Unit(value, variable=variable), key))
+        return self._make_worker_supplied(self._add(Unit(value, variable=variable), key))
 
     def _add(self, unit: Unit, key: Hashable = None) -> Unit:
         """Gives a unit its entry. This precedes the units that it uses, which may use it in turn."""
@@ -152,8 +161,8 @@ class UnitTable(abc.ABC):
         self._known[key or id(unit.value)] = unit
         return unit
 
-    def _make_live(self, unit: Unit) -> Unit:
-        """Turns a unit into a live one, with a module and a name under which later workers find its object."""
+    def _make_worker_supplied(self, unit: Unit) -> Unit:
+        """Makes a unit worker-supplied, with a module and a name under which later workers find its object."""
         value = unit.value
         variable = unit.variable
         if isinstance(value, type):
@@ -169,11 +178,11 @@ class UnitTable(abc.ABC):
             name = variable.name
         if not module and isinstance(variable.namespace, Cells):
             module = variable.namespace.label
-        while self._live_variables.setdefault((module, name), variable.key) != variable.key:
+        while self._worker_supplied_variables.setdefault((module, name), variable.key) != variable.key:
             name += "'"
         unit.variable = variable
         unit.tree = None
-        unit.stored = stored = LiveUnit(kind="live", module=module, name=name)
+        unit.stored = stored = WorkerSuppliedUnit(kind="live", module=module, name=name)
         if isinstance(value, logging.Logger):
             stored["is_logger"] = True
         return unit

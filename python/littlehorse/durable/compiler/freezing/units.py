@@ -137,7 +137,7 @@ def renew_defaults(tree: ast.AsyncFunctionDef, function: FunctionType, closure: 
     tree.args.kw_defaults = [default and renewed(parameter, default) for parameter, default in keywords]
 
 
-def import_places(unit: Unit, project: Project, origins: Origins) -> Iterator[tuple[str, str]]:
+def import_paths(unit: Unit, project: Project, origins: Origins) -> Iterator[tuple[str, str]]:
     """Yields the installed modules that have an object, each with its name there. Public ones come first."""
     value = unit.value
     if unit.variable is not None:

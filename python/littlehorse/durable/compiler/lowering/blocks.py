@@ -22,8 +22,8 @@ Handlers = tuple[Handler, ...]
 _NESTED_FIELDS = ("body", "orelse", "handlers", "finalbody", "cases")
 
 
-class CallPlace(Protocol):
-    """The place of a call that starts an operation."""
+class NumberedCallSite(Protocol):
+    """The call site of a call that starts an operation."""
 
     @property
     def number(self) -> int:
@@ -40,7 +40,7 @@ class LoweringOptions:
 
     refuse: Callable[[str, int], None]
     """Records a reason and a line."""
-    places: Mapping[ast.AST, CallPlace] = field(default_factory=dict)
+    call_sites: Mapping[ast.AST, NumberedCallSite] = field(default_factory=dict)
     """By their calls."""
     main: ast.AST | None = None
     """The workflow function, whose variables a correction can replace."""
@@ -54,7 +54,7 @@ class LoweringOptions:
 
 @dataclass
 class Site:
-    """A place at which a function is suspended. Its block begins with the result in `_v_`. See `StoredSite`."""
+    """An `await` or `yield` at which a function waits. Its block begins with the result, `_v_`. See `StoredSite`."""
 
     operand: ast.expr
     statement: ast.stmt
@@ -66,7 +66,7 @@ class Site:
     text: str
     """The expression as it was written, by which a migration finds its counterpart."""
     calls: list[int]
-    """The places of the operations that the operand calls."""
+    """The call sites of the operations that the operand calls."""
     is_operation: bool
     """Whether the operand itself is such a call."""
     is_correctable: bool = False

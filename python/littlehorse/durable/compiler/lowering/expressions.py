@@ -96,7 +96,7 @@ class Expressions(Blocks, abc.ABC):
         """Ends the current block with an `await` or a `yield`, and begins the block that gets its result."""
         text = ast.unparse(node)
         operand = expression("None", node) if node.value is None else self._value(node.value)
-        places = self._options.places
+        call_sites = self._options.call_sites
         following = self._new_block()
         self.sites[following] = Site(
             operand=operand,
@@ -106,8 +106,8 @@ class Expressions(Blocks, abc.ABC):
             is_await=isinstance(node, ast.Await),
             line=node.lineno,
             text=text,
-            calls=[places[inner].number for inner in walk(operand) if inner in places],
-            is_operation=operand in places and places[operand].kind != DEADLINE,
+            calls=[call_sites[inner].number for inner in walk(operand) if inner in call_sites],
+            is_operation=operand in call_sites and call_sites[operand].kind != DEADLINE,
         )
         action = type(node).__name__.lower()
         self._emit(f"return {action!r}, V, {following}", V=operand)

@@ -19,8 +19,8 @@ from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
 from littlehorse.durable.compiler.masking.derivation import Interpreter
 from littlehorse.durable.compiler.masking.derived_values import OverBudget
 from littlehorse.durable.compiler.masking.fields import FieldInterpreter
+from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.interfaces import receives_secrets
-from littlehorse.durable.compiler.spec.places import Places
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
@@ -50,38 +50,38 @@ class Derivation(NamedTuple):
     """Whether the first attempt has succeeded."""
 
 
-def declares_masks(workflow: FrozenWorkflow, places: Places) -> bool:
+def declares_masks(workflow: FrozenWorkflow, call_sites: CallSites) -> bool:
     """Returns whether a workflow or one of its callees has the option `masked` or a secret type."""
     definitions = (workflow.definition, *workflow.freezer.definitions.values())
-    return any(definition.options.masked for definition in definitions) or _has_masked_fields(workflow, places)
+    return any(definition.options.masked for definition in definitions) or _has_masked_fields(workflow, call_sites)
 
 
-def _has_masked_fields(workflow: FrozenWorkflow, places: Places) -> bool:
+def _has_masked_fields(workflow: FrozenWorkflow, call_sites: CallSites) -> bool:
     definitions = (workflow.definition, *workflow.freezer.definitions.values())
     classes = [cast(type, unit.value) for unit in workflow.freezer.units if issubclass(type(unit.value), type)]
     if any(is_row_class(cls) and orm().encrypted_columns(cls) for cls in classes):
         return True
-    return any(definition.masked_fields for definition in definitions) or any(map(receives_secrets, places.all))
+    return any(definition.masked_fields for definition in definitions) or any(map(receives_secrets, call_sites.all))
 
 
-def derive(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation:
+def derive(workflow: FrozenWorkflow, call_sites: CallSites, variables: Collection[str]) -> Derivation:
     """Interprets a workflow whose code is not lowered yet."""
     derivation = None
     with optional_analysis(workflow.location, "a masked value masks all other values of its run"):
-        derivation = _interpret(workflow, places, variables)
-    return derivation or _from_everything(workflow, places, variables)
+        derivation = _interpret(workflow, call_sites, variables)
+    return derivation or _from_everything(workflow, call_sites, variables)
 
 
-def _interpret(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation | None:
+def _interpret(workflow: FrozenWorkflow, call_sites: CallSites, variables: Collection[str]) -> Derivation | None:
     """Makes the first two attempts. Returns None if both exceed the budget."""
     budget = _BUDGET + _BUDGET_PER_NODE * sum(len(walk(tree)) for tree in workflow.freezer.own_trees().values())
-    if declares_masks(workflow, places):
+    if declares_masks(workflow, call_sites):
         budget *= _DECLARED_FACTOR
 
     def interpret(cls: type[Interpreter]) -> Interpreter | None:
         for is_exact in (True, False):
             with contextlib.suppress(OverBudget):
-                interpreter = cls(workflow.freezer, places.of_calls, workflow.tree, budget, is_exact)
+                interpreter = cls(workflow.freezer, call_sites.of_calls, workflow.tree, budget, is_exact)
                 interpreter.run(workflow.definition.function, variables)
                 return interpreter
         return None
@@ -91,22 +91,24 @@ def _interpret(workflow: FrozenWorkflow, places: Places, variables: Collection[s
         return None
     flows = whole.flows()
     # Without the fields, a run masks such a value as a whole.
-    if _has_masked_fields(workflow, places) and (by_field := interpret(FieldInterpreter)):
+    if _has_masked_fields(workflow, call_sites) and (by_field := interpret(FieldInterpreter)):
         flows["by_field"] = by_field.flows()
     return Derivation(flows, whole.returned_sources(), whole.parameter_sources, whole.is_exact)
 
 
-def _from_everything(workflow: FrozenWorkflow, places: Places, variables: Collection[str]) -> Derivation:
+def _from_everything(workflow: FrozenWorkflow, call_sites: CallSites, variables: Collection[str]) -> Derivation:
     """Lists only what the compiler needs. A run takes any other value to derive from all sources."""
     outcomes = {"#", *(f"{callee.name}#" for callee in workflow.freezer.definitions.values())}
-    for place in places.all:
-        callees = [target.name for target in place.targets if isinstance(target, DEFINITION_CLASSES)]
-        outcomes.update(f"{name}#{place.number}" for name in ("", *callees))
+    for call_site in call_sites.all:
+        callees = [target.name for target in call_site.targets if isinstance(target, DEFINITION_CLASSES)]
+        outcomes.update(f"{name}#{call_site.number}" for name in ("", *callees))
     sources = sorted({*variables, *outcomes, *(f"!{outcome}" for outcome in outcomes)})
     flows = Flows(
         results={"": sources},
         variables=dict.fromkeys(sorted(workflow.definition.options.masked.intersection(variables)), sources),
-        arguments={f"#{place.number}": {"": {"prefill": sources}} for place in places.all if place.kind == ASK},
+        arguments={
+            f"#{call_site.number}": {"": {"prefill": sources}} for call_site in call_sites.all if call_site.kind == ASK
+        },
         lines={},
         unnamed=sorted(outcomes),
     )

@@ -34,7 +34,7 @@ from littlehorse.durable.compiler.masking.derived_values import (
     union,
 )
 from littlehorse.durable.compiler.masking.library_effects import effect_of_method
-from littlehorse.durable.compiler.spec.places import Place
+from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.syntax.names import (
     Comprehension,
     Definition,
@@ -62,9 +62,9 @@ class Interpreter(Calls):
     """Interprets the statements and expressions of one workflow."""
 
     def __init__(
-        self, table: UnitTable, places: Mapping[ast.AST, Place], main: NamedFunction, budget: int, is_exact: bool
+        self, table: UnitTable, call_sites: Mapping[ast.AST, CallSite], main: NamedFunction, budget: int, is_exact: bool
     ) -> None:
-        super().__init__(table, places, budget, is_exact)
+        super().__init__(table, call_sites, budget, is_exact)
         self._index = SourceIndex()
         self._main = main
         self._result: Value = set()
@@ -332,7 +332,7 @@ class Interpreter(Calls):
             case ast.BoolOp():
                 return self._operands(node)
             case ast.Await():
-                if node.value not in self._places and not self._is_frozen(static_callee(node.value)):
+                if node.value not in self._call_sites and not self._is_frozen(static_callee(node.value)):
                     self._raise(self._raised_in_branches)  # it may be a future
                 return self._operands(node)
             case ast.Yield() | ast.YieldFrom():
@@ -412,8 +412,8 @@ class Interpreter(Calls):
         callee = static_value(node.func)
         if node in self._table.policy_expressions:
             self._note_retry_callbacks(arguments)
-        place = self._places.get(node)
-        if place is not None and place.kind not in (SLEEP, DEADLINE) and inspect.isfunction(callee):
+        call_site = self._call_sites.get(node)
+        if call_site is not None and call_site.kind not in (SLEEP, DEADLINE) and inspect.isfunction(callee):
             return self._result_of_primitive(node, self._operation(node, callee, arguments, options=set()))
         if (callee is any or callee is all) and node.args and isinstance(node.args[0], ast.GeneratorExp):
             return set()  # like a loop with a condition

@@ -34,7 +34,7 @@ from littlehorse.durable.compiler.masking.derived_values import (
     union,
 )
 from littlehorse.durable.compiler.masking.library_effects import Effect, effect_of_function
-from littlehorse.durable.compiler.spec.places import Place
+from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.syntax.names import Function, body_of, local_names, parameter_names, yields
 from littlehorse.durable.compiler.syntax.trees import last_name
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition
@@ -58,12 +58,12 @@ class Argument(NamedTuple):
 class Calls(Values):
     """Interprets calls. The key `at` of most methods identifies the expression, and is usually its node."""
 
-    def __init__(self, table: UnitTable, places: Mapping[ast.AST, Place], budget: int, is_exact: bool) -> None:
+    def __init__(self, table: UnitTable, call_sites: Mapping[ast.AST, CallSite], budget: int, is_exact: bool) -> None:
         super().__init__(budget)
         self.is_exact = is_exact
         """Whether a function has variables of its own for each chain of calls."""
         self._table = table
-        self._places = places
+        self._call_sites = call_sites
         self._units = {id(unit.value): unit for unit in table.units if not unit.is_library}
         self._calls: dict[tuple[Function, Call | None, tuple[Hashable, ...]], Call] = {}
         self._methods: defaultdict[str, dict[tuple[Function, Call | None], Closure]] = defaultdict(dict)
@@ -254,8 +254,8 @@ class Calls(Values):
         self, at: Hashable, target: AnyDefinition | FunctionType, arguments: Arguments, options: Value
     ) -> Value:
         """Records the arguments of a task, a workflow or a primitive, and returns its outcome."""
-        place = self._places.get(at) if isinstance(at, ast.AST) else None
-        number = "" if place is None else place.number
+        call_site = self._call_sites.get(at) if isinstance(at, ast.AST) else None
+        number = "" if call_site is None else call_site.number
         if isinstance(target, DEFINITION_CLASSES):
             source = f"{target.name}#{number}"
             parameters = list(target.signature.parameters)

@@ -54,7 +54,7 @@ class FieldInterpreter(Interpreter):
         return found
 
     def _result_of_primitive(self, node: ast.Call, outcome: Value) -> Value:
-        return outcome if self._places[node].kind == RECEIVE else super()._result_of_primitive(node, outcome)
+        return outcome if self._call_sites[node].kind == RECEIVE else super()._result_of_primitive(node, outcome)
 
     def _sources_of(self, value: Value) -> list[Source]:
         whole = {datum for datum in value if datum.source and FIELD_SEPARATOR not in datum.source}

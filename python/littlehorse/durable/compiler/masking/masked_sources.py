@@ -121,7 +121,7 @@ def _has_masked_result(step: Step) -> bool:
 
 def _source_of(step: Step) -> Source:
     name = step.definition.name if step.kind == TASK else ""
-    return f"{name}#{step.place.number if step.place.unit else ''}"
+    return f"{name}#{step.call_site.number if step.call_site.unit else ''}"
 
 
 def mark_returns(function: Blocks) -> None:

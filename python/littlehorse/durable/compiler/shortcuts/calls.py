@@ -18,7 +18,7 @@ from inspect import Parameter
 from types import NoneType
 from typing import NamedTuple, get_origin
 
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.spec_extensions import NOW
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, is_json, plain
@@ -47,7 +47,7 @@ from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults, m
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.format.nodes import ASK, CHILD, EMIT, RECEIVE, SLEEP, TASK
 from littlehorse.durable.primitives import ask_signed
-from littlehorse.durable.values.assignments import spelling
+from littlehorse.durable.values.assignments import argument_binding
 from littlehorse.durable.values.user_tasks import user_task_node
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 from littlehorse.values.converter.json_values import is_pydantic_model
@@ -72,7 +72,7 @@ class Input(NamedTuple):
 
 def is_plain(step: Step) -> bool:
     """Returns whether awaiting a call does nothing but execute its node."""
-    call = step.place.call
+    call = step.call_site.call
     if call is None:
         return False
     if step.kind in (TASK, CHILD):
@@ -108,9 +108,9 @@ def result_annotation(step: Step) -> Annotation:
         return NoneType if is_none else step.definition.result_type
     if step.kind == ASK:
         return step.target
-    place = step.place
-    if step.kind == RECEIVE and place.call and place.unit and len(place.call.args) > 1:
-        return evaluated(place.call.args[1], place.unit)
+    call_site = step.call_site
+    if step.kind == RECEIVE and call_site.call and call_site.unit and len(call_site.call.args) > 1:
+        return evaluated(call_site.call.args[1], call_site.unit)
     return NoneType
 
 
@@ -123,7 +123,7 @@ def result(step: Step, path: Conversions) -> Value:
     if step.kind == RECEIVE:
         path.require(is_present(outcome))
         return path.part(outcome, annotation, ())
-    return Value(outcome, path.held_as(annotation))
+    return Value(outcome, path.retained_as(annotation))
 
 
 def passed(node: ast.expr, annotation: Annotation, path: Path) -> Term:
@@ -150,14 +150,14 @@ def milliseconds(node: ast.expr, path: Path) -> Term:
     return term("int", term("neg", term("floordiv", term("mul", seconds, -1000), 1)))
 
 
-def inputs_of(step: Step, has_spelling: bool = False) -> dict[str, Input]:
+def inputs_of(step: Step, has_binding: bool = False) -> dict[str, Input]:
     """Returns the inputs of a task or a child run, by their names in the WfSpec. Raises Unsupported."""
-    assert step.place.call is not None
+    assert step.call_site.call is not None
     callee = step.definition
-    given = bound_arguments(callee.signature, step.place.call)
+    given = bound_arguments(callee.signature, step.call_site.call)
     rules = call_rules(callee)
-    lacks_spelling = bool(step.place.call.keywords) and not has_spelling  # a corrected task keeps that of its worker
-    if rules.is_spelled and (lacks_spelling or len(step.place.call.args) > rules.positions):
+    lacks_binding = bool(step.call_site.call.keywords) and not has_binding  # a corrected task keeps that of its worker
+    if rules.needs_binding and (lacks_binding or len(step.call_site.call.args) > rules.positions):
         raise Unsupported
     masked = set(masked_defaults(callee)) - given.keys()
     hidden = set(hidden_defaults(callee)) - given.keys()
@@ -165,7 +165,7 @@ def inputs_of(step: Step, has_spelling: bool = False) -> dict[str, Input]:
     def operand(parameter: Parameter, node: ast.expr, path: Path) -> Term:
         if parameter.name not in given and rules.marks_omission(parameter.name):
             raise Unsupported
-        # Without a worker, a literal has no other place than the WfSpec.
+        # Without a worker, a literal can only be stored in the WfSpec.
         if parameter.name in (hidden if path.is_standalone else masked):
             raise Unsupported
         if getattr(callee, "is_external", False) and has_aliases(parameter.annotation):  # the server has the names
@@ -185,7 +185,9 @@ def with_inputs(node: Node, inputs: Mapping[str, Term]) -> Node:
     filled.CopyFrom(node)
     for index, (name, value) in enumerate(inputs.items()):
         if node.HasField("task"):
-            filled.task.variables[index].CopyFrom(spelling(message(value)) if name == SPELLING else message(value))
+            filled.task.variables[index].CopyFrom(
+                argument_binding(message(value)) if name == BINDING_INPUT else message(value)
+            )
         elif node.HasField("run_child_wf"):
             filled.run_child_wf.inputs[name].CopyFrom(message(value))
     return filled
@@ -200,7 +202,7 @@ def from_variables(operand: Operand, variables: Locals, result: Callable[[Conver
         return value
     # When one variable is corrected, a large list in another one may be only a description, which is a text.
     for name, stored in variables.stored.items():
-        if stored in read and get_origin(path.held_as(variables.annotation_of(name))):
+        if stored in read and get_origin(path.retained_as(variables.annotation_of(name))):
             is_described = term("ok", term("concat", "", variable(stored)))
             value = term("if", is_described, term("argument"), value)
     return value
@@ -240,7 +242,7 @@ class Arrival:
 
     def enter(self, step: Step) -> None:
         """Prepares the node of a plain call."""
-        call = step.place.call
+        call = step.call_site.call
         assert call is not None
         inputs = inputs_of(step) if step.kind in (TASK, CHILD) else {}
         arguments = {name: self.operand(given.operand) for name, given in inputs.items()}

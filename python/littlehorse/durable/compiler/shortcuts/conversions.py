@@ -67,7 +67,7 @@ class Conversions:
         if added:
             self.conditions[count:] = [term("if", test, all_of(added), True)]
 
-    def held_as(self, annotation: Annotation) -> Annotation:
+    def retained_as(self, annotation: Annotation) -> Annotation:
         """Returns the plain form of the annotation of a variable, an argument or a result, or else an opaque one."""
         if isinstance(annotation, Opaque):
             return annotation
@@ -119,7 +119,7 @@ class Conversions:
 
     def converted(self, value: Value, annotation: Annotation, accepts_int: bool = False) -> Value:
         """Returns a value in the form that an annotation reads as the same. `accepts_int` lets an int be a float."""
-        target = self.held_as(annotation)
+        target = self.retained_as(annotation)
         given = value.annotation
         if isinstance(target, type) and target in SCALARS:
             value = self.scalar(value)

@@ -12,7 +12,7 @@ import ast
 import contextlib
 from collections.abc import Set
 
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions
@@ -32,8 +32,8 @@ def add_corrections(graph: Graph, main: Blocks, lowered: LoweredFunctions, surve
     """Gives the inputs of the tasks in the workflow function and its closures the variables that they read."""
     sites_around = {node: site for site in main.sites.values() for node in walk(site.operand)}
     for step in graph.steps:
-        call = step.place.call
-        function = step.place.function
+        call = step.call_site.call
+        function = step.call_site.function
         if step.kind != TASK or call is None or function is None:
             continue
         if function is main.node:
@@ -71,11 +71,11 @@ def _inputs(step: Step, call: ast.Call, variables: Locals, visible: Set[str], is
         return term("argument", *map(variable, names))
 
     try:
-        given = calls.inputs_of(step, has_spelling=True)
+        given = calls.inputs_of(step, has_binding=True)
     except Unsupported:  # `*`, `**` or a decorator may give any input
         names = [input_name(parameter) for parameter in step.definition.signature.parameters.values()]
-        if call_rules(step.definition).is_spelled:
-            names.append(SPELLING)
+        if call_rules(step.definition).needs_binding:
+            names.append(BINDING_INPUT)
         return dict.fromkeys(names, left_to_worker(_variables_in(call)))
     inputs = {}
     for name, (expression, operand) in given.items():

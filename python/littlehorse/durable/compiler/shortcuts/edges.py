@@ -196,7 +196,7 @@ def _is_opaque(path: Path, name: str) -> bool:
     """Returns whether a variable must have the form of the contract, in which a worker writes only parameters."""
     if name in path.variables.parameters:
         return False
-    return isinstance(path.held_as(path.variables.annotation_of(name)), Opaque)
+    return isinstance(path.retained_as(path.variables.annotation_of(name)), Opaque)
 
 
 def _in_order(writes: dict[str, Term]) -> Iterator[tuple[str, Term]]:

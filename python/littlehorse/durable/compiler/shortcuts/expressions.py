@@ -99,7 +99,7 @@ class Expressions(Conversions, abc.ABC):
 
     def passed(self, node: ast.expr, annotation: Annotation, accepts_int: bool = False) -> Value:
         """Returns an expression, in its JSON form, if that is read by an annotation as the same value."""
-        return self.converted(self.evaluate(node, self.held_as(annotation)), annotation, accepts_int)
+        return self.converted(self.evaluate(node, self.retained_as(annotation)), annotation, accepts_int)
 
     def test(self, node: ast.expr) -> Term:
         """Returns the truth of an expression."""

@@ -44,7 +44,7 @@ class Route(Path):
     def __init__(self, variables: Locals, start: Point) -> None:
         super().__init__(variables, start)
         self.actions: dict[int, Action] = {}
-        """What the handlers that it has entered have interrupted, by their places in `handlers`."""
+        """What the handlers that it has entered have interrupted, by their depths in `handlers`."""
         self.deferral: Deferral | None = Deferral()
         """None once it has raised the cancellation."""
 
@@ -64,42 +64,42 @@ class Route(Path):
         return super().evaluate(node, expected)
 
     def _running(self) -> list[int]:
-        """Returns the places of the running handlers, the innermost first."""
-        return [place for place in reversed(range(len(self.handlers))) if self.handlers[place][0] == "interrupted"]
+        """Returns the depths of the running handlers, the innermost first."""
+        return [depth for depth in reversed(range(len(self.handlers))) if self.handlers[depth][0] == "interrupted"]
 
-    def _possible(self, place: int) -> list[Action]:
+    def _possible(self, depth: int) -> list[Action]:
         """Returns the actions that a running handler may have interrupted."""
-        if place in self.actions:
-            return [self.actions[place]]
-        operand = variable(f"{OPERAND_VARIABLE}{place}")
-        shapes = sorted(self.start.actions.get(place, ()))
+        if depth in self.actions:
+            return [self.actions[depth]]
+        operand = variable(f"{OPERAND_VARIABLE}{depth}")
+        shapes = sorted(self.start.actions.get(depth, ()))
         return [shape if shape.kind == "jump" else shape._replace(operand=operand) for shape in shapes]
 
     def cases(self, statement: ast.stmt) -> list[Route]:
         """Divides the path by what a handler has interrupted, if a `raise` or the end of a handler depends on that."""
         relevant = self._running() if isinstance(statement, ast.Raise) else self._running()[:1]
-        place = next((place for place in relevant if len(self._possible(place)) > 1), None)
-        if place is None:
+        depth = next((depth for depth in relevant if len(self._possible(depth)) > 1), None)
+        if depth is None:
             return []
         cases: list[Route] = []
-        for action in self._possible(place):
+        for action in self._possible(depth):
             case = self.fork()
-            case.require(term("eq", variable(f"{ACTION_VARIABLE}{place}"), _shape_text(action)))
-            case.actions[place] = action
+            case.require(term("eq", variable(f"{ACTION_VARIABLE}{depth}"), _shape_text(action)))
+            case.actions[depth] = action
             cases.append(case)
         return cases
 
-    def interrupted(self, place: int) -> Action:
+    def interrupted(self, depth: int) -> Action:
         """Returns the action that a running handler has interrupted."""
-        actions = self._possible(place)
+        actions = self._possible(depth)
         if len(actions) != 1:
             raise Unsupported
         return actions[0]
 
     def _handled_error(self) -> Term | None:
         """Returns the exception that is being handled."""
-        for place in self._running():
-            action = self.interrupted(place)
+        for depth in self._running():
+            action = self.interrupted(depth)
             if action.kind == "raise":
                 return action.operand
         return None
@@ -116,8 +116,8 @@ class Route(Path):
             raise Unsupported
         return value.term
 
-    def raised(self, statement: ast.Raise, place: int | None) -> Term:
-        """Returns the exception of a `raise` statement, which has the number of a place."""
+    def raised(self, statement: ast.Raise, call_site: int | None) -> Term:
+        """Returns the exception of a `raise` statement, which has the number of a call site."""
         match statement.exc:
             case None:
                 return self._current_error()
@@ -133,7 +133,7 @@ class Route(Path):
             context = self._handled_error()
             if context is not None:
                 failure = exceptions.linked(failure, "__context__", context)
-        return constant(failure | {"place": place})
+        return constant(failure | {"place": call_site})
 
     def unwind(self, action: Action) -> int | None:
         """Leaves `try` statements for an action. Returns the block of the handler that interrupts it, if any."""
@@ -166,16 +166,16 @@ class Route(Path):
         writes: dict[str, Term] = {}
         if not self.is_standalone:
             return writes
-        for place in self._running():
-            shapes = sink.actions.setdefault(place, set())
-            action = self.actions.get(place)
+        for depth in self._running():
+            shapes = sink.actions.setdefault(depth, set())
+            action = self.actions.get(depth)
             if action is None:  # it was running at the start already
-                shapes.update(self.start.actions.get(place, ()))
+                shapes.update(self.start.actions.get(depth, ()))
                 continue
             shapes.add(action.shape)
-            writes[f"{ACTION_VARIABLE}{place}"] = constant(_shape_text(action))
+            writes[f"{ACTION_VARIABLE}{depth}"] = constant(_shape_text(action))
             if action.kind != "jump":
-                writes[f"{OPERAND_VARIABLE}{place}"] = action.operand
+                writes[f"{OPERAND_VARIABLE}{depth}"] = action.operand
         if self.deferral is None:
             writes[CANCELLING] = NONE
         elif self.deferral != Deferral():

@@ -95,7 +95,7 @@ class Path(Expressions):
         stored = variable(self.variables.stored[name])
         if name in self.variables.unbound:
             self.require(is_present(stored))
-        return Value(stored, self.held_as(self.variables.annotation_of(name)), (name,))
+        return Value(stored, self.retained_as(self.variables.annotation_of(name)), (name,))
 
     def cursor(self, name: str) -> Cursor:
         """Returns the state of the loop that a temporary has."""
@@ -191,7 +191,7 @@ class Path(Expressions):
 
     def _value_for(self, target: ast.expr, node: ast.expr) -> Value:
         expected = self.variables.annotation_of(target.id) if isinstance(target, ast.Name) else UNKNOWN_TYPE
-        return self.evaluate(node, self.held_as(expected))
+        return self.evaluate(node, self.retained_as(expected))
 
     def _call_list_method(self, whole: Value, method: str, arguments: list[ast.expr]) -> Value:
         """Changes a list, and returns the result of the method."""
@@ -261,7 +261,7 @@ class Path(Expressions):
         variables = self.variables
         known = variables.annotations.get(name)
         adds_items = known is get_origin(annotation) and item_of(annotation) is not UNKNOWN_TYPE
-        if variables.is_settled or name in variables.parameters or not (known is None or adds_items):
+        if variables.is_final or name in variables.parameters or not (known is None or adds_items):
             return
         if isinstance(annotation, Opaque):
             variables.annotations[name] = functools.reduce(operator.or_, annotation.members)
@@ -319,7 +319,7 @@ class Path(Expressions):
             value = self.scalar(value)
         declared = self.variables.annotation_of(name)
         stored = self._masked(name, self.storable(value, declared))
-        annotation = self.held_as(declared)
+        annotation = self.retained_as(declared)
         return Value(stored, value.annotation if annotation is UNKNOWN_TYPE else annotation)
 
     def _note_aliases(self, name: str, value: Value) -> None:
@@ -336,7 +336,7 @@ class Path(Expressions):
 
     def storable(self, value: Value, annotation: Annotation) -> Term:
         """Returns what a variable with an annotation must hold for a value."""
-        if self.held_as(annotation) not in (NoneType, bool, int, str):  # these are read as they are stored
+        if self.retained_as(annotation) not in (NoneType, bool, int, str):  # these are read as they are stored
             return self.converted(value, annotation).term
         self.require_literal(value.term, annotation)
         return self.scalar(value).term

@@ -75,7 +75,7 @@ class Plan:
 
     def explore(self) -> None:
         """Finds the shortcuts of all points. What one path shows may change others, so they are repeated until then."""
-        self.variables.is_settled = True
+        self.variables.is_final = True
         while True:
             known = self._knowledge()
             self.edges = Edges(self._graph, self._function, self.variables)
@@ -169,7 +169,7 @@ class Plan:
             return
         match statement:
             case ast.Raise():
-                failure = path.raised(statement, self._survey.raising_places.get(path.line))
+                failure = path.raised(statement, self._survey.raising_call_sites.get(path.line))
                 self._leave(path, Action("raise", operand=failure))
             case ast.Return(ast.Tuple([ast.Constant("await"), _, ast.Constant(int(pc))])):
                 self._arrive(path, self.points[pc])
@@ -242,12 +242,12 @@ class Plan:
         """Does so before a jump or a `return` leaves a `try` that could handle the cancellation (03/E-2901)."""
         if not path.is_standalone or action.kind == "raise":
             return
-        for place in reversed(range(action.depth, len(path.handlers))):
-            kind, block = path.handlers[place]
+        for call_site in reversed(range(action.depth, len(path.handlers))):
+            kind, block = path.handlers[call_site]
             if kind == "finally":  # the action continues after that block
                 return
             if block is not None and exceptions.catches_cancellation(dict(enumerate(self._function.blocks)), block):
-                path.unwind(action._replace(depth=place + 1))
+                path.unwind(action._replace(depth=call_site + 1))
                 self._fork_if_cancelled(path)
 
     def _add_edge(self, path: Route, arrival: Arrival, node: str, sink: Point) -> None:

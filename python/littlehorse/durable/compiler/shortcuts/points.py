@@ -47,7 +47,7 @@ class Locals:
     they must not be changed."""
     loops: dict[ast.AST, Loop] = field(default_factory=dict)
     """By the expressions that they iterate over."""
-    is_settled: bool = False
+    is_final: bool = False
     worker_defaults: tuple[str, ...] = ()
     """The parameters whose Variables may lack their values."""
     embedded: set[str] = field(default_factory=set)
@@ -108,4 +108,4 @@ class Point:
     result: Callable[[Conversions], Value] | None = None
     """Returns the value of the await on a path, if the server has it."""
     actions: dict[int, set[Action]] = field(default_factory=dict)
-    """The shapes of what each running handler may have interrupted, by its place in `handlers`."""
+    """The shapes of what each running handler may have interrupted, by its depth in `handlers`."""

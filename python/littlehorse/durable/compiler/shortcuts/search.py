@@ -72,10 +72,10 @@ class ShortcutsResult(NamedTuple):
 def may_stand_alone(table: UnitTable) -> bool:
     """Returns whether a workflow has only external tasks, so that a Python worker may exist for nothing else."""
     tasks = [callee for callee in table.definitions.values() if isinstance(callee, TaskDefinition)]
-    return shortcuts.IS_ENABLED and all(task.is_external for task in tasks) and not _may_catch_namesakes(table)
+    return shortcuts.IS_ENABLED and all(task.is_external for task in tasks) and not _may_catch_by_name(table)
 
 
-def _may_catch_namesakes(table: UnitTable) -> bool:
+def _may_catch_by_name(table: UnitTable) -> bool:
     """Returns whether another program's child may raise a class of the code from another module (02/E-4262).
 
     The server compares whole names, so only a worker would match them.
@@ -181,9 +181,9 @@ class _PointFinder:
         self._function = function
         self._survey = survey
         self._plain_steps: dict[ast.AST, Step] = {
-            step.place.call: step
+            step.call_site.call: step
             for step in graph.steps
-            if step.place.call is not None and len(step.place.targets) == 1 and calls.is_plain(step)
+            if step.call_site.call is not None and len(step.call_site.targets) == 1 and calls.is_plain(step)
         }
 
     def find_all(self, first_block: int) -> None:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.shortcuts.fan_outs import Position, position_of
-from littlehorse.durable.compiler.spec.places import Places
+from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.syntax.names import (
     Definition,
     NamedFunction,
@@ -48,16 +48,16 @@ class Survey:
     """The variables that may be assigned more than once."""
     closures: Mapping[ast.AST, ClosureVariables]
     generators: Mapping[Position, ast.GeneratorExp]
-    raising_places: Mapping[int, int]
-    """In a standalone workflow: the places of its `raise` statements, by their lines."""
+    raising_call_sites: Mapping[int, int]
+    """In a standalone workflow: the call sites of its `raise` statements, by their lines."""
     has_one_return: bool
     """Whether its only `return` is its last statement."""
 
 
 def survey(
-    freezer: Freezer, function: NamedFunction, parameters: Iterable[str], places: Places, is_standalone: bool
+    freezer: Freezer, function: NamedFunction, parameters: Iterable[str], call_sites: CallSites, is_standalone: bool
 ) -> Survey:
-    """Surveys a function that is not lowered yet. In a standalone one, each `raise` gets a place."""
+    """Surveys a function that is not lowered yet. In a standalone one, each `raise` gets a call site."""
     nodes = list(own_nodes(*function.body))
     definitions = [node for node in nodes if isinstance(node, Definition)]
     entries = freezer.namespaces[freezer.main.namespace]["names"]
@@ -72,7 +72,9 @@ def survey(
         rebound=rebound,
         closures=_closures(function, definitions, rebound),
         generators={position_of(node): node for node in nodes if isinstance(node, ast.GeneratorExp)},
-        raising_places={node.lineno: places.add_statement(freezer.main, function, node).number for node in raising},
+        raising_call_sites={
+            node.lineno: call_sites.add_statement(freezer.main, function, node).number for node in raising
+        },
         has_one_return=[node for node in nodes if isinstance(node, ast.Return)] == function.body[-1:],
     )
 

@@ -5,7 +5,7 @@ so that the server can execute and show it, and a variable for each local of the
 
 | File | Job |
 |---|---|
-| `places.py` | finds the calls and awaits that become nodes |
+| `call_sites.py` | finds the calls and awaits that become nodes |
 | `graph.py` | builds the nodes |
 | `flow.py` | finds which of them can follow which, for the diagram |
 | `interfaces.py` | defines the events and forms, and collects the schemas |

@@ -62,7 +62,7 @@ def passed_type(annotation: Annotation) -> Type:
 
 
 def helper_types(table: UnitTable, main: Unit) -> dict[str, Outline]:
-    """Returns the outlines of the annotations in all other functions than that of the workflow, by their places."""
+    """Returns the outlines of the annotations in all other functions than that of the workflow, by their locations."""
     outlines = {}
     for unit in table.own_trees():
         owner = f"{unit.value.__name__}." if isinstance(unit.value, type) else ""

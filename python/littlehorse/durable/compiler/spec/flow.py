@@ -1,4 +1,4 @@
-"""Finds which place can follow which, for the diagram. No run depends on it, so it guesses what the source hides.
+"""Finds which call site can follow which, for the diagram. No run depends on it, so it guesses what the source hides.
 
 It walks the source with the *front*: the stops that the current statement can follow. A new stop gets an edge from each
 of them, and becomes the front.
@@ -19,7 +19,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from littlehorse.definitions.spec_extensions import END_NODE, RAISE, RETURN_NODE
-from littlehorse.durable.compiler.spec.places import Place, Places
+from littlehorse.durable.compiler.spec.call_sites import CallSite, CallSites
 from littlehorse.durable.compiler.syntax.names import Comprehension, NamedFunction, suspends
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
 from littlehorse.durable.compiler.syntax.trees import children, last_name, walk
@@ -28,16 +28,16 @@ from littlehorse.durable.format.nodes import DEADLINE, HANDLE
 ENTRY_NODE = "0-entrypoint-ENTRYPOINT"
 """The node at which a run begins. While a function is visited, it stands for whatever precedes its call."""
 
-Stop = Place | str | ast.AST
-"""A place, the name of a node, or the operand or statement at which a branch waits for others."""
+Stop = CallSite | str | ast.AST
+"""A call site, the name of a node, or the operand or statement at which a branch waits for others."""
 Stops = frozenset[Stop]
 
 _NONE: Stops = frozenset()
 
 
-def find_flow(places: Places, main: NamedFunction) -> set[tuple[Stop, Stop]]:
+def find_flow(call_sites: CallSites, main: NamedFunction) -> set[tuple[Stop, Stop]]:
     """Returns the edges between the stops of a workflow, whose trees must not be lowered yet."""
-    return _Flow(places).edges_of(main)
+    return _Flow(call_sites).edges_of(main)
 
 
 @dataclass
@@ -70,14 +70,14 @@ def _substituted(stops: Stops, placeholder: Stop, actual: Stops) -> Stops:
 
 
 class _Flow(ast.NodeVisitor):
-    def __init__(self, places: Places) -> None:
+    def __init__(self, call_sites: CallSites) -> None:
         self._edges: set[tuple[Stop, Stop]] = set()
-        self._places = places
+        self._call_sites = call_sites
         self._walk = _Walk()
         self._walks: dict[NamedFunction, _Walk] = {}
         self._functions_by_name: dict[str, list[NamedFunction]] = {}
         self._functions_by_id: dict[int, list[NamedFunction]] = {}
-        for unit, tree in places.trees.items():
+        for unit, tree in call_sites.trees.items():
             if isinstance(tree, NamedFunction):
                 self._functions_by_id.setdefault(id(unit.value), []).append(tree)
             for node in walk(tree):
@@ -159,23 +159,23 @@ class _Flow(ast.NodeVisitor):
         value = static_value(node)
         if value is UNKNOWN or value is None:
             return
-        for place in self._places.all:
-            if place.unit is None and place.targets[0] is value:
-                self._fork(self._enter(place, self._walk.front))
+        for call_site in self._call_sites.all:
+            if call_site.unit is None and call_site.targets[0] is value:
+                self._fork(self._enter(call_site, self._walk.front))
 
     visit_Attribute = visit_Name
 
     def visit_Call(self, node: ast.Call) -> None:
         """Starts a branch, which the `await` around it may continue."""
         walk = self._walk
-        place = self._places.of_calls.get(node)
+        call_site = self._call_sites.of_calls.get(node)
         self._follow([*node.args, *node.keywords], walk.front)
-        if place is None:
+        if call_site is None:
             self.visit(node.func)
-        elif place.kind == DEADLINE:
-            walk.raised |= self._enter(place, walk.front)
+        elif call_site.kind == DEADLINE:
+            walk.raised |= self._enter(call_site, walk.front)
         else:
-            self._fork(self._enter(place, walk.front))
+            self._fork(self._enter(call_site, walk.front))
 
     def visit_Await(self, node: ast.Await) -> None:
         """Continues after the branches that the operand starts, or else after those that are open."""
@@ -196,8 +196,8 @@ class _Flow(ast.NodeVisitor):
         """Returns whether awaiting an expression goes on in the same branch."""
         if not isinstance(operand, ast.Call):
             return False
-        place = self._places.of_calls.get(operand)
-        if place is not None and place.kind != DEADLINE:
+        call_site = self._call_sites.of_calls.get(operand)
+        if call_site is not None and call_site.kind != DEADLINE:
             return True
         callee = static_value(operand.func)
         is_variable = callee is UNKNOWN and isinstance(operand.func, ast.Name)
@@ -207,9 +207,9 @@ class _Flow(ast.NodeVisitor):
         """Draws the handler of an event. Other functions are drawn where they are mentioned."""
         front = self._walk.front
         for decorator in node.decorator_list:
-            place = self._places.of_calls.get(decorator)
-            if place is not None and place.kind == HANDLE:
-                self._walk.front = self._enter(place, front)
+            call_site = self._call_sites.of_calls.get(decorator)
+            if call_site is not None and call_site.kind == HANDLE:
+                self._walk.front = self._enter(call_site, front)
                 self._link(self._call(node), [END_NODE])
         self._walk.front = front
 

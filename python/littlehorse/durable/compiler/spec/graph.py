@@ -1,4 +1,4 @@
-"""Builds the nodes of a workflow's WfSpec: one for each place, and those at which runs begin, end and are activated.
+"""Builds the nodes of a WfSpec: one for each call site, and those at which runs begin, end and are activated.
 
     0-entrypoint-ENTRYPOINT    1-charge-TASK    2-sleep-SLEEP    ...    @return    @end    @raise    @activation
 
@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from types import NoneType
 
 from littlehorse.definitions import spec_extensions as names
-from littlehorse.definitions.calls import PLAIN_CALLS, SPELLING, USUAL_SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING
 from littlehorse.durable.compat import task_of_workflow
 from littlehorse.durable.compiler.freezing.constants import call_rules
+from littlehorse.durable.compiler.spec.call_sites import CallSite, Target
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE, Stop
 from littlehorse.durable.compiler.spec.interfaces import Interfaces
-from littlehorse.durable.compiler.spec.places import Place, Target
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, AnyWorkflow, TaskDefinition
 from littlehorse.durable.format.nodes import (
     ASK,
@@ -42,7 +42,7 @@ from littlehorse.durable.format.nodes import (
 )
 from littlehorse.durable.format.units import unit_index
 from littlehorse.durable.options import Backoff
-from littlehorse.durable.values.assignments import UNSET, call, literal, spelling
+from littlehorse.durable.values.assignments import UNSET, argument_binding, call, literal
 from littlehorse.model import PutWfSpecRequest, TaskNode, VariableValue
 from littlehorse.model.wf_spec_pb2 import Node
 from littlehorse.worker.task_definition import input_name
@@ -74,9 +74,9 @@ _LATEST = -1
 
 @dataclass(eq=False)
 class Step:
-    """The node of a place and one of its targets. A child workflow has a second one, at which the thread waits."""
+    """The node of a call site and one of its targets. A child workflow has a second one, at which the thread waits."""
 
-    place: Place
+    call_site: CallSite
     kind: NodeKind
     target: Target
     name: str
@@ -99,16 +99,16 @@ def is_void(definition: AnyDefinition) -> bool:
 class Graph:
     """The request that registers a workflow. All branches use the nodes of its one ThreadSpec."""
 
-    def __init__(self, definition: AnyWorkflow, places: list[Place], interfaces: Interfaces) -> None:
+    def __init__(self, definition: AnyWorkflow, call_sites: list[CallSite], interfaces: Interfaces) -> None:
         self.request = PutWfSpecRequest(name=definition.name, entrypoint_thread_name=MAIN_THREAD)
         names.use_python_rules(self.request)
         self.thread = self.request.thread_specs[MAIN_THREAD]
         self.steps: list[Step] = []
         self._interfaces = interfaces
         self._add(ENTRY_NODE, Node(entrypoint={}), names.AWAITED)
-        for place in sorted(places, key=_source_order):
-            if place.kind is not None:
-                self.steps += (self._add_step(place, place.kind, target) for target in place.targets)
+        for call_site in sorted(call_sites, key=_source_order):
+            if call_site.kind is not None:
+                self.steps += (self._add_step(call_site, call_site.kind, target) for target in call_site.targets)
         has_result = not is_void(definition)  # all EXIT nodes must agree on that
         self._add(names.RETURN_NODE, Node(exit={"return_content": UNSET if has_result else None}))
         self._add(names.END_NODE, Node(exit={"return_content": literal(VariableValue()) if has_result else None}))
@@ -129,29 +129,30 @@ class Graph:
         self._add(name, node, *marks)
         return name
 
-    def _add_step(self, place: Place, kind: NodeKind, target: Target) -> Step:
-        subject, node = self._node(place, kind, target)
+    def _add_step(self, call_site: CallSite, kind: NodeKind, target: Target) -> Step:
+        subject, node = self._node(call_site, kind, target)
         label = _LABELS.get(kind, "{}").format(subject)
         name = self._add_numbered(label, node, names.GUARDED, *_MARKS.get(kind, [names.AWAITED]))
         if kind != CHILD:
-            return Step(place, kind, target, name, label, awaited=name)
+            return Step(call_site, kind, target, name, label, awaited=name)
         waiting = {"child_wf_run_id": {"node_output": {"node_name": name}}, "child_wf_run_source_node": name}
         awaited = self._add_numbered(label, Node(wait_for_child_wf=waiting), names.AWAITED, names.GUARDED)
         self.thread.nodes[name].outgoing_edges.add(sink_node_name=awaited)
-        return Step(place, kind, target, name, label, awaited)
+        return Step(call_site, kind, target, name, label, awaited)
 
-    def _node(self, place: Place, kind: NodeKind, target: Target) -> tuple[str, Node]:
+    def _node(self, call_site: CallSite, kind: NodeKind, target: Target) -> tuple[str, Node]:
         """Returns the node of each kind, after what its label is about."""
         if kind == TASK and isinstance(target, TaskDefinition):
             arguments = [UNSET] * len(target.signature.parameters)
-            # Even without a spelling, this keeps the version from servers that would lose the marks of omissions.
+            # Even without an argument binding, this keeps the version from servers that would lose the marks of
+            # omissions.
             if call_rules(target) != PLAIN_CALLS and not target.is_external:
-                arguments.append(spelling(literal(USUAL_SPELLING)))
+                arguments.append(argument_binding(literal(USUAL_BINDING)))
             return target.name, Node(task=target.node(arguments))
         if kind in (CHILD, START, RENEW) and isinstance(target, DEFINITION_CLASSES):
             inputs = {input_name(parameter): UNSET for parameter in target.signature.parameters.values()}
-            if call_rules(target).is_spelled:
-                inputs[SPELLING] = literal(USUAL_SPELLING)
+            if call_rules(target).needs_binding:
+                inputs[BINDING_INPUT] = literal(USUAL_BINDING)
             child = {"wf_spec_name": target.name, "major_version": _LATEST, "inputs": inputs}
             return target.name, Node(run_child_wf=child)
         if kind == SLEEP:
@@ -159,25 +160,25 @@ class Graph:
         if kind == DEADLINE:
             return "timeout", Node(sleep={"timestamp": UNSET})
         if kind in (RECEIVE, HANDLE) and isinstance(target, str):
-            key = UNSET if self._interfaces.add_event(place, target) else None
+            key = UNSET if self._interfaces.add_event(call_site, target) else None
             return target, Node(external_event={"external_event_def_id": {"name": target}, "correlation_key": key})
         if kind in (EMIT, SEND, REPLY) and isinstance(target, str):
             self._interfaces.add_emitted(target)
             return target, Node(throw_event={"event_def_id": {"name": target}, "content": UNSET})
         if kind == ASK and isinstance(target, type):
-            name = self._interfaces.add_form(place, target)
+            name = self._interfaces.add_form(call_site, target)
             cancelled = literal(VariableValue(str="user-task-cancelled"))
             user_task = {"user_task_def_name": name, "user_id": UNSET, "on_cancellation_exception_name": cancelled}
             return name, Node(user_task=user_task)
         assert kind == WAIT
-        return place.label or "wait", Node(wait_for_condition={"condition": call("bool", UNSET)})
+        return call_site.label or "wait", Node(wait_for_condition={"condition": call("bool", UNSET)})
 
     def draw(self, edges: Iterable[tuple[Stop, Stop]]) -> None:
         """Adds the edges of the diagram. They follow the shortcuts of their nodes."""
         steps_at: dict[Stop, list[Step]] = {}
         for step in self.steps:
-            steps_at.setdefault(step.place, []).append(step)
-            site = step.place.site
+            steps_at.setdefault(step.call_site, []).append(step)
+            site = step.call_site.site
             if site is not None:  # the last await of a `with` statement is its regular end
                 steps_at[site.operand] = steps_at[site.statement] = [step]
         pairs: set[tuple[str, str]] = set()
@@ -230,8 +231,8 @@ class Graph:
                 pending += (edge.sink_node_name for edge in self.thread.nodes[name].outgoing_edges)
 
 
-def _source_order(place: Place) -> tuple[bool, int, int]:
-    """Sorts places by their units and lines, and those without a line last."""
-    if place.unit is None:
+def _source_order(call_site: CallSite) -> tuple[bool, int, int]:
+    """Sorts call sites by their units and lines, and those without a line last."""
+    if call_site.unit is None:
         return True, 0, 0
-    return False, unit_index(place.unit.entry), place.line
+    return False, unit_index(call_site.unit.entry), call_site.line

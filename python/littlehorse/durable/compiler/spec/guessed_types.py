@@ -4,7 +4,7 @@
     for line in order.lines:            Line, from the annotation of the field
         total += line.price * 2         Decimal, which is wider than int
 
-No value is converted by a guess, so a wrong one harms no run. None stands for an unknown type.
+No value is converted by a guess, so a wrong one breaks no run. None stands for an unknown type.
 """
 
 from __future__ import annotations

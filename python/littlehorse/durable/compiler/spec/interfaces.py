@@ -14,8 +14,8 @@ from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import Location
 from littlehorse.durable.compiler.spec.annotations import Annotation, evaluated, passed_type
+from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.spec.masked_defaults import masked_defaults
-from littlehorse.durable.compiler.spec.places import Place
 from littlehorse.durable.compiler.spec.signatures import require_type
 from littlehorse.durable.compiler.spec.variables import SCALAR_TYPES
 from littlehorse.durable.compiler.syntax.names import NamedFunction
@@ -63,21 +63,23 @@ class Interfaces:
         self._request_events: set[str] = set()
         """The events of requests, whose content has an id around it."""
 
-    def _refuse(self, reason: str, place: Place) -> None:
-        assert place.unit is not None
-        self._table.refuse(reason, place.unit, place.line)
+    def _refuse(self, reason: str, call_site: CallSite) -> None:
+        assert call_site.unit is not None
+        self._table.refuse(reason, call_site.unit, call_site.line)
 
     def _add(self, request: DefinitionRequest) -> None:
         if request not in self.requests:
             self.requests.append(request)
 
-    def add_event(self, place: Place, name: str) -> bool:
+    def add_event(self, call_site: CallSite, name: str) -> bool:
         """Defines the event of a `receive` or a handler, and returns whether it may have a key."""
-        call = place.call
+        call = call_site.call
         assert call is not None
-        assert place.unit is not None
-        written = _handler_annotation(call, place.unit) if place.kind == HANDLE else next(iter(call.args[1:]), None)
-        annotation = evaluated(written, place.unit, with_bounds=True)
+        assert call_site.unit is not None
+        written = (
+            _handler_annotation(call, call_site.unit) if call_site.kind == HANDLE else next(iter(call.args[1:]), None)
+        )
+        annotation = evaluated(written, call_site.unit, with_bounds=True)
         is_typed = annotation not in (UNKNOWN, None)
         self._contents.setdefault(name, []).append(annotation if is_typed else Any)
         is_request = static_value(call.func) is on_request
@@ -87,7 +89,9 @@ class Interfaces:
         if is_request:
             self._request_events.add(name)
         elif is_typed and not isinstance(written, ast.Call):  # one such as `conint(gt=0)` has only a schema
-            require_type(annotation, f"the event {name}", Location(place.unit.file, place.line), self._table.refusals)
+            require_type(
+                annotation, f"the event {name}", Location(call_site.unit.file, call_site.line), self._table.refusals
+            )
             kind = passed_type(annotation).kind
             if kind in _EVENT_TYPES:
                 request.content_type.return_type.primitive_type = _EVENT_TYPES[kind]
@@ -100,9 +104,9 @@ class Interfaces:
 
     def _add_event_request(self, request: PutExternalEventDefRequest) -> None:
         events = [other for other in self.requests if isinstance(other, PutExternalEventDefRequest)]
-        namesakes = [other for other in events if other.name == request.name]
-        if any(other.content_type != request.content_type for other in namesakes):
-            for other in (*namesakes, request):  # only the schema can allow several types
+        same_named = [other for other in events if other.name == request.name]
+        if any(other.content_type != request.content_type for other in same_named):
+            for other in (*same_named, request):  # only the schema can allow several types
                 other.ClearField("content_type")
         self._add(request)
 
@@ -110,22 +114,22 @@ class Interfaces:
         """Defines the event of an `emit`."""
         self._add(PutWorkflowEventDefRequest(name=name))
 
-    def add_form(self, place: Place, form: type) -> str:
+    def add_form(self, call_site: CallSite, form: type) -> str:
         """Defines the user task of an `ask`, and returns its name."""
         name = form_name(form)
         self._forms[name] = form
         if not (dataclasses.is_dataclass(form) or is_pydantic_model(form)):
-            self._refuse("the form must be a dataclass or a Pydantic model: write its name", place)
+            self._refuse("the form must be a dataclass or a Pydantic model: write its name", call_site)
             return name
         try:
             full_codec_for(form)
         except UnsupportedAnnotation as error:
-            self._refuse(f"{form.__name__} cannot be a form: {error}", place)
+            self._refuse(f"{form.__name__} cannot be a form: {error}", call_site)
             return name
         request = _form_request(name, record_schema_of(form))
         forms = [other for other in self.requests if isinstance(other, PutUserTaskDefRequest)]
         if any(other.name == name and other != request for other in forms):
-            self._refuse(f"two different forms are named {name}: rename one of the classes", place)
+            self._refuse(f"two different forms are named {name}: rename one of the classes", call_site)
         self._add(request)
         return name
 
@@ -202,11 +206,11 @@ def _form_request(name: str, schema: Schema) -> PutUserTaskDefRequest:
     return request
 
 
-def receives_secrets(place: Place) -> bool:
-    """Returns whether a place is a `receive` whose annotation has a secret type in it."""
-    if place.kind != RECEIVE or place.call is None or place.unit is None:
+def receives_secrets(call_site: CallSite) -> bool:
+    """Returns whether a call site is a `receive` whose annotation has a secret type in it."""
+    if call_site.kind != RECEIVE or call_site.call is None or call_site.unit is None:
         return False
-    annotation = evaluated(next(iter(place.call.args[1:]), None), place.unit, with_bounds=True)
+    annotation = evaluated(next(iter(call_site.call.args[1:]), None), call_site.unit, with_bounds=True)
     return annotation not in (UNKNOWN, None) and bool(masked_paths(annotation, "content", ()))
 
 

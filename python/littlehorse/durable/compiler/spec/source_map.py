@@ -9,9 +9,9 @@ from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_source import shown_path
 from littlehorse.durable.compiler.freezing.units import Unit
+from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
 from littlehorse.durable.compiler.spec.graph import MAIN_THREAD, Graph, Step
-from littlehorse.durable.compiler.spec.places import Place
 from littlehorse.durable.compiler.syntax.names import Definition, NamedFunction, first_line
 from littlehorse.durable.compiler.syntax.trees import line_of
 from littlehorse.durable.format.nodes import CHILD, DEADLINE, HANDLE, WAIT
@@ -23,14 +23,14 @@ InlinedCalls = Mapping[ast.AST, Sequence[int]]
 
 
 def map_source(
-    main: Unit, graph: Graph, places: list[Place], variables: Mapping[str, str], inlined: InlinedCalls
+    main: Unit, graph: Graph, call_sites: list[CallSite], variables: Mapping[str, str], inlined: InlinedCalls
 ) -> WfSpecSource:
-    """Returns the text of the functions with the lines of nodes and places. `variables` has the names in the WfSpec."""
+    """Returns the functions' text with the lines of nodes and call sites. `variables` has the names in the WfSpec."""
     assert main.tree is not None
     source = _SourceMap(main, inlined)
     source.function_number(main, line_of(main.tree))
-    for place in places:
-        source.add_place(place)
+    for call_site in call_sites:
+        source.add_call_site(call_site)
     source.add_nodes(graph)
     for stored, name in variables.items():
         source.message.variables[stored].name = name
@@ -57,12 +57,12 @@ class _SourceMap:
             self.message.functions.add(name=name, file=shown_path(unit.file), first_line=first, text=text)
         return self._numbers[unit, first]
 
-    def add_place(self, place: Place) -> None:
+    def add_call_site(self, call_site: CallSite) -> None:
         frame = self.message.places.add()
-        if place.unit is not None:
-            frame.function = self.function_number(place.unit, place.line)
-            frame.line = place.line
-            frame.end_line = place.end_line
+        if call_site.unit is not None:
+            frame.function = self.function_number(call_site.unit, call_site.line)
+            frame.line = call_site.line
+            frame.end_line = call_site.end_line
 
     def add_nodes(self, graph: Graph) -> None:
         thread = self.message.threads[MAIN_THREAD]
@@ -86,15 +86,15 @@ class _SourceMap:
             node.label = step.label
             is_condition = step.kind == WAIT and step.label == "until"
             node.role = SourceNode.CONDITION if is_condition else _ROLES.get(step.kind, SourceNode.OPERATION)
-        call = step.place.call
+        call = step.call_site.call
         if call is not None and is_start:
             node.call_end_line = call.end_lineno or 0
             node.call_end_column = call.end_col_offset or 0
         if call is not None:
             for line in self._inlined.get(call, ()):
                 node.frames.add(function=self.function_number(self._main, line), line=line, end_line=line)
-        if step.place.unit is not None:
-            node.frames.append(self.message.places[step.place.number])
+        if step.call_site.unit is not None:
+            node.frames.append(self.message.places[step.call_site.number])
 
 
 def _function_around(unit: Unit, line: int) -> ast.AST:

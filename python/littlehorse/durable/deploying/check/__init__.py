@@ -6,7 +6,7 @@
 | `findings.py` | the result |
 | `callers.py` | finds the workflows of other programs that depend on it |
 | `removals.py` | finds the functions that have left an application, and are still needed |
-| `borders.py` | compares the schemas of tasks, children, events, forms and schedules |
+| `boundaries.py` | compares the schemas of tasks, children, events, forms and schedules |
 | `exceptions.py` | compares the exceptions of functions with those that other applications catch |
 | `shared_events.py` | finds the events that several applications receive by a key |
 | `deadlocks.py` | finds the limits that a workflow shares with a child that it awaits |

@@ -9,7 +9,7 @@ from littlehorse.connection.admin.definition_owners_pb2 import WorkflowCalls
 from littlehorse.connection.admin.owners import Owners, latest_calls
 from littlehorse.connection.reads import Call, find
 from littlehorse.definitions.spec_schemas import external_children, schemas_of, task_of_jobs
-from littlehorse.durable.deploying.check import borders
+from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check.shared_events import new_receivers
 from littlehorse.model import WfSpec
 
@@ -30,7 +30,7 @@ def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: C
         workflows.update(owners.names("workflow", application))
     events = {receiver.event for receiver in new_receivers(deployment)}
     for request in requests.values():
-        events |= borders.sent_events(request) | borders.received_events(schemas_of(request))
+        events |= boundaries.sent_events(request) | boundaries.received_events(schemas_of(request))
     callers = latest_calls(call)
     if deployment.applications:  # an exception may pass through several workflows before one catches it
         workflows = _with_callers(workflows, tasks, callers)

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from littlehorse.connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse.definitions.compatibility import breaks_callers, unadapted
 from littlehorse.definitions.spec_schemas import external_children, schemas_of
-from littlehorse.durable.deploying.check import borders
-from littlehorse.durable.deploying.check.borders import Defaulted, Schemas
+from littlehorse.durable.deploying.check import boundaries
+from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.model import WfSpec, WfSpecId
 from littlehorse.runs.versions import Version
@@ -36,7 +36,7 @@ class ChildResults:
                 return False
             if expected["result"].get("type") != "null" and not _can_read(expected, schemas_of(latest), new):
                 return False
-            if any(borders.passed_on_problems(name, expected, new, defaulted(caller))):
+            if any(boundaries.passed_on_problems(name, expected, new, defaulted(caller))):
                 return False
         return True
 
@@ -59,7 +59,7 @@ class ChildResults:
         expected = version.schemas.get("children", {})
         for name, stored in self.started_by(version).items() if defaulted else ():
             for problem in (
-                borders.passed_on_problems(name, expected[name], stored, defaulted) if name in expected else ()
+                boundaries.passed_on_problems(name, expected[name], stored, defaulted) if name in expected else ()
             ):
                 yield problem._replace(subject=f"workflow {name}")
 

@@ -13,19 +13,19 @@ import grpc
 from littlehorse.config import LHConfig
 from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import find
-from littlehorse.definitions.calls import SPELLING
+from littlehorse.definitions.calls import BINDING_INPUT
 from littlehorse.definitions.compatibility import breaks_callers
 from littlehorse.definitions.spec_extensions import COMPUTING_TASK, PYTHON_RULES, is_resumable, needs_worker
 from littlehorse.definitions.spec_schemas import external_children, schemas_of
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.check import borders
+from littlehorse.durable.deploying.check import boundaries
 from littlehorse.durable.deploying.check.arguments import may_pass
-from littlehorse.durable.deploying.check.borders import Defaulted, Schemas
+from littlehorse.durable.deploying.check.boundaries import Defaulted, Schemas
 from littlehorse.durable.deploying.check.callers import latest_callers
 from littlehorse.durable.deploying.check.child_results import ChildResults, callers_across_programs
 from littlehorse.durable.deploying.check.defaults import Path, keeps_default
 from littlehorse.durable.deploying.check.exceptions import Raised, exception_changes, raised_by
-from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
+from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.durable.deploying.check.frozen_code import CodeCheck
 from littlehorse.durable.deploying.check.names import ProgramNames, has_left_module
 from littlehorse.durable.deploying.check.passed_tasks import remaining_calls
@@ -80,7 +80,7 @@ def _without_known_default(request: PutWfSpecRequest) -> set[str]:
 
 
 def _received_events(spec: _Spec) -> set[str]:
-    return borders.received_events(schemas_of(spec))
+    return boundaries.received_events(schemas_of(spec))
 
 
 class DeploymentCheck:
@@ -100,7 +100,7 @@ class DeploymentCheck:
         self._workflows: dict[str, Schemas] = {name: schemas_of(request) for name, request in self._requests.items()}
         """The new schemas, like the next. What a newer release has deployed is removed, because it stays in force."""
         self._tasks: dict[str, Schemas] = {name: task.schemas() for name, task in self._definitions.items()}
-        self._spelled = {workflow.name for workflow in deployment.workflows if workflow.call_rules.is_spelled}
+        self._with_binding = {workflow.name for workflow in deployment.workflows if workflow.call_rules.needs_binding}
         self._unsent = {name: _without_known_default(request) for name, request in self._requests.items()}
         self._latest: dict[str, WfSpec | None] = {}
         self._outdated = {name for kind, name in plan.releases.higher if kind == "workflow"}
@@ -120,7 +120,7 @@ class DeploymentCheck:
         self._removals = RemovalCheck(deployment, config, plan, self._code)
 
     def run(self, is_strict: bool) -> None:
-        """Adds to the findings. If it `is_strict`, a missing code key is a harm, and not only a warning afterwards.
+        """Adds to the findings. If it `is_strict`, a missing code key is a breaking change instead of a warning.
 
         Raises grpc.RpcError if the versions in use cannot be read.
         """
@@ -133,12 +133,12 @@ class DeploymentCheck:
                 del self._tasks[name]
         for name in self._requests:
             if latest := self._replaced(name):
-                self._findings.harms += self._stored_event_harms(latest)
+                self._findings.breaking_changes += self._broken_stored_events(latest)
                 if is_strict and needs_worker(self._requests[name]):
                     self._code.check_signature(latest)
         for name in self._outdated:
             del self._workflows[name]
-        self._renewing = list(filter(borders.renews, in_use.versions))
+        self._renewing = list(filter(boundaries.renews, in_use.versions))
         self._check_shared_events(in_use.versions)
         uncaught = self._exception_problems(in_use.versions)
         for version in in_use.versions:
@@ -146,8 +146,8 @@ class DeploymentCheck:
             self._findings.conflicts += self._removals.conflicts(version)
             self._note_pinned_children(version)
             for problem in dict.fromkeys([*self._problems_ahead(version), *uncaught[version]]):
-                self._findings.harms.append(
-                    Harm(
+                self._findings.breaking_changes.append(
+                    BreakingChange(
                         version.workflow,
                         version.number,
                         version.open_runs,
@@ -158,7 +158,7 @@ class DeploymentCheck:
                     )
                 )
         for row in in_use.following:
-            self._findings.harms += self._schedule_harms(row.schedule)
+            self._findings.breaking_changes += self._broken_schedules(row.schedule)
         self._findings.notes = list(dict.fromkeys(self._findings.notes))
 
     def _choose_versions(self, in_use: list[Version]) -> bool:
@@ -182,9 +182,9 @@ class DeploymentCheck:
             name: schemas for name in called.keys() - self._tasks.keys() if (schemas := self._read_schemas(name))
         }
         of_children = self._child_results.started_by(version)
-        defaulted = borders.defaulted_fields(version.schemas.get("children", {}), of_children)
+        defaulted = boundaries.defaulted_fields(version.schemas.get("children", {}), of_children)
         for event, _, found in self._sent(version):
-            defaulted |= borders.defaulted_in(found, f"the receiver of the event {event}")
+            defaulted |= boundaries.defaulted_in(found, f"the receiver of the event {event}")
         return defaulted | self._defaulted_fields(version, called, foreign)
 
     def _check_shared_events(self, in_use: list[Version]) -> None:
@@ -251,7 +251,7 @@ class DeploymentCheck:
         is_revision = _required(new) == _required(latest) and not is_breaking
         return is_revision and request.major_version == latest.id.major_version
 
-    def _schedule_harms(self, schedule: ScheduledWfRun) -> Iterator[Harm]:
+    def _broken_schedules(self, schedule: ScheduledWfRun) -> Iterator[BreakingChange]:
         """Yields why the new version would refuse the inputs of a schedule that follows the latest one."""
         id = schedule.wf_spec_id
         new = self._workflows.get(id.name)
@@ -259,22 +259,22 @@ class DeploymentCheck:
             return
         old_inputs = schemas_of(find(self._call, "GetWfSpec", id) or WfSpec()).get("inputs") or {}
         name = schedule.id.id
-        given = [input for input in schedule.variables if input != SPELLING or id.name not in self._spelled]
+        given = [input for input in schedule.variables if input != BINDING_INPUT or id.name not in self._with_binding]
         for problem in (
-            *borders.schedule_problems(name, given, old_inputs, new["inputs"]),
-            *borders.unsent_problems(f"schedule {name}", schedule.variables, self._unsent[id.name]),
+            *boundaries.schedule_problems(name, given, old_inputs, new["inputs"]),
+            *boundaries.unsent_problems(f"schedule {name}", schedule.variables, self._unsent[id.name]),
         ):
-            yield Harm(id.name, f"{id.major_version}.{id.revision}", 0, f"the schedule {name}", problem)
+            yield BreakingChange(id.name, f"{id.major_version}.{id.revision}", 0, f"the schedule {name}", problem)
 
-    def _stored_event_harms(self, latest: WfSpec) -> Iterator[Harm]:
+    def _broken_stored_events(self, latest: WfSpec) -> Iterator[BreakingChange]:
         """Yields what the successor of a version would misread of events that wait for a run (03/E-1542)."""
         old = schemas_of(latest).get("events", {})
         new = self._workflows[latest.id.name].get("events", {})
         for name in sorted(old.keys() & new.keys()):
-            problems = list(borders.stored_event_problems(name, old[name], new[name]))
+            problems = list(boundaries.stored_event_problems(name, old[name], new[name]))
             if problems and self._has_waiting_events(name):
                 for problem in problems:
-                    yield Harm(
+                    yield BreakingChange(
                         latest.id.name, Version(latest).number, 0, "stored events that have reached no run", problem
                     )
 
@@ -308,21 +308,21 @@ class DeploymentCheck:
         yield from self._default_problems(version)
         defaulted = self._defaulted_fields(version, compared, foreign)
         for event, receiver, found in self._sent(version):
-            defaulted |= borders.defaulted_in(found, f"the receiver of the event {event}")
-            yield from borders.sent_problems(event, receiver, found)
+            defaulted |= boundaries.defaulted_in(found, f"the receiver of the event {event}")
+            yield from boundaries.sent_problems(event, receiver, found)
         for name in sorted(expected.keys() & self._tasks.keys()):
             yield from self._task_problems(version, name, defaulted)
         yield from self._child_results.lost_fields(version, self._newly_defaulted(version, compared))
         if not version.schemas:
             yield from self._task_problems_without_schemas(version)
         with_schemas = {name: schemas for name, schemas in self._workflows.items() if schemas}
-        yield from borders.restart_problems(version, with_schemas, self._unsent)
-        yield from borders.renewed_child_problems(version, self._renewing, self._workflows, defaulted)
+        yield from boundaries.restart_problems(version, with_schemas, self._unsent)
+        yield from boundaries.renewed_child_problems(version, self._renewing, self._workflows, defaulted)
         if not self._is_own(version):
             self._note_renamed_workflow(version)
             yield from self._removals.problems(version, expected if version.schemas else version.queues)
             return
-        yield from borders.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
+        yield from boundaries.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
         needed = internal if version.schemas else [queue for queue in version.queues if COMPUTING_TASK not in queue]
         for name in sorted(name for name in set(needed) - self._served if not self._is_foreign("task", name)):
             advice = "Keep its function, and deploy it with the program"
@@ -341,7 +341,7 @@ class DeploymentCheck:
         children = {child.name: self._workflows[child.name] for child in version.children() if self._is_replaced(child)}
         for kind, part, new in (("task", "tasks", self._tasks), ("workflow", "children", children)):
             for name, expected in version.schemas.get(part, {}).items():
-                for text in borders.lost_defaults(expected, new[name]) if new.get(name) else ():
+                for text in boundaries.lost_defaults(expected, new[name]) if new.get(name) else ():
                     yield Problem(f"{kind} {name}", text, "Keep a default until its callers have the new signature")
 
     def _is_own(self, version: Version) -> bool:
@@ -384,8 +384,8 @@ class DeploymentCheck:
         self, version: Version, called: Mapping[str, Schemas], foreign: dict[str, Schemas]
     ) -> Defaulted:
         """Returns the new fields that a version would not give to its tasks, its children and its caller."""
-        defaulted = borders.defaulted_fields(called, foreign | self._tasks)
-        defaulted |= borders.defaulted_fields(version.schemas.get("children", {}), self._workflows)
+        defaulted = boundaries.defaulted_fields(called, foreign | self._tasks)
+        defaulted |= boundaries.defaulted_fields(version.schemas.get("children", {}), self._workflows)
         successor = self._workflows.get(version.workflow)
         # Other programs that start an earlier major version also read its result with their earlier classes.
         is_only_pinned = not (version.open_runs or version.failed_runs or version.schedules) and all(
@@ -393,7 +393,7 @@ class DeploymentCheck:
         )
         if version.schemas and successor and not is_only_pinned:
             found = differences(version.schemas["result"], successor["result"])
-            defaulted |= borders.defaulted_in(found, "the reader of its result")
+            defaulted |= boundaries.defaulted_in(found, "the reader of its result")
         return defaulted
 
     def _tasks_of_other_programs(self, called: Mapping[str, Schemas]) -> dict[str, Schemas]:
@@ -423,7 +423,9 @@ class DeploymentCheck:
             for name, latest in replaced.items()
             if latest and self._workflows[name] and schemas_of(latest).get("inputs") != self._workflows[name]["inputs"]
         }
-        return borders.defaulted_fields(called, self._changed_tasks()) | borders.defaulted_fields(children, changed)
+        return boundaries.defaulted_fields(called, self._changed_tasks()) | boundaries.defaulted_fields(
+            children, changed
+        )
 
     def _changed_tasks(self) -> dict[str, Schemas]:
         return {
@@ -436,12 +438,14 @@ class DeploymentCheck:
         """Yields the fields that tasks of other programs already return, and that only changed tasks now read."""
         changed = self._changed_tasks()
         for name, stored in foreign.items():
-            yield from borders.passed_on_problems(name, called[name], stored, borders.defaulted_fields(called, changed))
+            yield from boundaries.passed_on_problems(
+                name, called[name], stored, boundaries.defaulted_fields(called, changed)
+            )
 
     def _task_problems(self, version: Version, name: str, defaulted: Defaulted) -> Iterator[Problem]:
         expected = version.schemas["tasks"][name]
         new = self._tasks[name]
-        for model in borders.newly_validated(expected["inputs"], new["inputs"]):
+        for model in boundaries.newly_validated(expected["inputs"], new["inputs"]):
             self._findings.note_on(
                 version,
                 f"passes {model} to the task {name} without its new validator. The task fails for a value that the "
@@ -450,15 +454,15 @@ class DeploymentCheck:
         is_kept = partial(self._keeps_default, name)
         is_harmless = partial(self._is_harmless, version, name)
         if "external" not in expected:
-            yield from borders.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
+            yield from boundaries.task_problems(name, expected, new, defaulted, is_kept, is_harmless=is_harmless)
             return
-        # A declaration may always have differed from the function, so only the new differences are harms.
+        # A declaration may always have differed from the function, so only the new differences are breaking changes.
         deployed = self._stored.schemas.get(name) or new
-        declared = borders.with_input_names(expected, self._stored.task_defs.get(name, TaskDef()))
-        relied_on = borders.as_relied_on(declared, deployed)
+        declared = boundaries.with_input_names(expected, self._stored.task_defs.get(name, TaskDef()))
+        relied_on = boundaries.as_relied_on(declared, deployed)
         renames = "id" in expected and relied_on["result"] is declared["result"]
-        known = set(borders.task_problems(name, relied_on, deployed, {}, renames_result=renames))
-        for problem in borders.task_problems(name, relied_on, new, defaulted, is_kept, renames):
+        known = set(boundaries.task_problems(name, relied_on, deployed, {}, renames_result=renames))
+        for problem in boundaries.task_problems(name, relied_on, new, defaulted, is_kept, renames):
             if problem in known:
                 where = f"Version {version.number} of {version.workflow} declares the task {name} differently"
                 self._findings.notes.append(f"{where}: {problem.text}")
@@ -472,7 +476,7 @@ class DeploymentCheck:
             if stored and name in self._tasks:
                 if is_job_workflow(version.workflow, name):
                     stored["result"] = {}  # its client reads the result, with its own classes
-                yield from borders.task_problems(name, stored, self._tasks[name], {}, renames_result=False)
+                yield from boundaries.task_problems(name, stored, self._tasks[name], {}, renames_result=False)
 
     def _keeps_default(self, task: str, path: Path, unsent: list[Path]) -> bool:
         return keeps_default(self._definitions[task], path, unsent, self._names.classes)
@@ -508,18 +512,18 @@ class DeploymentCheck:
 
     def _sent(self, version: Version) -> Iterator[tuple[str, str, list[Difference]]]:
         """Yields the events that a version sends, each with a workflow that receives it, and what changes there."""
-        for event in sorted(borders.sent_events(version.spec)):
+        for event in sorted(boundaries.sent_events(version.spec)):
             for receiver, new in self._workflows.items():
                 latest = self._replaced(receiver) if event in new.get("events", {}) else None
                 if latest and (old := schemas_of(latest).get("events", {}).get(event)):
-                    yield event, receiver, borders.sent_differences(old, new["events"][event])
+                    yield event, receiver, boundaries.sent_differences(old, new["events"][event])
 
     def _renamed_event_problems(self, version: Version) -> Iterator[Problem]:
         """Yields the events that get a new name in the workflows at their other end (03/E-1402)."""
-        received = borders.received_events(version.schemas)
-        yield from self._renamed_at_other_end(received, "sends", borders.sent_events)
-        yield from self._renamed_at_other_end(borders.sent_events(version.spec), "receives", _received_events)
-        now_received = borders.received_events(self._workflows.get(version.workflow, {}))
+        received = boundaries.received_events(version.schemas)
+        yield from self._renamed_at_other_end(received, "sends", boundaries.sent_events)
+        yield from self._renamed_at_other_end(boundaries.sent_events(version.spec), "receives", _received_events)
+        now_received = boundaries.received_events(self._workflows.get(version.workflow, {}))
         removed = received - now_received
         added = now_received - received
         if removed and added:

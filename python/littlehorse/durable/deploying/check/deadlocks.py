@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from littlehorse.connection.admin.admin_pb2 import Limit
 from littlehorse.connection.reads import PERMISSION_DENIED, Call, find
 from littlehorse.definitions.limit_numbers import subjects_of
-from littlehorse.durable.deploying.check.borders import awaited_children
+from littlehorse.durable.deploying.check.boundaries import awaited_children
 from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 
 

@@ -14,7 +14,7 @@ OF_LOST_FIELD = (
 
 
 class Problem(NamedTuple):
-    """What is wrong at one border of a run, such as `task charge`, and how to avoid it."""
+    """What is wrong at one boundary of a run, such as `task charge`, and how to avoid it."""
 
     subject: str
     text: str
@@ -22,7 +22,7 @@ class Problem(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Harm:
+class BreakingChange:
     """A problem of one version. `use` says what needs that version. Without a version, it concerns the new code."""
 
     workflow: str
@@ -48,9 +48,9 @@ class Harm:
 
 @dataclass
 class Findings:
-    """The harms, for which a deployment is refused, and `notes` on what may need attention or was not checked."""
+    """The breaking changes, which prevent a deployment, and `notes` on what may need attention or was not checked."""
 
-    harms: list[Harm] = field(default_factory=list)
+    breaking_changes: list[BreakingChange] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
     """What not even a forced deployment does, such as taking the name of another application."""
@@ -64,20 +64,24 @@ class Findings:
         self.notes.append(f"Version {version.number} of {version.workflow}, used by {version.use}, {predicate}")
 
     @property
-    def warnings(self) -> list[Harm | str]:
+    def warnings(self) -> list[BreakingChange | str]:
         """What a deployment logs."""
-        return [*self.harms, *self.notes]
+        return [*self.breaking_changes, *self.notes]
 
     def refusal(self, override: str) -> str:
-        """Returns the lines of an error. `override` says how to deploy in spite of the harms."""
-        lines = ["This deployment would harm open runs or schedules, so nothing was registered."]
+        """Returns the lines of an error. `override` says how to deploy in spite of the breaking changes."""
+        lines = ["This deployment would break open runs or schedules, so nothing was registered."]
         given_advice: set[str] = set()
-        for harm in self.harms:
-            lines.append(harm.without_advice if harm.problem.advice in given_advice else str(harm))
-            given_advice.add(harm.problem.advice)
-        if any(harm.failed_runs for harm in self.harms):
+        for breaking_change in self.breaking_changes:
+            lines.append(
+                breaking_change.without_advice
+                if breaking_change.problem.advice in given_advice
+                else str(breaking_change)
+            )
+            given_advice.add(breaking_change.problem.advice)
+        if any(breaking_change.failed_runs for breaking_change in self.breaking_changes):
             lines.append("Cancel the failed runs that you will not rescue: `lh runs cancel`.")
-        if not any(harm.version for harm in self.harms):
+        if not any(breaking_change.version for breaking_change in self.breaking_changes):
             return "\n".join([*lines, f"You can also {override}."])
         lines.append(
             f"You can also wait until these versions are unused (`lh workflows versions`), or {override}. Tasks that "

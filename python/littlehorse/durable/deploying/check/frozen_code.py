@@ -13,8 +13,8 @@ from littlehorse.connection.client_settings import CODE_KEY
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, find, ignoring
 from littlehorse.definitions.spec_extensions import activation_header, is_resumable, needs_worker
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.check._live_data import edits_of_live_data
-from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
+from littlehorse.durable.deploying.check._worker_supplied_data import edits_of_worker_supplied_data
+from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.durable.deploying.check.names import ProgramNames
 from littlehorse.durable.deploying.stored_code import ExpectedWorkers
 from littlehorse.durable.format.bundle import Bundle, digests_in
@@ -61,16 +61,16 @@ class CodeCheck:
             return
         code_digest, _ = digests_in(activation_header(version.spec))
         own_code = self._own_codes.get(version.workflow)
-        own = own_code.form_of(self.readable_bundle(version), code_digest).bundle if own_code else None
+        own = own_code.variant_of(self.readable_bundle(version), code_digest).bundle if own_code else None
         try:
             yield from self._trust_problems(version, own)
             # Even the same code may meet other exception classes, because no digest covers those that only tasks name.
             bundle = self._bundle(version)
             if bundle is not None:
                 yield from self._names.exception_problems(bundle, defaulted)
-                yield from self._names.live_problems(bundle)
+                yield from self._names.worker_supplied_problems(bundle)
                 if version.open_runs or version.failed_runs:
-                    yield from edits_of_live_data(bundle)
+                    yield from edits_of_worker_supplied_data(bundle)
         except (grpc.RpcError, ValueError) as error:
             is_denied = isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.PERMISSION_DENIED
             if is_denied and own is not None and code_digest == own.code_digest:
@@ -80,7 +80,7 @@ class CodeCheck:
             self._findings.notes.append(f"The code of {where} cannot be read, so its check is partial: {cause}")
 
     def check_signature(self, latest: WfSpec) -> None:
-        """Adds a harm if the workers have a key, and the successor of a version would not be signed with it."""
+        """Adds a breaking change if the workers have a key, and the next version would not be signed with it."""
         name = latest.id.name
         own = self._own_codes.get(name)
         if own is None or not is_resumable(latest) or activation_header(latest) == own.bundle.header:
@@ -91,7 +91,7 @@ class CodeCheck:
                 cause = f"signs with another {CODE_KEY}" if self._config.code_keys else f"has no {CODE_KEY}"
                 text = f"its workers would not execute the new version, because this deployment {cause}"
                 problem = Problem("its code", text, "Deploy with their key, or give them the new key first")
-                self._findings.harms.append(Harm(name, "", 0, "", problem))
+                self._findings.breaking_changes.append(BreakingChange(name, "", 0, "", problem))
 
     def _trust_problems(self, version: Version, own: Bundle | None) -> Iterator[Problem]:
         """Yields why workers with the deployed code would not continue the runs of a version (03/E-2454)."""

@@ -1,4 +1,4 @@
-"""Looks for what the frozen code of a version needs by name: exception classes of tasks, and live variables.
+"""Looks for what the frozen code of a version needs by name: exception classes of tasks, and worker-supplied variables.
 
 A task raises its worker's `Declined`, and the run matches that by name against its own frozen class. What the run
 relies on there is no part of its code, so no digest covers it: a deployment records it in the `lines` of the bundle,
@@ -15,15 +15,20 @@ from itertools import chain
 from typing import cast
 
 from littlehorse.definitions.spec_extensions import class_name, class_names, other_class_names, stable_module_name
-from littlehorse.durable.activation.live import is_settings_class, needed_settings, parameters_of, signature_of
+from littlehorse.durable.activation.worker_supplied import (
+    is_settings_class,
+    needed_settings,
+    parameters_of,
+    signature_of,
+)
 from littlehorse.durable.applications import application_of
-from littlehorse.durable.compiler.freezing.live import Reach
 from littlehorse.durable.compiler.freezing.settings.origins import Origins
 from littlehorse.durable.compiler.freezing.sources import Project
+from littlehorse.durable.compiler.freezing.worker_supplied import Reach
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
-from littlehorse.durable.format.bundle import LIBRARY_FILE, LIVE_PARAMETERS, RELIED_ON, Bundle, ReliedOn
-from littlehorse.durable.format.units import LiveUnit, unit_entry, unit_index
+from littlehorse.durable.format.bundle import LIBRARY_FILE, RELIED_ON, WORKER_SUPPLIED_PARAMETERS, Bundle, ReliedOn
+from littlehorse.durable.format.units import WorkerSuppliedUnit, unit_entry, unit_index
 from littlehorse.durable.services import attributes_in
 from littlehorse.values.classes import former_names, is_record_type
 from littlehorse.values.raised.writer import attributes_of
@@ -113,22 +118,22 @@ def _all_names(cls: type, attribute: str) -> list[str]:
     return [attribute, *(old for old, new in former_names(cls).items() if new == attribute)]
 
 
-def _live_units(bundle: Bundle) -> list[LiveUnit]:
+def _worker_supplied_units(bundle: Bundle) -> list[WorkerSuppliedUnit]:
     return [unit for unit in bundle.code["units"] if unit["kind"] == "live"]
 
 
-def record_live(bundle: Bundle, package: str) -> None:
+def record_worker_supplied(bundle: Bundle, package: str) -> None:
     """Notes how a workflow may call the functions and classes of its project that are not frozen."""
     project = Project(package)
     parameters = {}
-    for unit in _live_units(bundle):
+    for unit in _worker_supplied_units(bundle):
         for namespace in _namespaces(unit["module"]):
             value = namespace.get(unit["name"])
             signature = signature_of(value)
             if signature is not None and project.has_module(str(value.__module__)):
                 parameters[f"{unit['module']}.{unit['name']}"] = parameters_of(signature)
     if parameters:
-        bundle.lines[LIVE_PARAMETERS] = parameters
+        bundle.lines[WORKER_SUPPLIED_PARAMETERS] = parameters
     if attributes := _service_attributes(bundle):
         words = words_of_bundle(bundle)
         bundle.lines["service_attributes"] = {name: sorted(names & words) for name, names in attributes.items()}
@@ -138,7 +143,7 @@ def _service_attributes(bundle: Bundle) -> dict[str, set[str]]:
     """Returns `attributes_in` the services of a version, as this process has them."""
     units = bundle.code["units"]
     entries = [unit["service"] for unit in units if unit["kind"] == "value" and "service" in unit]
-    variables = [cast(LiveUnit, units[unit_index(entry)]) for entry in entries]
+    variables = [cast(WorkerSuppliedUnit, units[unit_index(entry)]) for entry in entries]
     return attributes_in([space.get(unit["name"]) for unit in variables for space in _namespaces(unit["module"])])
 
 
@@ -205,7 +210,9 @@ class ProgramNames:
     """The names in this process. `bundles` are those of its workflows, and `functions` its tasks and workflows."""
 
     def __init__(self, bundles: Iterable[Bundle], functions: Collection[object], package: str) -> None:
-        self._live = {(unit["module"], unit["name"]) for bundle in bundles for unit in _live_units(bundle)}
+        self._worker_supplied = {
+            (unit["module"], unit["name"]) for bundle in bundles for unit in _worker_supplied_units(bundle)
+        }
         self._functions = functions
         self._package = package
 
@@ -221,7 +228,7 @@ class ProgramNames:
     @property
     def classes(self) -> set[type]:
         """The classes that the functions know."""
-        return {cls for namesakes in self._classes.values() for cls in namesakes}
+        return {cls for same_named in self._classes.values() for cls in same_named}
 
     def has_exception(self, name: str) -> bool:
         """Returns whether a class is still in its module, or has moved."""
@@ -231,7 +238,11 @@ class ProgramNames:
     def _has_variable(self, module: str, name: str) -> bool:
         """Returns False only if it is known to be missing. A worker may import a module that a deployment does not."""
         namespaces = _namespaces(module)
-        return (module, name) in self._live or not namespaces or any(name in namespace for namespace in namespaces)
+        return (
+            (module, name) in self._worker_supplied
+            or not namespaces
+            or any(name in namespace for namespace in namespaces)
+        )
 
     def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
         """Yields what a version needs of exceptions, and this process lacks. It does not pass on `defaulted` fields."""
@@ -241,14 +252,14 @@ class ProgramNames:
                 advice = f"Keep the old name beside the class: `{without_module(name)} = NewName`"
                 yield Problem(f"exception {name}", text, advice)
         for name, relied_on in bundle.lines.get(RELIED_ON, {}).items():
-            namesakes = self._classes.get(without_module(name), [])
-            successors = [cls for cls in namesakes if class_name(cls) == name] or namesakes
+            same_named = self._classes.get(without_module(name), [])
+            successors = [cls for cls in same_named if class_name(cls) == name] or same_named
             for cls in successors:
                 yield from _class_problems(name, cls, relied_on, defaulted)
 
-    def live_problems(self, bundle: Bundle) -> Iterator[Problem]:
-        """Yields the live variables and functions that a version needs, and this process lacks."""
-        for path, parameters in bundle.lines.get(LIVE_PARAMETERS, {}).items():  # 03/E-1397
+    def worker_supplied_problems(self, bundle: Bundle) -> Iterator[Problem]:
+        """Yields the worker-supplied variables and functions that a version needs, and this process lacks."""
+        for path, parameters in bundle.lines.get(WORKER_SUPPLIED_PARAMETERS, {}).items():  # 03/E-1397
             module, _, name = path.rpartition(".")
             for namespace in _namespaces(module):
                 signature = signature_of(namespace.get(name))
@@ -266,7 +277,7 @@ class ProgramNames:
             for attribute in sorted(set(bundle.lines.get("service_attributes", {}).get(name, ())) - present):
                 text = "the run takes it from its worker, and the new code does not set it"
                 yield Problem(f"attribute {name}.{attribute}", text, "Keep setting it")
-        for unit in _live_units(bundle):
+        for unit in _worker_supplied_units(bundle):
             if "is_logger" not in unit and not self._has_variable(unit["module"], unit["name"]):
                 text = "the run takes it from its worker, and the new code does not have it"
                 yield Problem(f"variable {unit['module']}.{unit['name']}", text, "Keep it in that module")

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from littlehorse.connection.admin.owners import Owners
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.durable.applications import shares_event
-from littlehorse.durable.deploying.check import borders
-from littlehorse.durable.deploying.check.findings import Findings, Harm, Problem
+from littlehorse.durable.deploying.check import boundaries
+from littlehorse.durable.deploying.check.findings import BreakingChange, Findings, Problem
 from littlehorse.model import PutWfSpecRequest, WfSpec
 from littlehorse.values.converter.json_schema import Schema
 from littlehorse.values.schemas.comparison import Kind
@@ -63,7 +63,7 @@ def check_receivers(new: list[Receiver], specs: Iterable[WfSpec], owners: Owners
             (findings.notes if earlier else findings.conflicts).append(_collision_text(own, others[0]))
         if own.schema not in earlier:
             problems = dict.fromkeys(problem for other in others for problem in _disagreements(own, other))
-            findings.harms += [Harm(own.workflow, "", 0, "", problem) for problem in problems]
+            findings.breaking_changes += [BreakingChange(own.workflow, "", 0, "", problem) for problem in problems]
 
 
 def _collision_text(own: Receiver, other: Receiver) -> str:
@@ -79,8 +79,8 @@ def _disagreements(own: Receiver, other: Receiver) -> Iterator[Problem]:
     if not (own.schema and other.schema):
         return
     for writer, reader in ((own, other), (other, own)):
-        found = borders.sent_differences(writer.schema, reader.schema)
-        is_misread = borders.may_be_misread(found)
+        found = boundaries.sent_differences(writer.schema, reader.schema)
+        is_misread = boundaries.may_be_misread(found)
         for difference in found:
             if difference.kind is Kind.REFUSED or (is_misread and difference.kind is Kind.DROPPED):
                 text = difference.sentence("", f"the senders for {writer}", str(reader))

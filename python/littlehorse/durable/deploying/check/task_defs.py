@@ -11,7 +11,7 @@ from littlehorse.connection.admin.client import calls_on
 from littlehorse.connection.reads import all_results, find
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.durable.deploying import CALL_SECONDS
-from littlehorse.durable.deploying.check.borders import Schemas
+from littlehorse.durable.deploying.check.boundaries import Schemas
 from littlehorse.durable.deploying.check.findings import Findings
 from littlehorse.durable.deploying.task_schemas import function_path, stored_schemas
 from littlehorse.model import GetLatestWfSpecRequest, SearchWfSpecRequest, TaskDef, TaskDefId
@@ -48,12 +48,12 @@ class TaskDefCheck:
                 return
             if changes := fixed_differences(task_def, task.implementation):
                 self._check_replacement(task.name, changes, in_use, sees_all_runs)
-            self._note_namesake(task)
+            self._note_name_collision(task)
         except grpc.RpcError as error:  # without the right, registering the task fails, too
             if error.code() not in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED):
                 raise
 
-    def _note_namesake(self, task: AnyTask) -> None:
+    def _note_name_collision(self, task: AnyTask) -> None:
         path = function_path(task)
         stored_path = self.schemas[task.name].get("function", path)
         if stored_path == path or "application" in self.schemas[task.name]:

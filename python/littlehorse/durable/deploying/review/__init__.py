@@ -22,7 +22,7 @@ from littlehorse.durable.compiler.bundling import store_code
 from littlehorse.durable.compiler.freezing.freezer import Freezer
 from littlehorse.durable.compiler.freezing.sources import LIBRARY, Project
 from littlehorse.durable.compiler.freezing.unit_table import Revisions
-from littlehorse.durable.compiler.spec.places import Places
+from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.deploying.review.constants import plain_name
 from littlehorse.durable.deploying.review.units import FROM_WORKER, Paragraph, Units
 from littlehorse.durable.format.bundle import Bundle, digests_in
@@ -80,7 +80,7 @@ def _own_library(bundle: Bundle) -> set[Paragraph]:
                 freezer.entry_of(own, None, None)
     freezer.finish()
     data = {unit.entry: unit.data for unit in freezer.units if unit.data is not None}
-    return set(Units(store_code(freezer, {}, Places(freezer)).units, freezer.namespaces, data).paragraphs())
+    return set(Units(store_code(freezer, {}, CallSites(freezer)).units, freezer.namespaces, data).paragraphs())
 
 
 def _library_object(module: str, name: str) -> object:

@@ -35,7 +35,7 @@ _RESUMPTION = _Jump(-1, -1)
 
 
 @dataclass(frozen=True)
-class _Place:
+class _Surroundings:
     """Where some statements are: inside how many `try` statements, and where their end, `continue` and `break` lead."""
 
     depth: int = 0
@@ -43,10 +43,10 @@ class _Place:
     loop_start: _Jump | None = None
     loop_end: _Jump | None = None
 
-    def until(self, block: int) -> _Place:
+    def until(self, block: int) -> _Surroundings:
         return replace(self, end=_Jump(block, self.depth))
 
-    def in_try(self, end: _Jump) -> _Place:
+    def in_try(self, end: _Jump) -> _Surroundings:
         return replace(self, depth=self.depth + 1, end=end)
 
 
@@ -54,7 +54,7 @@ def nested_statements(dispatch: Body) -> Body:
     """Returns the body of a function, given the statements with which its step chooses a block. Raises UnknownShape."""
     blocks: dict[int, Body] = {}
     _collect_blocks(dispatch, range(1 << 30), blocks)
-    body = _Nesting(blocks).from_block(0, _Place())
+    body = _Nesting(blocks).from_block(0, _Surroundings())
     # The state of a run could continue at a block that nothing leads to. A bare `except` leaves one without any code.
     _require(all(_jump_in(*block) == _RESUMPTION for block in blocks.values()))
     return body
@@ -106,43 +106,43 @@ class _Nesting:
         nodes = own_nodes(*(node for block in blocks.values() for node in block))
         self._arrivals = Counter(jump.block for jump in map(_jump_in, nodes) if jump)
 
-    def from_block(self, number: int, place: _Place) -> Body:
-        return self._sequence(self._take(number), place)
+    def from_block(self, number: int, around: _Surroundings) -> Body:
+        return self._sequence(self._take(number), around)
 
     def _take(self, number: int) -> Body:
         _require(number in self._blocks)
         return self._blocks.pop(number)
 
-    def _sequence(self, pending: Body, place: _Place) -> Body:
+    def _sequence(self, pending: Body, around: _Surroundings) -> Body:
         """Returns the rest of a block, and all that follows it up to the end of the place."""
         body: Body = []
         while pending:
-            if place.end is not None and _jump_in(*pending) == place.end:
+            if around.end is not None and _jump_in(*pending) == around.end:
                 return folded(body)
             match pending:
                 case [ast.If(test, leaving, []), *rest] if (
-                    place.end is not None and _jump_in(*leaving) == place.end != place.loop_start
+                    around.end is not None and _jump_in(*leaving) == around.end != around.loop_start
                 ):
-                    return folded([*body, ast.If(_negated(test), self._sequence(rest, place), [])])
-            pending = self._move_statement(pending, body, place)
+                    return folded([*body, ast.If(_negated(test), self._sequence(rest, around), [])])
+            pending = self._move_statement(pending, body, around)
         _require(bool(body) and isinstance(body[-1], (ast.Return, ast.Break, ast.Continue)))
         return folded(body)
 
-    def _move_statement(self, pending: Body, body: Body, place: _Place) -> Body:
+    def _move_statement(self, pending: Body, body: Body, around: _Surroundings) -> Body:
         """Appends the next statement to a body, and returns what follows it in the block in which it ends."""
-        compound = self._compound(pending, place)
+        compound = self._compound(pending, around)
         if compound is None:
-            body.append(_Exits(place).rewrite(pending[0]))
+            body.append(_Exits(around).rewrite(pending[0]))
             return pending[1:]
         statements, following = compound
         body += statements
         return self._take(following)
 
-    def _compound(self, rest: Body, place: _Place) -> tuple[Body, int] | None:
+    def _compound(self, rest: Body, around: _Surroundings) -> tuple[Body, int] | None:
         """Returns the statement that begins with the rest of a block and leaves it, and the block after that."""
 
         def is_inner(jump: _Jump) -> bool:
-            return jump not in (place.loop_start, place.loop_end) and jump.depth == place.depth
+            return jump not in (around.loop_start, around.loop_end) and jump.depth == around.depth
 
         match rest:
             case [ast.Return(ast.Tuple([ast.Constant(str(kind)), value, ast.Constant(int(following))]))] if (
@@ -150,54 +150,54 @@ class _Nesting:
             ):
                 return [statement(_SUSPENSIONS[kind], value, V=value)], following
             case [only] if (jump := _jump_in(only)) and is_inner(jump):
-                return ([], jump.block) if self._arrivals[jump.block] == 1 else self._loop(jump, place)
+                return ([], jump.block) if self._arrivals[jump.block] == 1 else self._loop(jump, around)
             case [ast.If(test, body, []), *others] if (jump := _jump_in(*body)) and is_inner(jump):
-                return self._condition(test, jump, others, place)
+                return self._condition(test, jump, others, around)
             case [ast.Match(subject, [case]), _] if (jump := _jump_in(*case.body)) and is_inner(jump):
-                return self._match(subject, rest, jump.block - 1, place)
+                return self._match(subject, rest, jump.block - 1, around)
             case [ast.AugAssign(ast.Attribute(ast.Name("_f_"), "blocks"), ast.Add(), ast.Tuple([opened])), *others]:
-                return self._try(opened, others, place)
+                return self._try(opened, others, around)
         return None
 
-    def _loop(self, start: _Jump, place: _Place) -> tuple[Body, int]:
-        end = _Jump(start.block + 2, place.depth)
-        exhausted = _Jump(start.block + 1, place.depth)
-        inside = _Place(place.depth, start, start, end)
+    def _loop(self, start: _Jump, around: _Surroundings) -> tuple[Body, int]:
+        end = _Jump(start.block + 2, around.depth)
+        exhausted = _Jump(start.block + 1, around.depth)
+        inside = _Surroundings(around.depth, start, start, end)
         head: Body = []
         pending = self._take(start.block)
         while pending:
             match pending[0]:
                 case ast.If(test, leaving, []) if _jump_in(*leaving) == exhausted:
                     body = self._sequence(pending[1:], inside)
-                    orelse = self.from_block(exhausted.block, place.until(end.block))
+                    orelse = self.from_block(exhausted.block, around.until(end.block))
                     return [_while(head, test, body, orelse)], end.block
             pending = self._move_statement(pending, head, inside)
         raise UnknownShape
 
-    def _condition(self, skips: ast.expr, jump: _Jump, rest: Body, place: _Place) -> tuple[Body, int]:
+    def _condition(self, skips: ast.expr, jump: _Jump, rest: Body, around: _Surroundings) -> tuple[Body, int]:
         has_else = self._arrivals[jump.block] == 1  # otherwise it is an `and` or an `or`
         end = jump.block + has_else
-        body = self._sequence(rest, place.until(end))
-        orelse = self.from_block(jump.block, place.until(end)) if has_else else []
+        body = self._sequence(rest, around.until(end))
+        orelse = self.from_block(jump.block, around.until(end)) if has_else else []
         return [ast.If(_negated(skips), body, orelse)], end
 
-    def _match(self, subject: ast.expr, pending: Body, end: int, place: _Place) -> tuple[Body, int]:
+    def _match(self, subject: ast.expr, pending: Body, end: int, around: _Surroundings) -> tuple[Body, int]:
         _require(isinstance(subject, (ast.Name, ast.Constant)))
         cases = []
-        while _jump_in(*pending) != (end, place.depth):
+        while _jump_in(*pending) != (end, around.depth):
             match pending:
                 case [ast.Match(same, [ast.match_case(pattern, None, [matched])]), unmatched]:
                     _require(ast.dump(same) == ast.dump(subject))
                 case _:
                     raise UnknownShape
-            body = self._follow(matched, place.depth)
+            body = self._follow(matched, around.depth)
             guard = None
             match body:
                 case [ast.If(test, leaving, []), *guarded] if _jump_in(*leaving) == _jump_in(unmatched):
                     guard = _negated(test)
                     body = guarded
-            cases.append(ast.match_case(pattern, guard, self._sequence(body, place.until(end))))
-            pending = self._follow(unmatched, place.depth)
+            cases.append(ast.match_case(pattern, guard, self._sequence(body, around.until(end))))
+            pending = self._follow(unmatched, around.depth)
         return [ast.Match(subject, cases)], end
 
     def _follow(self, node: ast.stmt, depth: int) -> Body:
@@ -207,18 +207,18 @@ class _Nesting:
             raise UnknownShape
         return self._take(jump.block)
 
-    def _try(self, opened: ast.expr, rest: Body, place: _Place) -> tuple[Body, int]:
+    def _try(self, opened: ast.expr, rest: Body, around: _Surroundings) -> tuple[Body, int]:
         match opened:
             case ast.Tuple([ast.Constant("except" | "finally" as kind), ast.Constant(int(handler))]):
-                succeeded = _Jump(handler + 1, place.depth)
-                end = _Jump(handler + 2, place.depth)
+                succeeded = _Jump(handler + 1, around.depth)
+                end = _Jump(handler + 2, around.depth)
             case _:
                 raise UnknownShape
-        body = self._sequence(rest, place.in_try(succeeded))
-        orelse = self.from_block(succeeded.block, place.until(end.block))
+        body = self._sequence(rest, around.in_try(succeeded))
+        orelse = self.from_block(succeeded.block, around.until(end.block))
         if kind == "except":
-            return [try_statement(body, self._clauses(handler, place.in_try(end)), orelse)], end.block
-        cleanup = self.from_block(handler, place.in_try(_RESUMPTION))
+            return [try_statement(body, self._clauses(handler, around.in_try(end)), orelse)], end.block
+        cleanup = self.from_block(handler, around.in_try(_RESUMPTION))
         match body:
             case [ast.Try(finalbody=[]) | ast.TryStar(finalbody=[]) as whole]:
                 pass
@@ -227,7 +227,7 @@ class _Nesting:
         whole.finalbody = cleanup or [ast.Pass()]
         return [whole, *orelse], end.block
 
-    def _clauses(self, first: int, place: _Place) -> list[ast.ExceptHandler]:
+    def _clauses(self, first: int, around: _Surroundings) -> list[ast.ExceptHandler]:
         clauses = []
         pending = self._take(first)
         while _jump_in(*pending) != _RESUMPTION:
@@ -237,10 +237,10 @@ class _Nesting:
                     [other],
                     [],
                 ):
-                    clauses.append(except_clause(caught, self._sequence(pending[1:], place)))
-                    pending = self._follow(other, place.depth)
+                    clauses.append(except_clause(caught, self._sequence(pending[1:], around)))
+                    pending = self._follow(other, around.depth)
                 case _:
-                    return [*clauses, except_clause(None, self._sequence(pending, place))]
+                    return [*clauses, except_clause(None, self._sequence(pending, around))]
         return clauses
 
 
@@ -256,21 +256,21 @@ def _while(head: Body, is_over: ast.expr, body: Body, orelse: Body) -> ast.While
 class _Exits(Transformer):
     """Restores `return`, `break` and `continue` in a statement that was not cut into blocks."""
 
-    def __init__(self, place: _Place) -> None:
-        self._place = place
+    def __init__(self, around: _Surroundings) -> None:
+        self._around = around
 
     def visit(self, node: ast.AST) -> Replacement:
         if isinstance(node, (Definition, ast.expr)):
             return node
         match node:
             case ast.For() | ast.While():
-                _Exits(_Place()).visit_fields(node, ["body"])
+                _Exits(_Surroundings()).visit_fields(node, ["body"])
                 self.visit_fields(node, ["orelse"])
                 return node
             case ast.Return(ast.Tuple([ast.Constant("return"), value])):
                 return ast.Return(value)
             case ast.Return():
                 jump = _jump_in(node)
-                _require(jump is not None and jump in (self._place.loop_start, self._place.loop_end))
-                return ast.Continue() if jump == self._place.loop_start else ast.Break()
+                _require(jump is not None and jump in (self._around.loop_start, self._around.loop_end))
+                return ast.Continue() if jump == self._around.loop_start else ast.Break()
         return self.generic_visit(node)

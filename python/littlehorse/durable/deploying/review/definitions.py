@@ -19,7 +19,7 @@ _BUILT_IN = {"Enumerated": "enumerate", "Zipped": "zip"}
 
 
 def source_of(tree: ast.AST, names: Mapping[str, str]) -> str:
-    """Returns the source of a definition. `names` has the texts for its globals, and for the entries of live objects.
+    """Returns the source of a definition. `names` has the texts for its globals and worker-supplied objects.
 
     A function that the compiler has not written keeps its blocks. Raises ValueError for a name that is no identifier.
     """

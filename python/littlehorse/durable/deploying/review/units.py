@@ -39,7 +39,7 @@ class Units:
             for name, entry in namespace["names"].items():
                 self._globals.setdefault(entry, (namespace["module"], name))
         self._homes = {entry: self._home(entry, unit) for entry, unit in self._units.items()}
-        self._namesakes = Counter(self._homes.values())
+        self._name_counts = Counter(self._homes.values())
 
     def _home(self, entry: Entry, unit: StoredUnit) -> tuple[str, str]:
         """Returns the module of a unit, and its name there."""
@@ -57,7 +57,7 @@ class Units:
             return plain_name(entry.replace("rt:", "_rt_.", 1))
         module, name = self._homes[entry]
         is_foreign = self._units[entry]["kind"] in ("import", "live")
-        if self._namesakes[module, name] > 1:
+        if self._name_counts[module, name] > 1:
             name += f"<{entry}>"
         if module == ("builtins" if is_foreign else inside):
             return plain_name(name or module)

@@ -1,4 +1,4 @@
-"""Describes how the types of `values.registry` are stored: by the name of their form, and their simpler value.
+"""Describes how the types of `values.registry` are stored: by the name of their encoding, and their simpler value.
 
 That value is made again whenever a run is compared with its rows. It is therefore stored as nested tuples, which are
 compared by their contents, and each of which begins with a tag.
@@ -11,7 +11,7 @@ from typing import Any
 
 from littlehorse.durable.state.shapes.registry import BY_TAG, NotStorable, Shape, flat, pairs
 from littlehorse.values.compiled.checks import is_plain_json
-from littlehorse.values.registry import TypeForm, form_named, form_of
+from littlehorse.values.registry import TypeEncoding, encoding_named, encoding_of
 
 _CONTAINERS: dict[str, Any] = {"list": list, "tuple": tuple}
 
@@ -24,8 +24,8 @@ def _flattened(value: Any) -> Any:
         return "dict", *map(_flattened, flat(value))
     if cls in (list, tuple):
         return cls.__name__, *map(_flattened, value)
-    form = held_form(cls)
-    is_standard = form is not None and form.cls is cls and "." not in form.name  # such as a datetime
+    encoding = retained_encoding(cls)
+    is_standard = encoding is not None and encoding.cls is cls and "." not in encoding.name  # such as a datetime
     return ("form", *_parts(value)) if is_standard else value
 
 
@@ -41,26 +41,26 @@ def _restored(part: Any) -> Any:
     return dict(pairs(items)) if tag == "dict" else _CONTAINERS[tag](items)
 
 
-def held_form(cls: type) -> TypeForm | None:
-    """Returns the form in which a run holds the instances of a class. A form that cannot restore them is of no use."""
-    form = form_of(cls)
-    if form is not None and (form.from_data is None or form.held_as is not None):
-        return form.held_as
-    return form
+def retained_encoding(cls: type) -> TypeEncoding | None:
+    """Returns the encoding in which a run retains the instances of a class. It must be able to restore them."""
+    encoding = encoding_of(cls)
+    if encoding is not None and (encoding.from_data is None or encoding.retained_as is not None):
+        return encoding.retained_as
+    return encoding
 
 
 def _parts(value: Any) -> list[Any]:
-    form = held_form(type(value))
-    if form is None:
+    encoding = retained_encoding(type(value))
+    if encoding is None:
         raise NotStorable(f"a {type(value).__qualname__} that was returned in place of a registered type")
     try:
-        return [form.name, _flattened(form.to_data(value)), _flattened(form.details(value))]
+        return [encoding.name, _flattened(encoding.to_data(value)), _flattened(encoding.details(value))]
     except Exception as error:  # the function of a registered type may raise anything
         raise NotStorable(f"a {type(value).__qualname__} that cannot be converted ({type(error).__name__})") from error
 
 
 def _make(name: str, data: Any, details: Any) -> Any:
-    return form_named(name).build(_restored(data), _restored(details))
+    return encoding_named(name).build(_restored(data), _restored(details))
 
 
 REGISTERED = BY_TAG["registered"] = Shape("registered", _parts, _make)

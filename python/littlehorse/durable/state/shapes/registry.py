@@ -1,4 +1,4 @@
-"""Lists the stored forms by class and by tag.
+"""Lists the stored encodings by class and by tag.
 
 A *shape* takes an object apart, and puts it together again. The row of `[1, other]` is the tag `list` followed by the
 two *parts*, where the heap replaces `other` by a reference to its row. To load it, `make` creates an empty list, and
@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 
 class NotStorable(Exception):
-    """An object has no stored form. The text describes it, as in "a hashlib.sha256"."""
+    """An object has no stored encoding. The text describes it, as in "a hashlib.sha256"."""
 
 
 class Shape(NamedTuple):
-    """A stored form. `make` creates an object from the first `head` parts (None: all), and `fill` sets all of them.
+    """A stored encoding. `make` creates an object from the first `head` parts (None: all), and `fill` sets all of them.
 
     An object without `fill` never changes, or is replaced by loading the run again.
     """
@@ -38,7 +38,7 @@ LEAVES: set[type] = set()
 
 
 def add(classes: type | list[type], shape: Shape, is_leaf: bool = False) -> None:
-    """Gives one class or a list of them a form."""
+    """Gives one class or a list of them an encoding."""
     BY_TAG[shape.tag] = shape
     for cls in classes if isinstance(classes, list) else [classes]:
         BY_CLASS[cls] = shape

@@ -141,7 +141,7 @@ def _empty_full_disks(placement: Placement) -> Iterator[Move]:
         if not usage.is_full or usage.is_sending:
             continue
         best: tuple[int, Move] | None = None
-        shards = usage.shards & placement.settled
+        shards = usage.shards & placement.after_move
         for shard in sorted(shards, key=lambda shard: (-placement.shards[shard].bytes, shard)):
             others = placement.replicas[shard] - {server}
             target = _best_target(placement, shard, others)
@@ -158,7 +158,7 @@ def _empty_full_disks(placement: Placement) -> Iterator[Move]:
 def _spread_over_zones(placement: Placement) -> Iterator[Move]:
     """Moves copies from zones that have at least two more of a shard than another one with space."""
     zones = {server: usage.zone for server, usage in placement.usage.items()}
-    for shard in sorted(placement.settled):
+    for shard in sorted(placement.after_move):
         replicas = placement.replicas[shard]
         if len(set(map(zones.get, replicas))) == len(replicas):
             continue

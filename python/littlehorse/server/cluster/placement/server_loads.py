@@ -167,12 +167,12 @@ class Placement:
         available = {
             server for server, usage in self.usage.items() if usage.state in (ServerState.OPEN, ServerState.CORDONED)
         }
-        self.settled = {
+        self.after_move = {
             shard for shard, replicas in self.replicas.items() if shard not in moving and replicas <= available
         }
         """Shards without a move, all of whose replicas respond and stay."""
         self._blocked: dict[int, defaultdict[str | int, set[int]]] = {}
-        """By server and zone: settled shards that would have more copies in the zone than they have in the server's."""
+        """By server and zone: unmoved shards that would have more copies in the zone than they have in the server's."""
 
     def _add_present_replicas(self) -> None:
         sizes = {shard: it.bytes for shard, it in self.shards.items()}
@@ -199,7 +199,7 @@ class Placement:
         if move.to is not None:
             self._add(shard, move.to)
         self.replicas[shard] = planned_servers(self.replicas[shard], move)
-        self.settled.discard(shard)
+        self.after_move.discard(shard)
         self._occupy(move)
         return move
 
@@ -224,12 +224,12 @@ class Placement:
         if source not in self._blocked:
             blocked = self._blocked[source] = defaultdict(set)
             own_zone = self.usage[source].zone
-            for shard in self.usage[source].shards & self.settled:
+            for shard in self.usage[source].shards & self.after_move:
                 sizes = self.zone_sizes(self.replicas[shard])
                 for zone, size in sizes.items():
                     if zone != own_zone and size >= sizes[own_zone]:
                         blocked[zone].add(shard)
-        shards = self.usage[source].shards & self.settled
+        shards = self.usage[source].shards & self.after_move
         return shards - self._blocked[source].get(self.usage[target].zone, set()) - self.usage[target].shards
 
     def leaving(self, shard: int) -> frozenset[int]:

@@ -109,6 +109,6 @@ def switched(table: SlotTable) -> SlotTable:
     return result
 
 
-def settled(table: SlotTable) -> SlotTable:
+def after_move(table: SlotTable) -> SlotTable:
     """Returns the table after the end of its move."""
     return SlotTable(shards=table.shards, owners=table.owners, wanted_shards=table.wanted_shards)

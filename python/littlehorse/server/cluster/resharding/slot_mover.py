@@ -24,11 +24,11 @@ from littlehorse.server.cluster.compat.shard_limit import EARLIER_SHARDS_MAX
 from littlehorse.server.cluster.membership.groups import shard_name
 from littlehorse.server.cluster.placement.slot_plan import (
     SLOTS,
+    after_move,
     begun,
     can_become_even,
     next_move,
     owners_of,
-    settled,
     switched,
 )
 from littlehorse.server.cluster.resharding.cluster_shards import ClusterShards
@@ -159,7 +159,7 @@ class SlotMover:
                 self._cluster.await_delivery(shard, TIMEOUT_MS)
             # Readers that need not see the latest writes do not flush the stores.
             self._engine.flush(table.move.target)
-            self._write(stored, settled(table))
+            self._write(stored, after_move(table))
             self.run_move = None
             slots, took = len(table.move.slots), time.monotonic() - self._began
             logger.info("shard %d has %d slots of shard %d (%.0f s)", table.move.target, slots, table.move.source, took)

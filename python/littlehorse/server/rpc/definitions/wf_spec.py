@@ -57,7 +57,7 @@ RETRY_OPTIONS_SINCE = 14
 """First machine version with jitter, deadlines of retries and expiry (`knows_retry_options` in version/)."""
 
 CALLS_SINCE = 19
-"""First machine version that passes on spellings and omitted arguments (`keeps_calls` in version/)."""
+"""First machine version that passes on argument bindings and omitted arguments (`keeps_calls` in version/)."""
 
 FAILED_RETENTION_SINCE = 20
 """First machine version that keeps failed runs longer (`retains_failed_runs_longer` in version/)."""

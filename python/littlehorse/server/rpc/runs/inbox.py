@@ -34,7 +34,7 @@ GROUPS_MAX = 1000
 # A task's place in a list begins with two times; bytes compare like them. A bookmark is the place of the next task.
 TIMES = struct.Struct(">QQ")
 
-Place = tuple[bytes, FoundEntry]
+InboxPosition = tuple[bytes, FoundEntry]
 
 
 def search(services: Services, call: Call, request: SearchInboxRequest) -> SearchInboxResponse:
@@ -63,20 +63,22 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
         if request.list == SearchInboxRequest.DONE:
             done = listing.entries(reader, DONE, "user", users)
             done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
-            places = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
+            positions = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
         else:
             tasks = [] if request.list == SearchInboxRequest.AVAILABLE else matching(mine, user)
             tasks += [] if request.list == SearchInboxRequest.MINE else matching(available, "")
-            places = [(TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id, it) for it, summary in tasks]
+            positions = [
+                (TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id, it) for it, summary in tasks
+            ]
         sizes = Counter(summary.group for _, summary in offered).most_common(GROUPS_MAX)
         response = SearchInboxResponse(
-            matches=len(places),
+            matches=len(positions),
             mine=len(mine),
             available=len(available),
             groups=[InboxGroup(name=name, available=size) for name, size in sorted(sizes)],
             missing_shards=missing,
         )
-        _add_page(response, reader, profile, request, places)
+        _add_page(response, reader, profile, request, positions)
     return response
 
 
@@ -123,17 +125,17 @@ def _add_page(
     reader: TaskReader,
     profile: CallerProfile,
     request: SearchInboxRequest,
-    places: list[Place],
+    positions: list[InboxPosition],
 ) -> None:
     limit, start, page_bytes = request.limit or LIMIT_DEFAULT, request.bookmark, response.ByteSize()
-    first = heapq.nsmallest(limit + 1, (it for it in places if it[0] >= start), key=lambda it: it[0])
-    for number, (place, entry) in enumerate(first):
+    first = heapq.nsmallest(limit + 1, (it for it in positions if it[0] >= start), key=lambda it: it[0])
+    for number, (position, entry) in enumerate(first):
         row = listing.task_at(reader, entry) if number < limit else None
         if row is not None:
             _shorten(_for_caller(row, reader, profile))
             page_bytes += result_bytes(row.ByteSize())
         if number == limit or (response.tasks and page_bytes > PAGE_BYTES_MAX):
-            response.bookmark = place
+            response.bookmark = position
             return
         if row is not None:
             response.tasks.append(row)

@@ -22,10 +22,10 @@ from littlehorse.server.errors import RpcError, invalid
 from littlehorse.server.internal.record_pb2 import IndexEntry
 from littlehorse.server.search.definition_lookup import requested_wf_spec
 from littlehorse.server.search.equal_scalars import equal_scalars
+from littlehorse.server.search.equivalent_texts import EquivalentTexts
 from littlehorse.server.search.masked_variables import require_unmasked_access
 from littlehorse.server.search.paging import limit_of, start_of
 from littlehorse.server.search.run_index import Index, RunIndex, open_index, page_of
-from littlehorse.server.search.spellings import Spellings
 from littlehorse.server.search.values.contents import scalar_in
 from littlehorse.server.search.values.workflow_versions import RESERVED_NAME
 from littlehorse.server.services import Services
@@ -64,11 +64,11 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
         def accept(found: FoundEntry, entry: IndexEntry) -> bool:
             return has_version(entry) and not (hidden and _is_masked(services, index, found.shard, entry))
 
-        spellings = Spellings(_decimal_in(wf_spec, request.var_name, value))
+        equivalents = EquivalentTexts(_decimal_in(wf_spec, request.var_name, value))
         components = request.wf_spec_name, request.var_name
         kinds = Index.VARIABLE, Index.RUN_VALUE
         for kind, shard in itertools.product(kinds, index.shards):
-            texts.update(spellings.index_texts(index.view(shard), index.prefix(kind, *components)))
+            texts.update(equivalents.index_texts(index.view(shard), index.prefix(kind, *components)))
         prefixes = [index.prefix(kind, *components, text) for kind in kinds for text in sorted(texts)]
         page = page_of(_distinct(index.entries(prefixes, TimeRange(), start)), limit, accept)
     return VariableIdList(results=[VariableId.FromString(entry.id) for entry in page.entries], bookmark=page.bookmark)

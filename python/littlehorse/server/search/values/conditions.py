@@ -24,7 +24,7 @@ from littlehorse.runs.search.kinds import (
 from littlehorse.runs.search.query import ANY_OF, BOUNDS, EQUALS, name_and_operator
 from littlehorse.server.errors import invalid
 from littlehorse.server.search.equal_scalars import equal_scalars
-from littlehorse.server.search.spellings import folded_name
+from littlehorse.server.search.equivalent_texts import folded_name
 from littlehorse.server.search.values.contents import content_of, items_of, part_of, scalar_in
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
 from littlehorse.text.folding import folded
@@ -164,9 +164,9 @@ def _checked(declared: DeclaredValue, value: VariableValue) -> VariableValue:
 
 def _checked_choice(declared: DeclaredValue, value: VariableValue, choices: set[str], query: RunQuery) -> VariableValue:
     """Returns a value whose texts are all among the choices. The text `null` is null, unless it is a choice."""
-    spelling = folded if query.ignores_case else str
-    texts = {spelling(item.str) for item in items_of(value) or [value] if item.HasField("str")}
-    if texts <= set(map(spelling, choices)):
+    equivalent = folded if query.ignores_case else str
+    texts = {equivalent(item.str) for item in items_of(value) or [value] if item.HasField("str")}
+    if texts <= set(map(equivalent, choices)):
         return value
     if value.str == "null":
         return VariableValue()

@@ -16,8 +16,8 @@ from littlehorse.runs.search.kinds import Kind
 from littlehorse.server.cluster.transfer.remote_views import get_many
 from littlehorse.server.engine_port import KeyLayout
 from littlehorse.server.internal.record_pb2 import RunRecord
+from littlehorse.server.search.equivalent_texts import EquivalentTexts
 from littlehorse.server.search.run_index import Index, RunIndex, decode
-from littlehorse.server.search.spellings import Spellings
 from littlehorse.server.search.values.conditions import Condition, SearchedValue
 from littlehorse.server.search.values.contents import SCALAR_CASES
 from littlehorse.server.search.values.workflow_versions import WorkflowVersions
@@ -56,7 +56,7 @@ class ValueIndex:
         for value in condition.values:
             number = value.meaning if isinstance(value.meaning, Decimal) else None
             texts.update(self._keys.index_value(scalar.SerializeToString()) for scalar in _equal_scalars(value))
-            texts.update(Spellings(number, value.name).index_texts(self._index.view(self._shard), of_variable))
+            texts.update(EquivalentTexts(number, value.name).index_texts(self._index.view(self._shard), of_variable))
         return [self._index.prefix(kind, *components, text) for text in sorted(filter(None, texts))]
 
     def older_runs(self, condition: Condition) -> list[FoundEntry] | None:

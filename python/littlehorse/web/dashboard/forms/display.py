@@ -20,7 +20,7 @@ _DRAWN_AS = {"ROW": "RECORD", "MAP": "LIST", "LOCAL_TIME": "LINE"}
 """The page draws these alike."""
 
 
-class _Misfit(Exception):
+class _Mismatch(Exception):
     """The fields cannot show a value."""
 
 
@@ -36,7 +36,7 @@ def _describe_with(field: FormField, content: Any) -> dict[str, Any]:
     described = _describe(field)
     try:
         return described | {"value": _shown(field, content)}
-    except _Misfit:
+    except _Mismatch:
         plain = {key: it for key, it in described.items() if key not in ("parts", "default")}
         text = content if isinstance(content, str) else json_text(content)
         return plain | {"type": "JSON", "value": {"type": "JSON", "text": text}}
@@ -54,7 +54,7 @@ def _describe(field: FormField) -> dict[str, Any]:
         described["offersNull"] = field.is_nullable and not field.type.startswith("JSON")
         try:
             described["default"] = _shown(field, field.default)
-        except _Misfit:
+        except _Mismatch:
             described |= {"type": "JSON", "default": {"type": "JSON", "text": write_json(field.default)}}
             return described
     if field.choices:
@@ -65,7 +65,7 @@ def _describe(field: FormField) -> dict[str, Any]:
 
 
 def _shown(field: FormField, content: Any) -> dict[str, Any] | None:
-    """Returns a value with its text, or with its parts. Raises _Misfit."""
+    """Returns a value with its text, or with its parts. Raises _Mismatch."""
     if content is ABSENT:
         return None
     if content is None:
@@ -74,7 +74,7 @@ def _shown(field: FormField, content: Any) -> dict[str, Any] | None:
         return {"type": field.type, "text": text_of(field, content)}
     contents = field.split(content)
     if contents is None or len(contents) > ITEMS_MAX + len(field.parts):
-        raise _Misfit
+        raise _Mismatch
     parts = {name: _shown(part, it) for name, it in contents.items() if (part := field.part(name))}
     return {"type": field.type, "text": "", "parts": parts}
 

@@ -34,7 +34,7 @@ _TEXTS = ("STR", "LINE", "LINES")
 _CLOCK = re.compile(r"[0-9]{1,2}:[0-9]{2}")
 _PATH_LENGTH_MAX = 2000
 
-Place = tuple[str, ...]
+FieldPath = tuple[str, ...]
 """The names and positions that lead to a value inside JSON."""
 
 
@@ -81,7 +81,7 @@ class Reading:
         self._given, self._is_complete = given, is_complete
         self._changed = {path[:at] for path in given.texts for at, it in enumerate(f"{path}/") if it == "/"}
         self._problems: dict[str, tuple[str, str]] = {}
-        self._places: dict[Place, tuple[str, str]] = {}
+        self._field_paths: dict[FieldPath, tuple[str, str]] = {}
         self.values: dict[str, VariableValue] = {}
         self.contents: dict[str, Any] = {}
         """The JSON from which the values were made."""
@@ -101,7 +101,7 @@ class Reading:
             yield
         except grpc.RpcError as error:
             mismatch = refused_value(error)
-            if mismatch is None or mismatch.path[:1] not in self._places:
+            if mismatch is None or mismatch.path[:1] not in self._field_paths:
                 raise
             self._refuse(mismatch)
             raise self._error() from error
@@ -124,11 +124,11 @@ class Reading:
         except ValueError as error:
             self._problems[name] = field.title, _reason_of(error)
 
-    def _read(self, field: FormField, path: str, place: Place, saved: Any) -> Any:
+    def _read(self, field: FormField, path: str, field_path: FieldPath, saved: Any) -> Any:
         """Returns the JSON of a field, or ABSENT. Records its problems."""
-        self._places[place] = path, field.title
+        self._field_paths[field_path] = path, field.title
         try:
-            content = self._content(field, path, place, saved)
+            content = self._content(field, path, field_path, saved)
         except (ValueError, OverflowError) as error:
             self._problems[path] = field.title, _reason_of(error)
             return ABSENT
@@ -138,7 +138,7 @@ class Reading:
             self._problems.setdefault(path, (field.title, _NEEDED))
         return None if content is ABSENT and field.is_required and field.is_nullable else content
 
-    def _content(self, field: FormField, path: str, place: Place, saved: Any) -> Any:
+    def _content(self, field: FormField, path: str, field_path: FieldPath, saved: Any) -> Any:
         texts = self._given.texts
         if field.type == "TAG":
             return next(iter(field.choices.values()))
@@ -155,23 +155,27 @@ class Reading:
             return saved
         parts = parts or {}
         names = list(parts) if shape is ABSENT else list(dict.fromkeys(filter(None, str(shape).split(","))))
-        return self._container(field, path, place, parts, names)
+        return self._container(field, path, field_path, parts, names)
 
-    def _container(self, field: FormField, path: str, place: Place, saved: dict[str, Any], names: list[str]) -> Any:
+    def _container(
+        self, field: FormField, path: str, field_path: FieldPath, saved: dict[str, Any], names: list[str]
+    ) -> Any:
         """Returns the JSON of a container. `names` are those of the present items of a list, or the member's."""
 
-        def read(name: str, at: Place) -> Any:
+        def read(name: str, at: FieldPath) -> Any:
             if (part := field.part(name)) is None:
                 raise ValueError("its type has changed: reload the page")
             return self._read(part, f"{path}/{name}", at, saved.get(name, ABSENT))
 
         if field.type == "UNION":
-            return _as_member(field, names[0], read(names[0], place)) if names else ABSENT
+            return _as_member(field, names[0], read(names[0], field_path)) if names else ABSENT
         if field.type == "MAP":
-            return self._entries([read(name, (*place, "", name)) for name in names], path, place, names)
+            return self._entries([read(name, (*field_path, "", name)) for name in names], path, field_path, names)
         if field.type != "LIST":
             names = [each.name for each in field.parts or ()]
-        contents = {it: read(it, (*place, it if field.type == "RECORD" else str(at))) for at, it in enumerate(names)}
+        contents = {
+            it: read(it, (*field_path, it if field.type == "RECORD" else str(at))) for at, it in enumerate(names)
+        }
         if field.type == "RECORD":
             return {name: it for name, it in contents.items() if it is not ABSENT}
         items = list(contents.values())
@@ -179,7 +183,7 @@ class Reading:
             items.pop()
         return [None if it is ABSENT else it for it in items]
 
-    def _entries(self, rows: list[Any], path: str, place: Place, names: list[str]) -> dict[str, Any]:
+    def _entries(self, rows: list[Any], path: str, field_path: FieldPath, names: list[str]) -> dict[str, Any]:
         entries: dict[str, Any] = {}
         for name, row in zip(names, rows, strict=True):
             if isinstance(row, list) and row and row[0] is not None:
@@ -187,7 +191,7 @@ class Reading:
                 if key in entries:
                     self._problems[f"{path}/{name}/0"] = "Key", "an earlier entry has the same key"
                 entries[key] = row[1] if len(row) > 1 else None
-                self._places[*place, key] = f"{path}/{name}/1", "Value"
+                self._field_paths[*field_path, key] = f"{path}/{name}/1", "Value"
         return entries
 
     def _parse(self, field: FormField, text: str | None) -> Any:
@@ -237,8 +241,8 @@ class Reading:
 
     def _refuse(self, mismatch: ValueMismatch) -> None:
         """Records a problem at the innermost field that contains its place."""
-        length = next(at for at in range(len(mismatch.path), 0, -1) if mismatch.path[:at] in self._places)
-        path, title = self._places[mismatch.path[:length]]
+        length = next(at for at in range(len(mismatch.path), 0, -1) if mismatch.path[:at] in self._field_paths)
+        path, title = self._field_paths[mismatch.path[:length]]
         self._problems[path] = title, f"{'.'.join(mismatch.path[length:]) or 'it'} {mismatch.reason}"
 
     def _error(self) -> RequestError:

@@ -36,25 +36,25 @@ def switched(form: Form, name: str, given: FormInput, saved: Mapping[str, Variab
 
 def _texts(field: FormField, path: str, content: Any, start: Any, mark: str) -> Iterator[tuple[str, str | None]]:
     """Yields the texts that make a field show a value instead of `start`. Raises ValueError if it cannot."""
-    misfit = ValueError(f"The fields cannot show {path.replace('/', '.')}: correct it, or keep the JSON.")
+    mismatch = ValueError(f"The fields cannot show {path.replace('/', '.')}: correct it, or keep the JSON.")
     if content is ABSENT and start is ABSENT:
         return
     content = field.default if content is ABSENT else content
     is_json = field.type.startswith("JSON")
     if content is ABSENT or (content is None and not is_json):
         if content is None and not (field.is_nullable or field.is_needed):
-            raise misfit
+            raise mismatch
         offers_null = content is None and field.default not in (ABSENT, None)
         yield f"{path}/" if field.parts is not None or offers_null else path, None
     elif field.parts is None:
         if (field.choices or field.type == "BOOL") and not field.fits(content):
-            raise misfit
+            raise mismatch
         text = text_of(field, content)
         yield path, text.replace(".", mark) if field.type in ("DOUBLE", "DECIMAL") else text
     else:
         contents = field.split(content)
         if contents is None or len(contents) > ITEMS_MAX + len(field.parts):
-            raise misfit
+            raise mismatch
         start = field.default if start is ABSENT else start
         before = {} if start in (ABSENT, None) else field.split(start) or {}
         is_record = field.type in ("RECORD", "ROW")

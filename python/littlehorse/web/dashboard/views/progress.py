@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from littlehorse.client.following import place_of
+from littlehorse.client.following import step_key_of
 from littlehorse.connection.admin.admin_pb2 import FollowWfRunRequest, FollowWfRunResponse, TaskProgress
 from littlehorse.web.dashboard.json_view import value_text
 from littlehorse.web.dashboard.query import Query
@@ -34,7 +34,7 @@ def fetch_progress(client: ServerClient, query: Query) -> dict[str, Any]:
 
 def _row(message: TaskProgress) -> dict[str, Any]:
     """Returns a message. Text continues on its line, any other value has one of its own."""
-    thread, position = place_of(message)
+    thread, position = step_key_of(message)
     is_text = message.value.HasField("str")
     return {
         "thread": thread,

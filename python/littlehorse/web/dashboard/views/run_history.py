@@ -26,7 +26,7 @@ from littlehorse.web.dashboard.server_client import ServerClient
 def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[str, Any]:
     """Returns the corrections of a run, the oldest first, its origin, reruns, failed handlers and trace."""
     history: WfRunHistory = client.call_admin("GetWfRunHistory", wf_run_id)
-    has_held_handlers = any(handler.is_held for handler in history.failed_handlers)
+    has_blocked_handlers = any(handler.is_held for handler in history.failed_handlers)
     origin, latest = history.origin, history.corrections[-1:]
     kept = [sentence for it in latest for sentence in unreached(wf_run_id, it, client.call)]
     return {
@@ -57,7 +57,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[s
             }
             for handler in history.failed_handlers
         ],
-        "canMoveHandlers": has_held_handlers and is_outdated(client.call, wf_run_id),
+        "canMoveHandlers": has_blocked_handlers and is_outdated(client.call, wf_run_id),
         "trace": {"id": history.trace_id, "url": history.trace_url or None} if history.trace_id else None,
     }
 

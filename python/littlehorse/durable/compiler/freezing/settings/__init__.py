@@ -7,15 +7,15 @@
 | `_closures.py` | closures that were made from settings | `create_workflow(config)` |
 | `choices.py` | the variables of those two kinds, and code that a setting selects | `Rules = A if IS_LIVE else B` |
 | `services.py` | settings that hold code in which a run waits | `bank = Bank(KEY)` |
-| `_stored.py` | the settings that a form still stores, so that `forms.py` can make them live | |
+| `_stored.py` | the settings that a variant still stores, so that `variants.py` can make them worker-supplied | |
 | `provenance.py` | what workers need in order to notice a setting that all of these have missed | |
 
 After the compiler, settings are the subject of these modules in `durable/`:
 
 | Module | Job |
 |---|---|
-| `activation/live.py`, `services.py`, `policy_settings.py` | give a run the objects of its worker |
+| `activation/worker_supplied.py`, `services.py`, `policy_settings.py` | give a run the objects of its worker |
 | `activation/masks/_worker_objects.py` | keeps their contents out of its Variables |
 | `serving/comparison.py` | replaces the settings that a version stores, or declines it |
-| `deploying/check/_live_data.py` | refuses an edit of the settings that open runs read |
+| `deploying/check/_worker_supplied_data.py` | refuses an edit of the settings that open runs read |
 """

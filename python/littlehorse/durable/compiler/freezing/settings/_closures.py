@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from types import FunctionType, ModuleType
 
 from littlehorse.durable.compiler.freezing._variables import Global, variable_at
-from littlehorse.durable.compiler.freezing.settings._stored import place_of_options
+from littlehorse.durable.compiler.freezing.settings._stored import path_of_options
 from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
@@ -37,7 +37,7 @@ def trace_closure(closure: Cells, unit: Unit, function: FunctionType, table: Uni
         holders = [holder for holder in holders if _has_workflow(holder, function)] or holders
     for holder in holders:
         closure.holder = holder
-        closure.is_configured = place_of_options(holder, (), table) is not None
+        closure.is_configured = path_of_options(holder, (), table) is not None
         if closure.is_configured:
             return
 

@@ -14,7 +14,7 @@ from littlehorse.durable.compiler.freezing.sources import Path
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.format.units import Entry
-from littlehorse.durable.policy_settings import Place, apply_with_settings, with_settings
+from littlehorse.durable.policy_settings import OptionsPath, apply_with_settings, with_settings
 
 
 class Setting(NamedTuple):
@@ -46,7 +46,7 @@ def _outermost(variable: Global, table: UnitTable) -> Global:
     return variable
 
 
-def place_of_options(variable: Global, attributes: Path, table: UnitTable) -> Place | None:
+def path_of_options(variable: Global, attributes: Path, table: UnitTable) -> OptionsPath | None:
     """Returns where a worker has the options in a variable; None if they follow from the source, or in a closure."""
     origins = Origins(table.project, OF_DECORATORS)
     variable = origins.defining(variable)
@@ -59,7 +59,7 @@ def place_of_options(variable: Global, attributes: Path, table: UnitTable) -> Pl
     return stable_module_name(variable.module), variable.name, *attributes
 
 
-def place_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> Place | None:
+def path_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> OptionsPath | None:
     """Returns the same for a wrapper of a function, which may be below other decorators."""
     for variable in filter(None, (Global(function.__globals__, function.__name__), unit.variable)):
         value = variable.value
@@ -68,7 +68,7 @@ def place_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> Pl
             value = inspect.getattr_static(value, "__wrapped__", None)
             attributes += ("__wrapped__",)
         if value is not None:
-            return place_of_options(variable, attributes, table)
+            return path_of_options(variable, attributes, table)
     return None
 
 

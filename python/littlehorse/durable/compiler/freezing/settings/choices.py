@@ -30,14 +30,14 @@ class Choice(NamedTuple):
 
     key: VariableKey
     name: str
-    can_be_live: bool
+    can_be_worker_supplied: bool
 
 
 def frozen_choices(table: UnitTable) -> Iterator[Choice]:
     """Yields the choices among the variables that the user's code reads. Call it before lowering."""
     origins = Origins(table.project, VERIFIED)
     for variable, entry in table.read_variables.values():
-        if table.is_live(entry) or table.project.is_foreign(variable.namespace):
+        if table.is_worker_supplied(entry) or table.project.is_foreign(variable.namespace):
             continue
         unit = table.unit(entry) if entry.startswith(UNIT_PREFIX) else None
         if unit is not None and "service" in unit.stored:
@@ -50,13 +50,13 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
             is_choice = origins.is_replaced(variable) or origins.is_selected(variable)
         if not is_choice:
             continue
-        can_be_live = unit is not None and not needs_machine(unit, table)
+        can_be_worker_supplied = unit is not None and not needs_machine(unit, table)
         # A call through a table is never a shortcut, so the comparison at the first activation suffices.
-        if can_be_live or not is_table(variable.value):
-            yield Choice(lasting_key(variable), variable.name, can_be_live)
+        if can_be_worker_supplied or not is_table(variable.value):
+            yield Choice(lasting_key(variable), variable.name, can_be_worker_supplied)
     for record in table.computed_records.values() if table.revisions.follows_holders else ():
         if isinstance(record.namespace, Cells) and record.namespace.is_configured:
-            yield Choice(lasting_key(record), record.name, can_be_live=not holds_coroutines(record.value))
+            yield Choice(lasting_key(record), record.name, can_be_worker_supplied=not holds_coroutines(record.value))
 
 
 def settings_in_definitions(workflow: AnyWorkflow, table: UnitTable, inlines_helpers: bool) -> Iterator[str]:

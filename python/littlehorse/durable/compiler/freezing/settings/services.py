@@ -8,12 +8,12 @@ from types import MethodType, ModuleType
 from littlehorse.durable.compiler.freezing._variables import Global, VariableKey, is_table
 from littlehorse.durable.compiler.freezing.classes import functions_of, has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_annotation
-from littlehorse.durable.compiler.freezing.live import Reach
 from littlehorse.durable.compiler.freezing.settings.choices import needs_machine
 from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origin, Origins
 from littlehorse.durable.compiler.freezing.sources import LIBRARY
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
+from littlehorse.durable.compiler.freezing.worker_supplied import Reach
 from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
@@ -22,7 +22,7 @@ from littlehorse.durable.services import code_of, name_of_code, objects_in
 
 
 def find_services(table: UnitTable) -> Iterator[VariableKey]:
-    """Yields the services among the globals that are stored or live as a whole. Call it before lowering."""
+    """Yields the services among the globals that are stored or worker-supplied as a whole. Call it before lowering."""
     origins = Origins(table.project, VERIFIED)
     own = [
         (unit, unit.variable) for unit in table.units if unit.variable and not unit.variable.module.startswith(LIBRARY)
@@ -33,11 +33,11 @@ def find_services(table: UnitTable) -> Iterator[VariableKey]:
         is_setting = variable.module and origins.of(variable) is Origin.COMPUTED
         if is_setting and variable.key not in table.revisions.changing_variables:
             yield variable.key
-        elif table.revisions.follows_holders and _is_held_service(variable, table):
+        elif table.revisions.follows_holders and _is_retained_service(variable, table):
             yield lasting_key(variable)
 
 
-def _is_held_service(variable: Global, table: UnitTable) -> bool:
+def _is_retained_service(variable: Global, table: UnitTable) -> bool:
     """Returns whether a variable is a setting in a closure, or a registry that only the worker's program fills."""
     if isinstance(variable.namespace, Cells):
         return variable.namespace.is_configured

@@ -1,0 +1,54 @@
+"""Applies the passes so that as many settings as possible are left to the worker (decision 072).
+
+The first compilation stores all settings, and thereby finds them. If there are any, a second one leaves them
+worker-supplied.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from littlehorse.durable.compiler.freezing._variables import VariableKey
+from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
+from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
+
+
+def has_worker(definition: AnyWorkflow, compiled: CompiledWorkflow) -> bool:
+    """Returns whether a Python worker is there to read the settings of a workflow."""
+    if not compiled.is_standalone:
+        return True
+    if compiled.tasks:  # they are all external
+        return False
+    # One that only starts children or waits is served by the workers of the tasks beside it.
+    modules = (getattr(workflow.function, "__globals__", {}) for workflow in (definition, *compiled.children))
+    values = (value for module in modules for value in module.values())
+    return any(issubclass(type(value), TaskDefinition) and not value.is_external for value in values)
+
+
+def with_worker_supplied_settings(definition: AnyWorkflow, storing: CompiledWorkflow) -> CompiledWorkflow:
+    """Compiles a workflow again with worker-supplied settings. The WfSpec may need some, such as event names."""
+    settings = [setting.key for setting in storing.stored_settings]
+    chosen = [
+        choice.key
+        for choice in storing.stored_choices
+        if choice.can_be_worker_supplied and storing.choices.follows_worker
+    ]
+
+    def with_worker_supplied(compiled: CompiledWorkflow, keys: list[VariableKey]) -> CompiledWorkflow:
+        choices = replace(
+            compiled.choices,
+            worker_supplied_settings=compiled.choices.worker_supplied_settings | set(keys).intersection(settings),
+            worker_supplied_choices=compiled.choices.worker_supplied_choices | set(keys).intersection(chosen),
+        )
+        try:
+            return apply_passes(definition, choices)
+        except CompileError:  # halving finds the few that must be stored
+            middle = len(keys) // 2
+            return (
+                with_worker_supplied(with_worker_supplied(compiled, keys[:middle]), keys[middle:])
+                if middle
+                else compiled
+            )
+
+    return with_worker_supplied(storing, list(dict.fromkeys([*settings, *chosen]))) if settings or chosen else storing

@@ -1,0 +1,71 @@
+"""Compiles a workflow in today's variant, and offers the variants of earlier releases on demand (decision 101).
+
+A worker without a key executes only code that it has compiled itself. So it needs those variants for the runs that
+began before its upgrade, and for nothing else.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+from dataclasses import replace
+from functools import partial
+
+from littlehorse.durable.compiler._failures import refusing_on_failure
+from littlehorse.durable.compiler._releases import released_code, released_variants
+from littlehorse.durable.compiler._worker_supplied_settings import has_worker, with_worker_supplied_settings
+from littlehorse.durable.compiler.frozen_workflow import FreezingChoices, location_of
+from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
+from littlehorse.durable.compiler.refusal import CompileError
+from littlehorse.durable.definitions import AnyWorkflow
+from littlehorse.durable.format.own_code import EarlierVariants
+
+_TODAY = FreezingChoices(
+    follows_worker=True, has_services=True, follows_holders=True, masks_secret_answers=True, may_stand_alone=False
+)
+
+
+def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
+    """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
+    with refusing_on_failure(location_of(definition)):
+        return _with_earlier_variants(definition)
+
+
+def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
+    compiled = _deployed_variant(definition)
+    assert compiled.code is not None
+    # The context has the precision of decimals, which another thread would lack.
+    earlier = EarlierVariants(partial(contextvars.copy_context().run, released_code, definition))
+    if compiled.has_protocol_methods or compiled.has_untyped_events:
+        earlier = earlier.with_newest(compiled.code)
+    if compiled.has_protocol_methods:
+        compiled = apply_passes(definition, replace(compiled.choices, keeps_protocol_methods=True))
+    if compiled.has_untyped_events:
+        compiled = _reading_untyped_events(definition, compiled)
+    assert compiled.code is not None
+    settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
+    return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_variants=earlier))
+
+
+def _reading_untyped_events(definition: AnyWorkflow, ignoring: CompiledWorkflow) -> CompiledWorkflow:
+    """Compiles a workflow again, so that `receive` returns contents without an annotation. That needs a worker."""
+    compiled = apply_passes(definition, replace(ignoring.choices, reads_untyped_events=True))
+    return with_worker_supplied_settings(definition, compiled) if ignoring.is_standalone else compiled
+
+
+def _deployed_variant(definition: AnyWorkflow) -> CompiledWorkflow:
+    compiled = None
+    with contextlib.suppress(CompileError):  # a variant that freezes less may succeed, or else raises the error
+        compiled = with_worker_supplied_settings(definition, apply_passes(definition, _TODAY))
+    if compiled is not None and not all(task.is_external for task in compiled.tasks):
+        return compiled
+    # If the server has executed a workflow alone, it must go on doing so, because nobody may run a worker for it.
+    released = released_variants(definition)[0]
+    if compiled is None or not has_worker(definition, released):
+        return released
+    is_corrected = (
+        compiled.choices.worker_supplied_choices != released.choices.worker_supplied_choices
+        or compiled.choices.worker_supplied_settings < released.choices.worker_supplied_settings
+        or compiled.awaits_services != released.awaits_services
+    )
+    return compiled if is_corrected else released

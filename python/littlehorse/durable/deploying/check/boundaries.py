@@ -1,0 +1,293 @@
+"""Compares the schemas of a version with those of a new program: tasks, children, events, forms and schedules.
+
+A *boundary* is where a value passes between an open run, which keeps its old classes, and new code.
+`differences(written, read)` says what happens to each field there: it is refused, dropped, renamed or given its
+default.
+
+A dropped field is harmless by itself. But if the new `charge` returns `Receipt.tax`, and the run passes the receipt on
+to the new `book`, then `book` gets the default of `tax` instead of its value. So a field is *lost* if it is dropped at
+one boundary and defaulted at another.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Any
+
+from littlehorse.definitions.compatibility import call_problems
+from littlehorse.definitions.spec_extensions import DETACHED, RENEWING, SENDING
+from littlehorse.durable.deploying.check.defaults import Path
+from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem
+from littlehorse.model import Node, PutWfSpecRequest, TaskDef, WfSpec
+from littlehorse.runs.versions import Version
+from littlehorse.values.converter.json_schema import ALIASES, OWN_DEFAULTS, Schema
+from littlehorse.values.schemas.comparison import Difference, Kind, differences
+from littlehorse.worker.calling.expected_schemas import is_optional_parameter, result_differences
+
+Schemas = Mapping[str, Any]
+"""The JSON Schemas of a task or a workflow, as `definitions/spec_schemas.py` describes them."""
+
+Defaulted = dict[str, str]
+"""The new fields that would get their defaults, each with a description of what reads it."""
+
+_ADAPTED = (Kind.DEFAULTED, Kind.RENAMED)
+"""What a reader corrects by itself."""
+
+_OF_TASK = (
+    "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
+    "the old function"
+)
+_OF_CONTENT = "Keep the old form, or use a new name for the changed one"
+
+
+def _of_kind(kind: Kind, found: Iterable[Difference]) -> list[Difference]:
+    return [difference for difference in found if difference.kind is kind]
+
+
+def _marks(node: Node) -> set[str]:
+    return {handler.specific_failure for handler in node.failure_handlers}
+
+
+def _of_result(difference: Difference) -> str:
+    return difference.sentence("result", "the new code", "the run")
+
+
+def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]) -> Defaulted:
+    """Returns the new fields that a version does not pass to some functions, which are given by their names."""
+    defaulted: Defaulted = {}
+    for name, schemas in expected.items():
+        if name in new:
+            found = differences(schemas["inputs"], new[name]["inputs"])
+            defaulted |= defaulted_in([difference for difference in found if len(difference.path) > 1], name)
+    return defaulted
+
+
+def defaulted_in(found: list[Difference], reader: str) -> Defaulted:
+    """Returns the same for a value that a version returns or sends."""
+    return {difference.path[-1]: reader for difference in _of_kind(Kind.DEFAULTED, found)}
+
+
+def _lost(found: list[Difference], whole: str, defaulted: Defaulted) -> Iterator[str]:
+    """Yields the new fields that a run would drop from a value which it may pass on to another function."""
+    for dropped in _of_kind(Kind.DROPPED, found):
+        if reader := defaulted.get(dropped.path[-1]):
+            yield f"{dropped.sentence(whole, 'the new code', 'the run')}, so {reader} would get its default instead"
+
+
+def task_problems(
+    name: str,
+    expected: Schemas,
+    new: Schemas,
+    defaulted: Defaulted,
+    keeps_default: Callable[[Path, list[Path]], bool] = lambda *_: False,
+    renames_result: bool = True,
+    is_harmless: Callable[[Difference], bool] = lambda _: False,
+) -> Iterator[Problem]:
+    """Yields what goes wrong if a function with `new` schemas serves a caller that has `expected` ones.
+
+    A worker `renames_result` fields only for a version that has schemas. `keeps_default` returns whether a field of
+    the result has its default, given the fields of the inputs that have theirs. `is_harmless` excuses a parameter that
+    is dropped, or a new choice in the result.
+    """
+    subject = f"task {name}"
+    of_inputs = differences(expected["inputs"], new["inputs"])
+    for difference in of_inputs:
+        if difference.kind in _ADAPTED:
+            continue
+        if not (is_optional_parameter(difference, expected["inputs"]) and is_harmless(difference)):
+            yield Problem(subject, difference.sentence("", "the run", "the new code"), _OF_TASK)
+    of_result = result_differences(new, expected)
+    for difference in of_result:
+        if difference.kind is Kind.DROPPED or (renames_result and difference.kind is Kind.RENAMED):
+            continue
+        if difference.new_choice is None or not is_harmless(difference):
+            yield Problem(subject, _of_result(difference), _OF_TASK)
+    unsent = [difference.path for difference in _of_kind(Kind.DEFAULTED, of_inputs)]
+    passed_on = [dropped for dropped in _of_kind(Kind.DROPPED, of_result) if dropped.path[-1] in defaulted]
+    may_be_set = [dropped for dropped in passed_on if not keeps_default(dropped.path, unsent)]
+    for text in _lost(may_be_set, "result", defaulted):
+        yield Problem(subject, text, OF_LOST_FIELD)
+
+
+def lost_defaults(expected: Schemas, new: Schemas) -> Iterator[str]:
+    """Describes the inputs that a caller may leave to the owner's default, which no longer exists (04/E-4265)."""
+    for name in expected.get("omitted", ()):
+        if name in new["inputs"]["required"]:
+            yield f"{name} has no default any more, but the caller may omit it"
+
+
+def with_input_names(expected: Schemas, task_def: TaskDef) -> Schemas:
+    """Gives the parameters of a declaration the names that they have in its TaskDef, because they pass by position."""
+    inputs = expected["inputs"]
+    names = dict(zip(inputs["properties"], (variable.name for variable in task_def.input_vars), strict=False))
+    properties = {names.get(name, name): schema for name, schema in inputs["properties"].items()}
+    required = [names.get(name, name) for name in inputs["required"]]
+    return {**expected, "inputs": inputs | {"properties": properties, "required": required}}
+
+
+def as_relied_on(declared: Schemas, deployed: Schemas) -> Schemas:
+    """Completes a declaration. Where it has a plain dict instead of a record, it relies on the deployed fields."""
+
+    def records(schema: Schema) -> int:
+        return json.dumps(schema).count('"properties": ')
+
+    relied_on = dict(declared)
+    if declared["result"].get("type") != "null" and records(deployed["result"]) > records(declared["result"]) == 0:
+        relied_on["result"] = deployed["result"]
+    if any(found.kind is Kind.UNTYPED for found in differences(declared["inputs"], deployed["inputs"])):
+        relied_on["inputs"] = deployed["inputs"]
+    return relied_on
+
+
+def may_be_misread(found: list[Difference]) -> bool:
+    """Returns whether a value would arrive without an error, but with a renamed field lost or with another meaning."""
+    extended_records = {difference.path[:-1] for difference in _of_kind(Kind.DEFAULTED, found)}
+    may_be_renamed = any(difference.path[:-1] in extended_records for difference in _of_kind(Kind.DROPPED, found))
+    return may_be_renamed or any(difference.is_misread for difference in found)
+
+
+def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted: Defaulted) -> Iterator[Problem]:
+    """Yields the new fields in the result of a task that another program has deployed, if a run would lose them."""
+    for text in _lost(result_differences(stored, expected), "result", defaulted):
+        yield Problem(f"task {name}", text, OF_LOST_FIELD)
+
+
+def newly_validated(old: Schema, new: Schema) -> list[str]:
+    """Returns the models that have got their first validator. What it refuses is in no schema."""
+    plain = {name for name, model in old.get("$defs", {}).items() if not model.get(OWN_DEFAULTS)}
+    return [model["title"] for name, model in new.get("$defs", {}).items() if model.get(OWN_DEFAULTS) and name in plain]
+
+
+def received_events(schemas: Schemas) -> set[str]:
+    """Returns the names of the events that a version receives."""
+    return set(schemas.get("events", ()))
+
+
+def sent_events(spec: WfSpec | PutWfSpecRequest) -> set[str]:
+    """Returns the names of the events that a version sends to other runs."""
+    nodes = [node for thread in spec.thread_specs.values() for node in thread.nodes.values()]
+    return {node.throw_event.event_def_id.name for node in nodes if SENDING in _marks(node)}
+
+
+def awaited_children(spec: WfSpec | PutWfSpecRequest) -> set[str]:
+    """Returns the names of the workflows for whose runs a version waits."""
+    names = set()
+    for thread in spec.thread_specs.values():
+        awaited = {node.wait_for_child_wf.child_wf_run_source_node for node in thread.nodes.values()}
+        starts = (node.run_child_wf for name, node in thread.nodes.items() if name in awaited)
+        names |= {start.wf_spec_name or start.wf_spec_var.literal_value.str for start in starts}
+    return names - {""}
+
+
+def sent_differences(old: Schema, new: Schema) -> list[Difference]:
+    """Compares an event as its receiver has read it so far, which stands for what is sent, with how it will read it."""
+    return differences(_without_aliases(old), new)
+
+
+def sent_problems(name: str, receiver: str, found: list[Difference]) -> Iterator[Problem]:
+    """Yields what a new receiver would refuse or lose of an event that a version sends."""
+    for difference in found:
+        if difference.kind not in _ADAPTED:
+            yield Problem(f"event {name}", difference.sentence("", "the run", f"the new {receiver}"), _OF_CONTENT)
+
+
+def stored_event_problems(name: str, old: Schema, new: Schema) -> Iterator[Problem]:
+    """Yields what a new receiver would refuse or misread of an event that was accepted for the old one."""
+    found = sent_differences(old, new)
+    extended_records = {difference.path[:-1] for difference in _of_kind(Kind.DEFAULTED, found)}
+    advice = (
+        "Keep the old form, give a renamed field its old name as an alias, or delete the events that "
+        f"`lh correlated-events search {name} --reached no` lists"
+    )
+    for difference in found:
+        may_be_renamed = difference.kind is Kind.DROPPED and difference.path[:-1] in extended_records
+        if difference.kind is Kind.REFUSED or may_be_renamed:
+            yield Problem(f"event {name}", difference.sentence("", "the stored event", "the new code"), advice)
+
+
+def _without_aliases(schema: Schema) -> Schema:
+    def stripped(part: object) -> object:
+        if isinstance(part, list):
+            return list(map(stripped, part))
+        return _without_aliases(part) if isinstance(part, dict) else part
+
+    return {keyword: stripped(part) for keyword, part in schema.items() if keyword != ALIASES}
+
+
+def content_problems(old: Schemas, new: Schemas, defaulted: Defaulted) -> Iterator[Problem]:
+    """Yields the events and forms for which senders with the new types would not reach a run, or mislead it."""
+    for part, noun in (("events", "event"), ("forms", "form")):
+        for name in sorted(old.get(part, {}).keys() & new.get(part, {}).keys()):
+            for text in _content_texts(old[part][name], new[part][name], defaulted):
+                yield Problem(f"{noun} {name}", text, _OF_CONTENT)
+
+
+def _content_texts(old: Schema, new: Schema, defaulted: Defaulted) -> Iterator[str]:
+    """A type may get wider, because the server refuses a value that is new to its sender."""
+    sent = _without_aliases(new)  # no sender knows the version of a run
+    found = differences(sent, old)
+    is_wider = all(difference.kind in _ADAPTED for difference in differences(old, sent))
+    breaking: list[Difference] = []
+    if not is_wider:
+        breaking = [difference for difference in found if difference.kind not in (Kind.DROPPED, Kind.RENAMED)]
+    for difference in differences(new, old):
+        if difference.is_misread and difference not in breaking:
+            breaking.append(difference)
+    for difference in breaking:
+        yield difference.sentence("", "the new code", "the run")
+    yield from _lost(found, "", defaulted)
+
+
+def unsent_problems(where: str, given: Collection[str], required: Collection[str]) -> Iterator[Problem]:
+    """Yields the new parameters that have a default, and that a start must give nevertheless (03/E-1400)."""
+    for name in sorted(set(required) - set(given)):
+        text = f"{name} allows None and the server does not know its default, so every start must give it a value"
+        yield Problem(where, text, "Make None its default, or remove None from its type")
+
+
+def restart_problems(
+    version: Version, new: Mapping[str, Schemas], required: Mapping[str, set[str]]
+) -> Iterator[Problem]:
+    """Yields the problems with workflows of which a version starts the latest one: itself, or one of its ancestors."""
+    children = version.schemas.get("children", {})
+    for name in sorted(children.keys() & new.keys()):
+        starts = [node for node in version.nodes if node.run_child_wf.wf_spec_var.literal_value.str == name]
+        if not starts:
+            continue
+        subject = f"it starts the latest version of {name}"
+        reads_result = any(_marks(node).isdisjoint((DETACHED, RENEWING)) for node in starts)
+        for text in call_problems(children[name], new[name], reads_result):
+            yield Problem(subject, text, _OF_CONTENT)
+        yield from unsent_problems(subject, children[name]["inputs"]["properties"], required[name])
+
+
+def renews(version: Version) -> bool:
+    """Returns whether the runs of a version may continue as new."""
+    return any(RENEWING in _marks(node) for node in version.nodes)
+
+
+def renewed_child_problems(
+    version: Version, renewing: Collection[Version], new: Mapping[str, Schemas], defaulted: Defaulted
+) -> Iterator[Problem]:
+    """Yields what a version would misread of its children, if these continue as new with the new code (03/E-1409)."""
+    for node in version.nodes:
+        name = node.run_child_wf.wf_spec_name
+        majors = {child.spec.id.major_version for child in renewing if child.workflow == name}
+        may_renew = majors and node.run_child_wf.major_version in (-1, *majors)
+        expected = version.schemas.get("children", {}).get(name)
+        if may_renew and expected and new.get(name) and DETACHED not in _marks(node):
+            found = result_differences(new[name], expected)
+            texts = [_of_result(difference) for difference in found if difference.kind is not Kind.DROPPED]
+            for text in (*texts, *_lost(found, "result", defaulted)):
+                yield Problem(f"its child {name} may continue as new", text, _OF_CONTENT)
+
+
+def schedule_problems(id: str, given: Collection[str], old: Schema, new: Schema) -> Iterator[Problem]:
+    """Yields why the inputs that a schedule has got for the `old` parameters do not fit the `new` ones."""
+    properties = {name: old.get("properties", {}).get(name, {}) for name in given}
+    written = old | {"type": "object", "properties": properties, "required": list(given)}
+    for difference in differences(written, new):
+        if difference.kind in (Kind.REFUSED, Kind.DROPPED):
+            text = difference.sentence("", "the schedule", "the new code")
+            yield Problem(f"schedule {id}", text, "Delete the schedule, and create it again after the deployment")

@@ -1,0 +1,83 @@
+"""What a worker in another language gets and sends: aliases, times in Structs, and the content of exceptions."""
+
+import json
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+import pytest
+from pydantic import BaseModel, Field, SecretStr
+
+from littlehorse.lh_struct import lh_struct_def
+from littlehorse.model import VariableValue
+from littlehorse.utils import to_variable_value
+from littlehorse.values.compiled import converter_for
+from tests.durable.values.boundaries import arrivals
+from tests.durable.values.modules import main_with, module_of, result_of
+
+
+class Refund(BaseModel):
+    dry_run: bool = Field(alias="dryRun")
+
+
+@dataclass
+class Batch:
+    refunds: list[Refund]
+
+
+class Signed(BaseModel):
+    refund: Refund
+    api_key: SecretStr = Field(alias="apiKey")
+
+
+@lh_struct_def("shipment")
+@dataclass
+class Shipment:
+    sent_at: datetime
+
+
+@pytest.mark.parametrize(
+    ("value", "data"),
+    [
+        (Refund(dryRun=True), {"dryRun": True}),
+        (Batch([Refund(dryRun=True)]), {"refunds": [{"dryRun": True}]}),
+        (Signed(refund=Refund(dryRun=True), apiKey=SecretStr("k")), {"refund": {"dryRun": True}, "apiKey": "k"}),
+    ],
+)
+def test_an_external_task_gets_aliases(value: object, data: object) -> None:
+    """03/E-3130"""
+    assert json.loads(VariableValue.FromString(converter_for(type(value)).plain_writer()(value)).json_obj) == data
+
+
+def test_a_time_in_a_struct_has_its_zone() -> None:
+    """03/E-3130. A function without `@task` reads it as the published client does."""
+    sent = Shipment(datetime(2027, 7, 1, 9, tzinfo=ZoneInfo("Europe/Berlin")))
+    assert {repr(arrived) for arrived in arrivals(Shipment, sent)} == {repr(sent)}
+    assert converter_for(Shipment).read_in_workflow(to_variable_value(sent)).sent_at.tzinfo is UTC
+    assert converter_for(Shipment).read_plain(to_variable_value(sent)).sent_at.tzinfo is None
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("lh_server")
+async def test_the_content_of_a_business_exception_is_data(tmp_path: Path) -> None:
+    """03/E-3131"""
+    source = """
+from littlehorse.exceptions import LHTaskException
+@task
+async def decline(content: Any) -> None: raise LHTaskException("declined", "no", content)
+@workflow
+async def child() -> None: raise LHTaskException("declined", "no", {"left": 1})
+"""
+    body = """
+    caught = []
+    for content in [{"left": 0}, "empty", Decimal("1.10"), None]:
+        try:
+            await (decline(content) if content else child())
+        except LHTaskException as error:
+            caught.append(error.content)
+    return [*caught, caught[0]["left"], caught[1].str]
+    """
+    expected = [{"left": 0}, "empty", Decimal("1.10"), {"left": 1}, 0, "empty"]
+    assert await result_of(module_of(source + main_with(body), tmp_path).main) == expected
