@@ -276,7 +276,7 @@ edit-seeds: build ## edit generated Python workflows under open runs (SEEDS=5000
 docs: build $(DOCS)/stamp ## build the manual as a website in target/manual/site; a broken link fails the build
 	@$(PY) -m tools.manual $(DOCS)/bin/zensical target/manual
 
-pin: build ## record the names, compiled forms, timers and open runs of this release in tests/released
+pin: build ## record the names, compiled variants, timers and open runs of this release in tests/released
 	$(PY) -m pytest tests/released/test_names.py -q
 	$(PY) -m tests.released.pin
 

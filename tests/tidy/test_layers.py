@@ -62,9 +62,9 @@ LAYERS: dict[str, Sequence[str]] = {
         "written_values",
     ),
     "durable.compiler.": (
-        "forms",
+        "variants",
         "_releases",
-        "_live_settings",
+        "_worker_supplied_settings",
         "pipeline",
         "bundling shortcuts masking",
         "frozen_workflow",

@@ -103,7 +103,7 @@ def answers_by_schema(task: InboxTask, answers: Mapping[str, Any]) -> Mapping[st
 
 
 def answers_of(instance: Any, fields: tuple[Field, ...]) -> dict[str, Any]:
-    """Returns the values of an instance, without the defaults of fields that an earlier form lacks (09/E-1396)."""
+    """Returns the values of an instance, without the defaults of fields that an older form lacks (09/E-1396)."""
     values = JsonWriter(shows_secrets=True).data(instance) if holds_secret(instance) else to_json_step(instance)
     names = {field.name for field in fields}
     if values.keys() <= names:

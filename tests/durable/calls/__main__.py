@@ -19,7 +19,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=2000)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--show", action="store_true", help="print the programs instead")
-    parser.add_argument("--releases", action="store_true", help="change held settings under open runs instead")
+    parser.add_argument("--releases", action="store_true", help="change retained settings under open runs instead")
     arguments = parser.parse_args()
     seeds = range(arguments.first, arguments.first + arguments.seeds)
     if arguments.show:

@@ -254,7 +254,7 @@ PROJECTS = {
             return main
         main = build()
     """,
-    "live objects with the project's classes": """
+    "worker-supplied objects with the project's classes": """
         import pydantic_settings
         from catalog import CATALOG, Item, Kind, Missing
         class Mode(enum.Enum):

@@ -28,7 +28,7 @@ def test_ten_times_the_source_costs_at_most_twenty_times_as_much(kind: str, is_m
 
 
 @pytest.mark.parametrize(("result", "count"), [("1", 1), ("A + B", 2)])
-def test_earlier_forms_are_compiled_only_for_an_earlier_version(result: str, count: int, tmp_path: Path) -> None:
+def test_earlier_variants_are_compiled_only_for_an_earlier_version(result: str, count: int, tmp_path: Path) -> None:
     """03/E-2481."""
     source = f"""
         import tenacity

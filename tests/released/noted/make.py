@@ -31,12 +31,12 @@ from tests.released.operated import settings
 from tests.released.workflows.make import relative_frame
 from tests.support.driver import ServerProcess, eventually
 
-HELD_TASKS = ("check", "save", "report")
+BLOCKED_TASKS = ("check", "save", "report")
 """Each run calls one of these before it waits for `go`."""
 
 
 def wait_for_tasks(config: LHConfig, status: TaskStatus, count: int) -> None:
-    requests = [SearchTaskRunRequest(task_def_name=name, status=status) for name in HELD_TASKS]
+    requests = [SearchTaskRunRequest(task_def_name=name, status=status) for name in BLOCKED_TASKS]
 
     def are_there() -> bool | None:
         return sum(len(config.stub().SearchTaskRun(request).results) for request in requests) == count or None
@@ -46,7 +46,7 @@ def wait_for_tasks(config: LHConfig, status: TaskStatus, count: int) -> None:
 
 def leave_runs(client: Client, config: LHConfig) -> None:
     functions = own_functions()
-    held = {name: functions[name] for name in HELD_TASKS}
+    held = {name: functions[name] for name in BLOCKED_TASKS}
     others = {name: function for name, function in functions.items() if name not in held}
 
     def start(moment: str) -> int:

@@ -128,7 +128,7 @@ class Entries(Table):
             self._entries |= own.caches
         self._codes: dict[int, tuple[CodeType, Namespace]] = {}
         self.await_call_sites: dict[tuple[int, int | None], int] = {}
-        """The places of the awaits in the user's code, by the id of the code object and the block that follows."""
+        """The call sites of the awaits in the user's code, by the id of the code object and the next block."""
         self.services = ServiceCopies()
         self._service_names: list[tuple[object, str | None]] = []
         self._service_members: dict[tuple[str, str], object] = {}

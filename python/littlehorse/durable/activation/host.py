@@ -151,6 +151,6 @@ def _at_fields(error: BaseException | None, form: Any) -> str:
     """Returns words for the fields of a form that Pydantic has refused. Its messages may quote their values."""
     while error is not None and not callable(getattr(error, "errors", None)):
         error = error.__cause__
-    call_sites = {place for problem in getattr(error, "errors", list)() for place in problem["loc"][:1]}
-    names = [name for name in field_annotations(form) if name in call_sites]
+    locations = {place for problem in getattr(error, "errors", list)() for place in problem["loc"][:1]}
+    names = [name for name in field_annotations(form) if name in locations]
     return f" at {', '.join(names)}" if names else ""

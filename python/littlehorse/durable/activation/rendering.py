@@ -1,4 +1,4 @@
-"""Shows any Python object as JSON, for the Variables whose classes have no compiled form. It never fails."""
+"""Shows any Python object as JSON, for the Variables whose classes have no compiled writer. It never fails."""
 
 from __future__ import annotations
 

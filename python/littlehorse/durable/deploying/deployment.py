@@ -127,7 +127,7 @@ class Deployment:
 
     @property
     def registrations(self) -> list[Registration]:
-        """The same with their compiled forms."""
+        """The same with the results of their compilation."""
         return list(self._workflows.values())
 
     @property

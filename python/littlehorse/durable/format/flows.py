@@ -6,9 +6,9 @@ Source = str
 """Where a value has entered the run:
 
 * `NAME` is a variable of the workflow function,
-* `TARGET#PLACE` is the result of an operation; only a task or a workflow is named, and the call site may be unknown,
-  and
-* `!TARGET#PLACE` is its failure.
+* `TARGET#CALL_SITE` is the result of an operation; only a task or a workflow is named, and the call site may be
+  unknown, and
+* `!TARGET#CALL_SITE` is its failure.
 """
 
 

@@ -7,12 +7,12 @@ import pytest
 
 from littlehorse.server.cluster.placement.slot_plan import (
     SLOTS,
+    after_move,
     begun,
     can_become_even,
     half_of_load,
     next_move,
     owners_of,
-    settled,
     switched,
 )
 from littlehorse.server.internal.record_pb2 import SlotTable
@@ -24,7 +24,7 @@ def move_all(table: SlotTable) -> tuple[SlotTable, int]:
     while (move := next_move(table, 1)) is not None:
         owners = owners_of(table)
         assert {owners[slot] for slot in move.slots} == {move.source}, "a move has a single source"
-        table = settled(switched(begun(table, move)))
+        table = after_move(switched(begun(table, move)))
         moved += len(move.slots)
     return table, moved
 
@@ -86,7 +86,7 @@ def test_a_split_shard_gives_half_of_its_slots_to_the_new_one(split: int) -> Non
     assert move is not None
     assert (move.number, move.source, move.target) == (7, split, 3)
     assert len(move.slots) == before.count(split) // 2
-    after, _ = move_all(settled(switched(SlotTable(shards=4, owners=before, move=move))))
+    after, _ = move_all(after_move(switched(SlotTable(shards=4, owners=before, move=move))))
     assert [owner for owner in after.owners if owner != 3] == [
         owner for slot, owner in enumerate(before) if slot not in set(move.slots)
     ]

@@ -31,7 +31,7 @@ def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) 
     if written.name == BINDING_INPUT:
         if inputs is not None:
             argument_binding = read_value(
-                written.value, BINDING_ANNOTATION, "the spelling of the call", written.is_masked
+                written.value, BINDING_ANNOTATION, "the argument binding of the call", written.is_masked
             )
             mark_changed(inputs)[BINDING_INPUT] = argument_binding
             if written.is_masked and has_arguments(argument_binding):

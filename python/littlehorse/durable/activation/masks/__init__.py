@@ -349,8 +349,8 @@ class Masks:
             return True
         if not self._sources:
             return False
-        call_sites = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
-        sources = partial(_sources_of_lines, list(call_sites))
+        locations = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
+        sources = partial(_sources_of_lines, list(locations))
         # The text of a Fault has no values, and the machine raises these others without any.
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
         said = [text_of(error), *(part for part in (*error.args, *vars(error).values()) if isinstance(part, str))]

@@ -242,12 +242,12 @@ class Plan:
         """Does so before a jump or a `return` leaves a `try` that could handle the cancellation (03/E-2901)."""
         if not path.is_standalone or action.kind == "raise":
             return
-        for call_site in reversed(range(action.depth, len(path.handlers))):
-            kind, block = path.handlers[call_site]
+        for depth in reversed(range(action.depth, len(path.handlers))):
+            kind, block = path.handlers[depth]
             if kind == "finally":  # the action continues after that block
                 return
             if block is not None and exceptions.catches_cancellation(dict(enumerate(self._function.blocks)), block):
-                path.unwind(action._replace(depth=call_site + 1))
+                path.unwind(action._replace(depth=depth + 1))
                 self._fork_if_cancelled(path)
 
     def _add_edge(self, path: Route, arrival: Arrival, node: str, sink: Point) -> None:
