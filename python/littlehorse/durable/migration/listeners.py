@@ -18,7 +18,6 @@ from littlehorse.durable.machine.frames import Frame
 from littlehorse.durable.machine.scope import scope
 from littlehorse.durable.migration.new_handlers import Additions, NewHandler
 from littlehorse.durable.migration.objects import CannotMove
-from littlehorse.text.python_syntax import parse_expression
 
 
 def add_handlers(state: RunState, request: ActivationRequest, frames: Sequence[tuple[Frame, Additions]]) -> None:
@@ -29,7 +28,7 @@ def add_handlers(state: RunState, request: ActivationRequest, frames: Sequence[t
     for frame, additions in frames:
         cells = frame.cells()
         for name, literal in additions.first_values.items():
-            cells[name].cell_contents = ast.literal_eval(parse_expression(literal))
+            cells[name].cell_contents = ast.literal_eval(literal)
         lacking = [name for name in additions.needed & cells.keys() if not gc.get_referents(cells[name])]
         if lacking:
             raise CannotMove(f"Its new handlers would lack a value for {', '.join(sorted(lacking))}")
