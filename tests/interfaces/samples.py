@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta, timezone
 from random import Random
@@ -38,9 +39,14 @@ class Sample(NamedTuple):
     is_omitted: bool
 
     @property
+    def has_naive_time(self) -> bool:
+        """Whether any part of the value is a time without a zone."""
+        return bool(re.search(r"T[\d:]{8}'", self.value.source))
+
+    @property
     def is_naive_time(self) -> bool:
         """Whether the whole value is a time without a zone."""
-        return self.value.source.startswith("datetime") and not datetime.fromisoformat(self.text).tzinfo
+        return self.value.source.startswith("datetime") and self.has_naive_time
 
     @property
     def text(self) -> str:

@@ -206,8 +206,9 @@ def test_every_way_gives_the_workflow_the_same_value(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """03/E-5300, 03/E-5301, 03/E-5310, 05/E-5311, 06/E-5320. The oracle is the value as CPython evaluates it."""
-    clocks("UTC" if first // SEEDS_PER_PROGRAM % 2 else "Europe/Berlin")
     samples = [sample_of(seed) for seed in range(first, first + SEEDS_PER_PROGRAM)]
+    # The compiler refuses a default without a zone, unless local time is UTC.
+    clocks("UTC" if any(sample.is_omitted and sample.has_naive_time for sample in samples) else "Europe/Berlin")
     program = module_of(program_of(samples), tmp_path)
     monkeypatch.setitem(sys.modules, program.__name__, program)
     names = ("started", "job", "corrected", "with_locals", "received", "requested", "asked")
