@@ -1,4 +1,4 @@
-"""Describes why a run waits or has failed, from its story."""
+"""Describes why a run waits or has failed, from its description."""
 
 from __future__ import annotations
 

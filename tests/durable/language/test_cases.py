@@ -45,7 +45,7 @@ async def holds_a_local_record() -> str:
     return str(Line(await echo(1)))
 
 
-def test_a_value_without_a_stored_form_fails_only_if_it_is_read_later() -> None:
+def test_a_value_without_an_encoding_fails_only_if_it_is_read_later() -> None:
     assert simulate(holds_a_hash, False, mode=Mode.RELOADED) == "1"
     with pytest.raises(Failed, match=r"The variable digest holds a _hashlib\.HASH"):
         simulate(holds_a_hash, True)

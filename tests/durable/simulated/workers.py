@@ -119,7 +119,7 @@ def _require_stored(state: RunState) -> None:
             new.insert(1, None)
         if isinstance(value, set):  # its order depends on its history; the parts may include its owner
             is_stored = set(map(_as_member, new)) == set(map(_as_member, old))
-        elif shape.tag == "iterator":  # an exhausted one has several forms
+        elif shape.tag == "iterator":  # an exhausted one has several encodings
             is_stored = list(shape.make(*old)) == list(shape.make(*new))
         else:
             is_stored = is_same(tuple(old), tuple(new))

@@ -111,7 +111,7 @@ def test_everything_that_released_runs_have_is_declared() -> None:
     assert all(name.startswith(tuple(rows.NAME_PREFIXES)) for name in RELEASED["names"])
 
 
-def test_the_state_has_a_form_for_exactly_the_declared_tags() -> None:
+def test_the_state_has_an_encoding_for_exactly_the_declared_tags() -> None:
     assert {*Table().shapes_by_tag, "lost"} == rows.TAGS.keys()
 
 

@@ -157,7 +157,7 @@ def test_a_type_that_arrives_as_text_is_retained_as_itself(mode: Mode, tmp_path:
     assert simulate(loaded(ONLY_PASSED, body, tmp_path).main, mode=mode) == ["HI $NAME", "hi Ada"]
 
 
-def test_an_object_without_a_form_names_the_remedy(tmp_path: Path) -> None:
+def test_an_object_without_an_encoding_names_the_remedy(tmp_path: Path) -> None:
     module = loaded("import hashlib", "digest = hashlib.md5()\nawait step()\nreturn digest.hexdigest()", tmp_path)
     with pytest.raises(Failed, match="register_type"):
         simulate(module.main)

@@ -35,7 +35,7 @@ CASES = [
 
 @pytest.mark.locked
 @pytest.mark.parametrize(("commit", "group"), CASES)
-def test_every_form_is_unchanged(commit: str, group: str, tmp_path: Path) -> None:
+def test_every_variant_is_unchanged(commit: str, group: str, tmp_path: Path) -> None:
     """`python -m tests.released.compiled.pins` shows a difference."""
     pinned = pinned_groups(commit)[group]
     paths = dict.fromkeys(name.partition(":")[0] for name in pinned)

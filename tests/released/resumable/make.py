@@ -3,7 +3,7 @@
     ../released/.venv/bin/python -m tests.released.resumable.make
 
 Use the `python` of a build of a59bcc16, and set `LH_BINARY` to its `lh`. Only this file uses that build's private
-names: it reads the rows of the runs, and refuses to save them unless they have every form that the build can write.
+names: it reads the rows of the runs, and refuses to save them unless they have every encoding that the build has.
 """
 
 import asyncio

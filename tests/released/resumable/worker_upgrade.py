@@ -4,7 +4,7 @@
 
 The older build must be a59bcc16 or later, with Pydantic AI. It deploys the workflows, and this build is the server.
 
-* `rollback`: this build takes the runs to their waits, with every stored form, and the older one finishes them.
+* `rollback`: this build takes the runs to their waits, with every encoding, and the older one finishes them.
 * `in-turn`: the builds alternate after each round of tasks and activations.
 * `together`: both execute everything at the same time, which includes early activations.
 

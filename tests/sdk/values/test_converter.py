@@ -294,7 +294,7 @@ def test_types_that_cannot_be_carried(annotation: Any, message: str) -> None:
         type_definition(annotation)
 
 
-def test_values_without_a_form() -> None:
+def test_values_without_an_encoding() -> None:
     """09/PY-34: a value annotated as `Any` can still be anything; the error quotes its beginning."""
     with pytest.raises(SerdeException, match="Error when serializing value: ") as error:
         to_typed_value({"x" * 100_000: threading.Lock()}, type_definition(dict[str, Any]))

@@ -153,7 +153,7 @@ def circular() -> list[Any]:
         circular(),
     ],
 )
-def test_values_without_a_form(value: Any) -> None:
+def test_values_without_an_encoding(value: Any) -> None:
     """09/PY-16: a SerdeException that names value and type and retains the cause."""
     with pytest.raises(SerdeException, match="Error when serializing value: ") as error:
         to_variable_value(value)

@@ -112,7 +112,7 @@ def test_compile_can_be_repeated_after_a_mistake() -> None:
     assert workflow.get_threads() == []
 
 
-def test_text_forms(tmp_path: Path) -> None:
+def test_text_encodings(tmp_path: Path) -> None:
     """09 section 10: `str` and `save` return the request as JSON; `str` of a thread returns its part."""
     threads: list[WorkflowThread] = []
     workflow = Workflow("example", threads.append)

@@ -1,4 +1,4 @@
-"""A handle for a run of a workflow: its status, result and story, its events and user tasks."""
+"""A handle for a run of a workflow: its status, result and description, its events and user tasks."""
 
 from __future__ import annotations
 
@@ -566,7 +566,7 @@ class AsyncRun(Generic[R]):
         return history.exception
 
     async def _current_story(self, run: WfRun | None = None) -> Story:
-        """Returns the story with the current steps only, which is enough for wait reasons and failures."""
+        """Returns a description with the current steps only, which is enough for wait reasons and failures."""
         run = run or await self._fetch()
         return describe_run(await self._connection.fetch_with(partial(fetch_failed_steps, run=run)))
 

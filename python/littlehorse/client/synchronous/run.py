@@ -1,4 +1,4 @@
-"""A handle for a run of a workflow: its status, result and story, its events and user tasks.
+"""A handle for a run of a workflow: its status, result and description, its events and user tasks.
 
 Made of `asynchronous/run.py` by `python -m tests.client.make_twin`: change that file, not this one.
 """
@@ -562,7 +562,7 @@ class Run(Generic[R]):
         return history.exception
 
     def _current_story(self, run: WfRun | None = None) -> Story:
-        """Returns the story with the current steps only, which is enough for wait reasons and failures."""
+        """Returns a description with the current steps only, which is enough for wait reasons and failures."""
         run = run or self._fetch()
         return describe_run(self._connection.fetch_with(partial(fetch_failed_steps, run=run)))
 

@@ -54,7 +54,7 @@ class Source:
         return Site(replace(frame, function=statement.function), statement, self.version, call_site)
 
     def sites_of_path(self, call_path: tuple[int, ...]) -> list[Site]:
-        """Returns the sites of the places in a call path."""
+        """Returns a `Site` for each number in a call path."""
         if call_path not in self._paths:
             places = self._program.places
             frames = ((call_site, places[call_site]) for call_site in call_path if call_site < len(places))

@@ -13,7 +13,7 @@ from littlehorse.runs.story.program import Frame
 
 
 class Site(NamedTuple):
-    """A place in a function at which it awaits, or starts a branch. `place` is its number in call paths, if known."""
+    """Where a function awaits, or starts a branch. `call_site` is its number in call paths, if known."""
 
     frame: Frame
     statement: Statement
@@ -21,7 +21,7 @@ class Site(NamedTuple):
     call_site: int | None = None
 
     def is_same(self, other: Site) -> bool:
-        """Returns whether both may be the same place. A migration changes lines and numbers."""
+        """Returns whether both may be the same call site. A migration changes lines and numbers."""
         if self is other or self.version != other.version:
             return True
         is_same_call_site = self.call_site is None or other.call_site is None or self.call_site == other.call_site
@@ -31,7 +31,7 @@ class Site(NamedTuple):
         """Returns whether it is in a comprehension of the caller's statement, and not in a recursive call."""
         if not caller.statement.comprehensions or self.statement is not caller.statement:
             return False
-        # The compiler numbers the places of a comprehension before those of the function around it.
+        # The compiler numbers the call sites of a comprehension before those of the function around it.
         return self.call_site is None or caller.call_site is None or self.call_site < caller.call_site
 
 

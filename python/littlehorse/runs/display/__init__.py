@@ -1,1 +1,1 @@
-"""Draws the story of a run as text, for `lh runs describe` and the dashboard. Open `run_tree` first."""
+"""Draws the description of a run as text, for `lh runs describe` and the dashboard. Open `run_tree` first."""

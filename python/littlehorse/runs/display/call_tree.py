@@ -27,7 +27,7 @@ def folded_tree(root: CallNode, hint: str = "") -> Branch:
 
 
 def whole_tree(root: CallNode, story: Story) -> Branch:
-    """Returns all rows, with the details that a story has of each step."""
+    """Returns all rows, with the details that a run description has of each step."""
     steps = {(thread.number, step.position): step for thread in story.threads for step in thread.steps}
     branches = {root: Branch(_line(root))}
     for row in root.walk():

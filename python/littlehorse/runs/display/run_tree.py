@@ -1,4 +1,4 @@
-"""Draws the story of a WfRun as trees: each thread with its steps, and below a step the threads that it started."""
+"""Draws a run description as trees: each thread with its steps, and below a step the threads that it started."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def unclaimed_events(story: Story) -> Iterator[Branch]:
 
 
 class RunTree:
-    """Draws a story. Times are relative to the start of the run."""
+    """Draws a run description. Times are relative to the start of the run."""
 
     def __init__(self, story: Story, has_all_steps: bool, folds_loops: bool = False) -> None:
         """`has_all_steps` False hides steps that do nothing themselves; `folded` is their number after drawing."""

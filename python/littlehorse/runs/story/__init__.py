@@ -1,7 +1,7 @@
 """Describes a WfRun as data: what happened in which order, and why the run waits or failed.
 
-`run_data` fetches the data from the server, `build` creates the story (`model`) from it, and `wait_reasons` finds out
-what the run waits for. `lh runs describe`, the dashboard and the client display the result.
+`run_data` fetches the data from the server, `build` creates the run description (`model`) from it, and `wait_reasons`
+finds out what the run waits for. `lh runs describe`, the dashboard and the client display the result.
 """
 
 from littlehorse.runs.story.build import describe_run

@@ -1,4 +1,4 @@
-"""Builds the story of a WfRun from the data of the server."""
+"""Builds the description of a WfRun from the data of the server."""
 
 from __future__ import annotations
 

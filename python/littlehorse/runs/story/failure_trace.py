@@ -61,7 +61,7 @@ def _task_frames(call: Call, story: Story) -> str:
 
 
 def _failed_child(call: Call, step: Step) -> Story | None:
-    """Returns the story of the child run for which a step has waited, if it failed and the caller may read it."""
+    """Describes the child run for which a step has waited, if it failed and the caller may read it."""
     if not isinstance(step.detail, ChildRun) or not step.detail.is_awaited or step.detail.id is None:
         return None
     with ignoring(PERMISSION_DENIED):

@@ -1,4 +1,4 @@
-"""The data model of a WfRun's story. It contains no formatting: terminals, pages and programs display it differently.
+"""The data model of a run description. It has no formatting: terminals, pages and programs display it differently.
 
 Values, ids and times are messages of the contract. Statuses have their names in the contract, e.g. "RUNNING".
 """

@@ -122,7 +122,7 @@ def cause_id(workflow: str, step: str, failure_name: str, cause: str) -> str:
 
 
 def failure_path(story: Story) -> Iterator[tuple[Thread, Step]]:
-    """Yields the last step of thread 0, then those that have led to it, as far as the story has them."""
+    """Yields the last step of thread 0, then those that have led to it, as far as the run description has them."""
     if story.cancellation is not None:
         yield from _cancelled_steps(story)
     threads = {it.number: it for it in story.threads}
@@ -152,7 +152,7 @@ def _cancelled_steps(story: Story) -> Iterator[tuple[Thread, Step]]:
 
 
 def final_failure(story: Story) -> FinalFailure | None:
-    """Returns the failure with which thread 0 has ended; None if the story lacks its step."""
+    """Returns the failure with which thread 0 has ended; None if the run description lacks its step."""
     if story.status not in FAILED or not story.threads or not story.threads[0].steps:
         return None
     thread, step = story.threads[0], story.threads[0].steps[-1]

@@ -99,7 +99,7 @@ class Program:
         return path or self.frames_of(node.thread_spec_name, node.node_name)
 
     def frames_of_path(self, call_path: Sequence[int]) -> tuple[Frame, ...]:
-        """Returns the lines of places."""
+        """Returns the lines of call sites."""
         return tuple(frame for at in call_path if at < len(self.places) and (frame := self.places[at]))
 
     def frame_at(self, entry: TracebackEntry) -> Frame:

@@ -1,4 +1,4 @@
-"""Fetches the data of a WfRun from the server: everything for its story, or only its current steps."""
+"""Fetches the data of a WfRun from the server: everything for its description, or only its current steps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converts stories and messages to JSON for the page. Long text is truncated, with a note."""
+"""Converts run descriptions and messages to JSON for the page. Long text is truncated, with a note."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def value_text(value: VariableValue) -> str:
 
 
 def to_json_value(value: Any, most: int = DETAIL_TEXT_MAX) -> Any:
-    """Converts parts of a story recursively to dictionaries, lists and text."""
+    """Converts parts of a run description recursively to dictionaries, lists and text."""
     if value is None or isinstance(value, bool | int):
         return value
     if isinstance(value, str):

@@ -49,7 +49,7 @@ export interface Now {
   failing: FailingTask[]; gaps?: string[]; halted: Row[]; waiting: Row[]; recent: Row[];
 }
 
-/** The failed handlers of one event of a workflow. A held handler waits at its failed call; another one has ended. */
+/** The failed handlers of one event of a workflow. A blocked handler waits at its failed call; any other has ended. */
 export interface FailedHandlers { workflow: string; event: string; isHeld: boolean; state: string; isOutdated: boolean; text: string; count: number; last: number; runs: string[] }
 
 /** `parents`: the runs that have started before this page, but have children on it. */
