@@ -187,13 +187,17 @@ def test_an_http_event_with_a_declared_type_keeps_its_offset() -> None:
     assert read(event.read_content(MARCH), datetime).isoformat() == MARCH
 
 
-def test_a_schedule_without_notes_can_be_created_again(lh_server: Server, lh: Callable[[str], Result]) -> None:
+@pytest.mark.parametrize("flags", ["", "--time-zone UTC"])
+def test_a_schedule_without_notes_can_be_created_again(
+    flags: str, lh_server: Server, lh: Callable[[str], Result]
+) -> None:
     """03/E-5301: 0.3.0 has stored only the instant."""
     inputs = {"at": VariableValue(utc_timestamp=timestamp(datetime(2027, 3, 1, tzinfo=UTC)))}
     with served(lh_server, book), LHConfig() as config:
         request = ScheduleWfRequest(id="old", wf_spec_name="book", cron_expression="0 0 1 1 *", variables=inputs)
         config.stub().ScheduleWf(request)
-        codes = [lh(f"schedules create book --id old '0 0 1 1 *' --var at=2027-03-0{day}").exit_code for day in (1, 2)]
+        command = f"schedules create book --id old '0 0 1 1 *' {flags}"
+        codes = [lh(f"{command} --var at=2027-03-0{day}").exit_code for day in (1, 2)]
         assert [code == 0 for code in codes] == [True, False]
 
 
