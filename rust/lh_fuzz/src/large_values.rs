@@ -8,7 +8,7 @@ use lh_machine::{
     run::encoding::{
         large_values::{LargeValues, SharingLevel, read_whole},
         record,
-        value_places::MessageKind,
+        value_fields::MessageKind,
     },
 };
 

@@ -4,7 +4,7 @@
 
 use std::{ops::RangeInclusive, sync::LazyLock};
 
-use crate::{MachineVersion, internal::ZoneRules};
+use crate::{MachineVersion, internal::ZoneRules, version::STARTS_AFTER_GAPS};
 use jiff::{
     Timestamp, ToSpan,
     civil::{Date, DateTime, Weekday, time},
@@ -144,7 +144,7 @@ impl Cron {
     pub fn next(&self, after_ms: i64, zone: &TimeZone, machine_version: MachineVersion) -> Option<i64> {
         let mut from = Timestamp::from_millisecond(after_ms.checked_add(1)?).ok()?;
         loop {
-            if machine_version.fires_after_gaps() && self.lies_in_gap_before(from, zone) {
+            if machine_version.is_at_least(STARTS_AFTER_GAPS) && self.lies_in_gap_before(from, zone) {
                 return Some(from.as_millisecond());
             }
             let offset = zone.to_offset(from);

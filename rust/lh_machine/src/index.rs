@@ -19,6 +19,7 @@ use crate::{
     },
     state::CorruptRecord,
     value as values,
+    version::VALUE_INDEX_BY_START,
 };
 
 /// A NodeRun that was found without an index: its arrival time, its id as text and its serialized id.
@@ -318,7 +319,8 @@ fn entry(id: &impl Message, time_ms: i64, spec: Option<&pb::WfSpecId>) -> Vec<u8
 ///
 /// The run stores the choice, because the entries to delete are derived from its record.
 pub(crate) fn choose_value_index(run: &mut Run, version: MachineVersion) {
-    run.history.indexes_values_by_start = version.indexes_values_by_start() && !run.spec.indexed_variables.is_empty();
+    run.history.indexes_values_by_start =
+        version.is_at_least(VALUE_INDEX_BY_START) && !run.spec.indexed_variables.is_empty();
 }
 
 /// Adds the entries of a searchable variable or of its declared JSON paths (07/V-5).

@@ -520,7 +520,7 @@ pub enum IndexKind {
     ScheduledWfRun = 60,
     /// WfRuns: one value of the title, with ASCII letters in lower case; time = start.
     Title = 70,
-    /// Failed handlers of events: `true` or `false` for whether the failure is held; time = failed.
+    /// Failed handlers of events: `true` or `false` for whether the failure is retained; time = failed.
     FailedHandler = 71,
     /// Variables of thread 0, with the components of `Variable`; time and id are those of the WfRun.
     RunValue = 72,

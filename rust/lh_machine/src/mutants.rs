@@ -46,10 +46,10 @@ pub enum Mutant {
     TimeoutForgotten,
     /// A heartbeat is confirmed, but does not postpone the timeout of its attempt.
     HeartbeatIgnored,
-    /// The claims in the store are lost at a restart, so that their workers cannot settle them.
+    /// The claims in the store are lost at a restart, so that their workers cannot reconcile them.
     ClaimsLostAtRestart,
     /// A late settlement applies to the next claim of its attempt.
-    LaterClaimSettled,
+    LaterClaimReconciled,
     /// A late result counts as the word that its attempt never began.
     LateResultTakenForNeverBegun,
     /// The task that a rescue creates does not get the late result of the task that it replaces.
@@ -208,7 +208,7 @@ impl Mutant {
         Self::TimeoutForgotten,
         Self::HeartbeatIgnored,
         Self::ClaimsLostAtRestart,
-        Self::LaterClaimSettled,
+        Self::LaterClaimReconciled,
         Self::LateResultTakenForNeverBegun,
         Self::LateResultLostByRescue,
         Self::LateResultEndsRunningRetry,
@@ -271,7 +271,7 @@ impl Mutant {
     ];
 
     /// Mutants that are tested with workers that lose contact.
-    pub const OF_LATE_WORDS: [Self; 3] =
+    pub const OF_LATE_REPORTS: [Self; 3] =
         [Self::LateResultTakenForNeverBegun, Self::LateResultLostByRescue, Self::LateResultEndsRunningRetry];
 
     /// Mutants that are tested with replicas that move between servers.

@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 
 use crate::{
     extensions,
-    misfits::TaskSchemas,
+    incompatible_tasks::TaskSchemas,
     next_tasks::{self, NextTaskDefs},
     pb,
     schema::Schemas,

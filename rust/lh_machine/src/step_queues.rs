@@ -6,7 +6,9 @@
 
 use std::borrow::Cow;
 
-use crate::{extensions::COMPUTING_TASK, internal, misfits, node::task::task_def_name, pb, spec::CompiledWfSpec};
+use crate::{
+    extensions::COMPUTING_TASK, incompatible_tasks, internal, node::task::task_def_name, pb, spec::CompiledWfSpec,
+};
 
 /// Returns the queue of a workflow's steps. No TaskDef can have this name.
 pub fn of_workflow(workflow: &str) -> String {
@@ -21,7 +23,7 @@ pub fn of_worker<'a>(task_def: &'a str, workflow: &str) -> Cow<'a, str> {
 /// Returns the queue of the last attempt of a TaskRun.
 pub(crate) fn of_attempt<'a>(task_run: &'a pb::TaskRun, state: &internal::TaskState) -> Cow<'a, str> {
     if !state.misfit_key.is_empty() {
-        return misfits::side_queue(task_def_name(task_run), &state.misfit_key).into();
+        return incompatible_tasks::side_queue(task_def_name(task_run), &state.misfit_key).into();
     }
     let wf_spec = task_run.source.as_ref().and_then(|source| source.wf_spec_id.as_ref());
     of_worker(task_def_name(task_run), wf_spec.filter(|_| state.has_workflow_queue).map_or("", |id| &id.name))
@@ -30,7 +32,11 @@ pub(crate) fn of_attempt<'a>(task_run: &'a pb::TaskRun, state: &internal::TaskSt
 /// Returns the TaskDef whose attempts a queue holds.
 pub fn task_def_of(queue: &str) -> &str {
     let is_of_workflow = queue.strip_prefix(COMPUTING_TASK).is_some_and(|rest| rest.starts_with('/'));
-    if is_of_workflow { COMPUTING_TASK } else { misfits::parts_of(queue).map_or(queue, |(task_def, _)| task_def) }
+    if is_of_workflow {
+        COMPUTING_TASK
+    } else {
+        incompatible_tasks::parts_of(queue).map_or(queue, |(task_def, _)| task_def)
+    }
 }
 
 /// Returns whether a queue is `python-step` or that of a workflow.

@@ -72,7 +72,7 @@ pub enum FaultKind {
     /// The same after its worker had reconnected.
     DeliveryLate,
     /// A worker had an attempt offered again.
-    ClaimSettled,
+    ClaimReconciled,
 }
 
 impl FaultKind {
@@ -120,7 +120,7 @@ const ALL: [(FaultKind, &str, u64); 31] = [
     (FaultKind::RowsStaged, "staged rows", 1),
     (FaultKind::DeliveryLost, "lost delivery", 1),
     (FaultKind::DeliveryLate, "delivery after the reconnection", 1),
-    (FaultKind::ClaimSettled, "redelivery", 1),
+    (FaultKind::ClaimReconciled, "redelivery", 1),
 ];
 
 /// Counters of a running simulation.

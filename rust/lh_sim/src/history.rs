@@ -93,7 +93,7 @@ pub enum HistoryEvent {
         /// Id of the worker.
         worker: String,
     },
-    /// A worker cannot settle the claim of a running attempt: no shard lists it, it has survived its settlement, or it was
+    /// A worker cannot reconcile the claim of a running attempt: no shard lists it, it has survived its settlement, or it was
     /// lost on a stream that has ended without an error.
     Unsettled {
         /// Id of the worker.
@@ -103,7 +103,7 @@ pub enum HistoryEvent {
         /// Number of the attempt.
         attempt: usize,
     },
-    /// The worker of a task has lost contact, so that its late word may continue a run that has failed.
+    /// The worker of a task has lost contact, so that its late report may continue a run that has failed.
     Silent {
         /// The run of the task.
         run: String,
@@ -462,8 +462,8 @@ impl AttemptView {
         self.worker == "late report"
     }
 
-    /// Returns whether it has timed out with a worker whose late word counts.
-    pub fn takes_late_word(&self) -> bool {
+    /// Returns whether it has timed out with a worker whose late report counts.
+    pub fn takes_late_report(&self) -> bool {
         self.status == "TASK_TIMEOUT" && self.worker.starts_with("settling")
     }
 }

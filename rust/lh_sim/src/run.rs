@@ -67,13 +67,13 @@ pub struct Scenario {
     /// Whether most workflows are resumable, and the scripted worker executes their activations.
     pub has_scripts: bool,
     /// Whether most attempts end while their workers are out of contact.
-    pub has_late_words: bool,
+    pub has_late_reports: bool,
 }
 
 impl Scenario {
     /// Returns the scenario in which this number of servers store all shards, and no runs move.
     pub const fn of(servers: u64) -> Self {
-        Self { servers, moves_replicas: false, moves_slots: false, has_scripts: false, has_late_words: false }
+        Self { servers, moves_replicas: false, moves_slots: false, has_scripts: false, has_late_reports: false }
     }
 }
 
@@ -106,8 +106,8 @@ pub fn run_mutant(seed: u64, mutant: Mutant) -> Report {
         Scenario { moves_slots: true, ..Scenario::of(1) }
     } else if Mutant::OF_ACTIVATIONS.contains(&mutant) {
         Scenario { has_scripts: true, ..Scenario::of(1) }
-    } else if Mutant::OF_LATE_WORDS.contains(&mutant) {
-        Scenario { has_scripts: true, has_late_words: true, ..Scenario::of(1) }
+    } else if Mutant::OF_LATE_REPORTS.contains(&mutant) {
+        Scenario { has_scripts: true, has_late_reports: true, ..Scenario::of(1) }
     } else if Mutant::OF_MOVES.contains(&mutant) {
         Scenario { moves_replicas: true, ..Scenario::of(SERVERS_WITH_MOVES) }
     } else {
@@ -128,7 +128,7 @@ pub fn run(seed: u64, scenario: Scenario) -> Report {
     let plan = Plan::new(&mut random);
     let plan = if scenario.moves_slots { plan.with_slot_moves() } else { plan };
     let plan = if scenario.has_scripts { plan.with_scripts() } else { plan };
-    let plan = if scenario.has_late_words { Plan { late_workers: 2 * plan.workers, ..plan } } else { plan };
+    let plan = if scenario.has_late_reports { Plan { late_workers: 2 * plan.workers, ..plan } } else { plan };
     let plan = if scenario.servers > 1 { plan.with_servers(scenario.servers, &mut random) } else { plan };
     let plan = if scenario.moves_replicas { plan.with_moves(&mut random) } else { plan };
     run_on(&SimulatedDisk::default(), seed, plan, random)
@@ -283,7 +283,7 @@ fn spawn_clients(
         clients.spawn(network.clone().cut_links(simulation.clone(), random.fork()));
     }
     for number in 1..=simulation.plan.workers.div_ceil(3) {
-        clients.spawn(crate::load::settling_workers::work(simulation.clone(), number, random.fork()));
+        clients.spawn(crate::load::reconciling_workers::work(simulation.clone(), number, random.fork()));
     }
     for number in 1..=simulation.plan.late_workers {
         let number = simulation.plan.workers + number;

@@ -21,7 +21,7 @@ fn planted_bugs_are_found() {
         HeartbeatIgnored,
         CommitWithoutQuorum,
         ParkedMessageLost,
-        LaterClaimSettled,
+        LaterClaimReconciled,
         LateResultTakenForNeverBegun,
         LateResultLostByRescue,
         LateResultEndsRunningRetry,

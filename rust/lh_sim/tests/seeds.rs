@@ -83,10 +83,10 @@ fn no_seed_with_activations_finds_a_violation() {
 
 /// The same while words come late, with and without activations, and while runs move (I28; 04/E-2810 to E-2812).
 #[test]
-fn no_seed_with_late_words_finds_a_violation() {
+fn no_seed_with_late_reports_finds_a_violation() {
     let mut late_results = 0;
     for (has_scripts, moves_slots) in [(true, false), (true, true), (false, true)] {
-        let scenario = Scenario { has_late_words: true, has_scripts, moves_slots, ..Scenario::of(1) };
+        let scenario = Scenario { has_late_reports: true, has_scripts, moves_slots, ..Scenario::of(1) };
         let report = run::run(3, scenario);
         assert!(report.violations.is_empty(), "{scenario:?}: {:?}", report.violations);
         late_results += report.coverage.late_results;

@@ -70,7 +70,7 @@ BYTES_MAX = 16 << 10
 TYPE_NOTES_VERSION = 21
 # First machine version with forced rescues and cleanups (`has_repair_choices` in version/).
 CHOICES_SINCE = 18
-# First one that leaves a run as it is if it cannot use the latest version (`replays_fixes`).
+# First one that leaves a run as it is if it cannot use the latest version (`REPLAYED_FIXES`).
 REPLAYS_SINCE = 19
 # First one whose servers know the operators of filters (07/E-5211).
 RANGES_SINCE = 21

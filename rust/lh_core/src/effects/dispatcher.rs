@@ -335,7 +335,7 @@ impl Dispatcher {
     fn undo_claim(&self, shard: u32, tenant: &str, task: pb::ScheduledTask) {
         let unclaim = UnclaimTask { task_run_id: task.task_run_id, attempt_number: task.attempt_number };
         let command = Command { tenant: tenant.to_owned(), kind: Some(command::Kind::UnclaimTask(unclaim)) };
-        // If the command is lost, the attempt stays claimed until its worker settles it or it times out (TW-23).
+        // If the command is lost, the attempt stays claimed until its worker reconciles it or it times out (TW-23).
         self.shards.send(shard, ShardMessage::Propose { command: Box::new(command), reply: None });
     }
 }

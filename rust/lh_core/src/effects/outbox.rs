@@ -16,6 +16,7 @@ use std::{
 use lh_machine::{
     Command, OutboxMessage,
     internal::{MessageGroup, OutboxAcknowledged, command},
+    version::MESSAGE_GROUPS,
 };
 use prost::Message as _;
 use tokio::{sync::Notify, time::sleep};
@@ -251,7 +252,7 @@ impl Outbox {
     fn next_group(&self, delivery: MessageDelivery) -> Option<OutboxGroup> {
         let mut state = self.lock();
         let queue = state.queue_of(delivery)?;
-        let most = if self.machine_version.get().knows_message_groups() { GROUP_MESSAGES_MAX } else { 1 };
+        let most = if self.machine_version.get().is_at_least(MESSAGE_GROUPS) { GROUP_MESSAGES_MAX } else { 1 };
         let group = queue.next_group(most);
         queue.senders -= usize::from(group.is_none());
         group

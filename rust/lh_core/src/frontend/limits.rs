@@ -221,7 +221,7 @@ pub const HEALTH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// other services wait for them.
 pub const REMOTE_EVENT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Number of claims that one request settles, each with a command.
+/// Number of claims that one request reconciles, each with a command.
 pub const MAX_CLAIM_SETTLEMENTS: usize = 1_000;
 
 /// Time in which a shard must list the claims of a worker. One without a leader must not delay those of the others.

@@ -18,7 +18,7 @@ pub trait EffectExecutor: Send + Sync {
     fn dispatch_tasks(&self, shard: u32, tasks: Vec<TaskDispatch>);
     /// Puts polls back at their previous position in the queue, because their claims found no task.
     fn requeue_polls(&self, polls: Vec<u64>);
-    /// Does the same for polls whose claims have an unknown outcome. Workers that settle claims are told to do so.
+    /// Does the same for polls whose claims have an unknown outcome. Workers that reconcile claims are told to do so.
     fn give_up_polls(&self, polls: Vec<u64>) {
         self.requeue_polls(polls);
     }

@@ -31,7 +31,7 @@ pub trait PollService: Send + Sync {
     /// Gives the attempts that are claimed for later polls of a stream a heartbeat timeout (04/TW-54c).
     fn set_heartbeat_timeout(&self, stream: u64, timeout_ms: u32);
 
-    /// Has the claims for later polls of a stream record their origin, so that its worker can settle them (04/E-2300).
+    /// Has the claims for later polls of a stream record their origin, so that its worker can reconcile them (04/E-2300).
     fn set_origin(&self, stream: u64, origin: PollOrigin);
 
     /// Adds a poll behind all others of its TaskDef. Errors: `Exhausted` if the stream has too many.
@@ -93,7 +93,7 @@ pub struct TaskBacklog {
 pub struct ForwardedPoll {
     /// Heartbeat timeout of the attempt that is claimed for it; 0 = none.
     pub heartbeat_timeout_ms: u32,
-    /// The stream of the poll, if its worker settles claims.
+    /// The stream of the poll, if its worker reconciles claims.
     pub origin: Option<PollOrigin>,
     /// The server that has sent the poll, until the leader has noted it.
     pub supplier: Option<NonZeroU64>,

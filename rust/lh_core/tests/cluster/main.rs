@@ -93,7 +93,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.servers.clear();
-        // A directory that is left behind does no harm.
+        // A directory that is left behind only takes space.
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     key,
     missing_records::ancestor_records,
     run::early_events::EarlyEvents,
+    version::{CHANGE_ERASURE, EARLY_EVENT_ERASURE},
 };
 
 impl CommandBehavior for EraseChanges {
@@ -22,10 +23,11 @@ impl CommandBehavior for EraseChanges {
     /// Replaces records that are still retained.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         // Older machine versions decode this command as an empty one.
-        if !MachineVersion::from_stamp(stamp).erases_changes() {
+        if MachineVersion::from_stamp(stamp).is_before(CHANGE_ERASURE) {
             return Err(empty_command());
         }
-        if let Some(id) = self.early_events.as_ref().filter(|_| MachineVersion::from_stamp(stamp).erases_early_events())
+        if let Some(id) =
+            self.early_events.as_ref().filter(|_| MachineVersion::from_stamp(stamp).is_at_least(EARLY_EVENT_ERASURE))
             && let Some(events) = EarlyEvents::take(state, &key::run(tenant, id))
         {
             events.delete(state, stamp, effects);

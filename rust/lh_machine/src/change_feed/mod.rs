@@ -26,6 +26,7 @@ use crate::{
     read::response_size::shorten_longest,
     run::{Run, timestamp},
     state::RECORD_BYTES_MAX,
+    version::{CHANGE_FEED, DERIVED_MASKS, LARGE_VALUES},
 };
 
 /// Previous state of the runs that a command uses.
@@ -131,14 +132,14 @@ fn shorten_payload(payload: Payload) -> Payload {
 /// Prepares for a command. If the tenant's feed includes runs, changes are tracked.
 pub(crate) fn start_command(state: &mut State, stamp: &Stamp, tenant: &str) {
     let is_followed =
-        state.definitions.is_fully_followed(tenant) && MachineVersion::from_stamp(stamp).records_changes();
+        state.definitions.is_fully_followed(tenant) && MachineVersion::from_stamp(stamp).is_at_least(CHANGE_FEED);
     state.set_change_tracker(is_followed.then(ChangeTracker::default));
 }
 
 /// Records the changes of a command in the feed.
 pub(crate) fn finish_command(state: &mut State, stamp: &Stamp, tenant: &str, reply: Option<&Reply>) {
     let Some(before) = state.set_change_tracker(None) else { return };
-    let shortens_values = MachineVersion::from_stamp(stamp).shares_values();
+    let shortens_values = MachineVersion::from_stamp(stamp).is_at_least(LARGE_VALUES);
     let mut changes = CommandChanges { shortens_values, ..CommandChanges::default() };
     for (run_key, tracked) in &before.runs {
         // Deletions are not recorded (07/T-4).
@@ -156,7 +157,7 @@ pub(crate) fn finish_command(state: &mut State, stamp: &Stamp, tenant: &str, rep
         let hidden = run_changes::masked_checkpoint(state, tenant, checkpoint);
         changes.add(id.map_or("", key::root_id), stamp.now_ms, Payload::TaskCheckpoint(hidden));
     }
-    if MachineVersion::from_stamp(stamp).masks_all_by_source() {
+    if MachineVersion::from_stamp(stamp).is_at_least(DERIVED_MASKS) {
         changes.middle.iter_mut().for_each(|change| run_changes::mask_event(state, tenant, change));
     }
     let CommandChanges { first, middle, last, .. } = changes;

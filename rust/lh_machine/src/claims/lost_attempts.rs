@@ -1,7 +1,7 @@
 //! Decides what follows when a worker dies with an attempt (04/E-2310 to E-2312).
 //!
 //! A task that kills its worker takes all other attempts of that process with it. They are then retried together, and
-//! die together again. So a task that was lost twice in a row is *tried apart*: a worker executes only one such attempt
+//! die together again. So a task that was lost twice in a row is *quarantined*: a worker executes only one such attempt
 //! at a time, and announces when it begins. Only from then on does a further loss use up a retry.
 
 use crate::{
@@ -10,29 +10,29 @@ use crate::{
     run::{Run, TaskRunRef},
 };
 
-/// Number of losses in a row after which a task is tried apart. One loss is usual when a machine fails.
-const LOSSES_BEFORE_APART: u32 = 2;
+/// Number of losses in a row after which a task is quarantined. One loss is usual when a machine fails.
+const LOSSES_BEFORE_QUARANTINE: u32 = 2;
 
 /// Maximum number of a task's losses that use no retry. Each needs space in the record of the TaskRun.
 const EXCUSED_LOSSES_MAX: u32 = 50;
 
-/// Returns whether an attempt with this claim is tried apart. Workers that settle no claims cannot do that.
-pub(crate) fn is_tried_apart(task: &TaskState, claim: ClaimState) -> bool {
-    task.losses_in_a_row >= LOSSES_BEFORE_APART && is_settled_by_worker(claim)
+/// Returns whether an attempt with this claim is quarantined. Workers that reconcile no claims cannot do that.
+pub(crate) fn is_quarantined(task: &TaskState, claim: ClaimState) -> bool {
+    task.losses_in_a_row >= LOSSES_BEFORE_QUARANTINE && is_reconciled_by_worker(claim)
 }
 
-fn is_settled_by_worker(claim: ClaimState) -> bool {
+fn is_reconciled_by_worker(claim: ClaimState) -> bool {
     claim.origin.is_some_and(|origin| origin.worker != 0)
 }
 
 /// Records that the worker of a running attempt is gone, before the attempt times out. `evidence` begins its error.
 pub(crate) fn record_loss(run: &mut Run, at: TaskRunRef, claim: ClaimState, evidence: &str) {
     let Some((task_run, task)) = run.task_mut(at) else { return };
-    let has_waited = is_tried_apart(task, claim) && !claim.has_begun_apart;
+    let has_waited = is_quarantined(task, claim) && !claim.has_begun_apart;
     if !has_waited {
         task.losses_in_a_row += 1;
     }
-    let may_be_bystander = is_tried_apart(task, claim) && !claim.has_begun_apart;
+    let may_be_bystander = is_quarantined(task, claim) && !claim.has_begun_apart;
     if may_be_bystander && task.excused_losses < EXCUSED_LOSSES_MAX {
         task.excused_losses += 1;
         task_run.total_attempts = task_run.total_attempts.saturating_add(1);

@@ -1,15 +1,15 @@
 //! Tracks the claims of running attempts, so that a fault between server and worker costs no retry (decision 069).
 //!
-//! `table` finds the claims of a worker · `settle` executes what a worker says about a claim · `lost_attempts` decides
-//! what follows when a worker dies with an attempt · `outages` postpones timeouts · `late_words` lets a worker settle
+//! `table` finds the claims of a worker · `reconcile` executes what a worker says about a claim · `lost_attempts` decides
+//! what follows when a worker dies with an attempt · `outages` postpones timeouts · `late_reports` lets a worker reconcile
 //! an attempt that has timed out
 //!
 //! The state of a claim is part of its attempt's timeout deadline, which exists exactly as long as the attempt runs.
 
-pub(crate) mod late_words;
+pub(crate) mod late_reports;
 pub(crate) mod lost_attempts;
 pub(crate) mod outages;
-mod settle;
+mod reconcile;
 pub(crate) mod table;
 
 use crate::{
@@ -63,10 +63,10 @@ pub(crate) fn describe(run: &Run, at: TaskRunRef, state: ClaimState) -> Option<T
     })
 }
 
-/// Returns the claims of all running attempts of a run, and those that a late word could still settle.
+/// Returns the claims of all running attempts of a run, and those that a late report could still reconcile.
 fn of_run(run: &Run) -> impl Iterator<Item = TaskClaim> {
     let running = run.deadlines.iter().filter_map(of_deadline).filter_map(|(at, state)| describe(run, at, state));
-    running.chain(late_words::listed_claims(run).cloned())
+    running.chain(late_reports::listed_claims(run).cloned())
 }
 
 /// Returns whether two descriptions, which may be from different times, are of the same claim.

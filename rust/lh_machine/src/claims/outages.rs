@@ -46,6 +46,6 @@ fn postponed_ms(run: &Run, deadline: &Deadline, outage: &Outage) -> Option<i64> 
     if lost_ms <= 0 || deadline.due_ms <= outage.from_ms {
         return None;
     }
-    let settled_ms = outage.to_ms.saturating_add(lost_ms.min(RECONNECT_MAX_MS) + REPORT_INTERVAL_MS);
-    Some(deadline.due_ms.saturating_add(lost_ms).max(settled_ms))
+    let reconciled_ms = outage.to_ms.saturating_add(lost_ms.min(RECONNECT_MAX_MS) + REPORT_INTERVAL_MS);
+    Some(deadline.due_ms.saturating_add(lost_ms).max(reconciled_ms))
 }

@@ -8,6 +8,7 @@ use crate::{
     key::{self, MetaKind},
     limits::permit_pools,
     outbox,
+    version::{CHANGE_FEED, STEP_QUEUES},
 };
 
 impl CommandBehavior for internal::ApplyDefinitions {
@@ -39,7 +40,7 @@ impl CommandBehavior for internal::ApplyDefinitions {
                 }
                 Some(value) => {
                     state.definitions.put(&write.key, value, uid, &mut state.pending_writes)?;
-                    if MachineVersion::from_stamp(stamp).records_changes() {
+                    if MachineVersion::from_stamp(stamp).is_at_least(CHANGE_FEED) {
                         state.definitions.put_tenant(&write.key, value, &mut state.pending_writes);
                         // All run shards receive the same change: only the first one records it.
                         if state.config.shard == 0 {
@@ -66,7 +67,7 @@ fn drop_worker_group(state: &mut State, stamp: &Stamp, meta_key: &[u8]) {
         return;
     }
     state.worker_groups.remove(&key::with_table(key::TABLE_WORKER_GROUP, &meta_key[1..]));
-    if MachineVersion::from_stamp(stamp).confines_steps()
+    if MachineVersion::from_stamp(stamp).is_at_least(STEP_QUEUES)
         && let Some((tenant, rest)) = key::take_text(&meta_key[1..])
         && key::take_text(rest).is_some_and(|(name, _)| name == COMPUTING_TASK)
     {

@@ -16,6 +16,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::RECORD_BYTES_MAX,
     value,
+    version::{REPAIR_OPTIONS, SAFE_MIGRATIONS},
 };
 use prost::Message as _;
 
@@ -43,7 +44,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         let missing = || Rejection::missing("WfRun", &key::path(id).join("_"));
         let (run_key, version) = (key::run(tenant, id), MachineVersion::from_stamp(stamp));
         let migration = check(state, tenant, id, self, version)?;
-        if version.preserves_migrated_runs() {
+        if version.is_at_least(SAFE_MIGRATIONS) {
             let run = state.run(&run_key).ok_or_else(missing)?;
             check_past(state, run, (self, &migration), version)?;
         }
@@ -55,7 +56,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
         if run.spec.is_resumable {
             activation::migration::move_if_not_begun(&mut run, &mut context);
-        } else if version.preserves_migrated_runs() && has_not_begun(&run) {
+        } else if version.is_at_least(SAFE_MIGRATIONS) && has_not_begun(&run) {
             migration::migrate_at_current_node(&mut run, NodeRunRef::default(), &mut context);
         }
         let run = advance::advance(run, &mut context);
@@ -76,7 +77,7 @@ fn attach(
     if migration.plan.old_wf_spec.as_ref() == Some(&migration.destination.id) {
         return;
     }
-    if run.spec.is_resumable && version.has_repair_choices() {
+    if run.spec.is_resumable && version.is_at_least(REPAIR_OPTIONS) {
         let latest = state.definitions.wf_spec(&run.tenant, &run.spec.id.name, None, None);
         run.history.latest_at_plan = latest.map(|latest| Box::new(latest.id.clone()));
         if run.wf_run.workflow_migration_plan_id.is_some() {
@@ -137,7 +138,7 @@ fn check(
     let run = state.run(&key::run(tenant, id)).filter(|run| !run.is_being_deleted());
     let run = run.ok_or_else(|| Rejection::missing("WfRun", &id_text))?;
     // A run with activations moves when it is rescued, and a later plan replaces one that it waits for (03/E-2411).
-    let is_replanned = run.spec.is_resumable && version.has_repair_choices();
+    let is_replanned = run.spec.is_resumable && version.is_at_least(REPAIR_OPTIONS);
     let is_rescuable = match run.wf_run.status() {
         LhStatus::Error => run.spec.is_resumable,
         LhStatus::Exception => is_replanned && activation::forced::reopen(run).is_some(),

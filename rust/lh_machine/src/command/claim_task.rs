@@ -7,20 +7,21 @@ use crate::{
     claims::{self, lost_attempts},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     extensions::COMPUTING_TASK,
+    incompatible_tasks,
     internal::{self, deadline},
     key,
     limits::{self, Requester},
-    misfits,
     missing_records::ancestor_records,
     mutants::{self, Mutant},
     node::{task_expiry, task_heartbeats},
     pb::{self, TaskStatus},
     run::{
-        self, NodeRunRef, Run, TaskRunRef, activation::held_tasks, control::withdrawal, deadline as run_deadline,
+        self, NodeRunRef, Run, TaskRunRef, activation::blocked_tasks, control::withdrawal, deadline as run_deadline,
         inherited_variables,
     },
     state::{Context, metric_windows::record},
     step_queues, trace,
+    version::{CLAIM_RECONCILIATION, DECLINED_TASKS, METRICS, STEP_QUEUES},
 };
 
 impl CommandBehavior for internal::ClaimTask {
@@ -59,16 +60,20 @@ impl CommandBehavior for internal::ClaimTask {
             state.remove_from_queue(tenant, &self.task_def_name, sequence);
         }
         let (mut claimed, task_def) = (None, step_queues::task_def_of(&self.task_def_name));
-        let fit = misfits::decode(if MachineVersion::from_stamp(stamp).knows_misfits() { &self.fit[..] } else { &[] });
+        let fit = incompatible_tasks::decode(if MachineVersion::from_stamp(stamp).is_at_least(DECLINED_TASKS) {
+            &self.fit[..]
+        } else {
+            &[]
+        });
         // The shard that gets the tree queues its tasks again.
         if state.has_tree(&run_key)
             && let Some(mut run) = state.take_run(&run_key)
         {
-            if self.task_def_name == COMPUTING_TASK && MachineVersion::from_stamp(stamp).confines_steps() {
+            if self.task_def_name == COMPUTING_TASK && MachineVersion::from_stamp(stamp).is_at_least(STEP_QUEUES) {
                 move_to_workflow_queue(&mut run, (sequence, &entry), &mut state.context(stamp, effects));
             } else if !withdraw_if_stopped(state, stamp, &mut run, &entry, effects)
                 && !leave_if_expired(&mut run, (sequence, &entry), stamp.now_ms)
-                && !held_tasks::hold(&mut run, (sequence, task_run_ref(&entry)), (state, stamp, effects))
+                && !blocked_tasks::block(&mut run, (sequence, task_run_ref(&entry)), (state, stamp, effects))
                 && !move_aside(&mut run, (sequence, &entry), &fit, (state, stamp, effects))
                 && may_start(state, stamp, &mut run, task_def, (sequence, &entry), effects)
             {
@@ -76,15 +81,15 @@ impl CommandBehavior for internal::ClaimTask {
             }
             if let Some(task) = &mut claimed {
                 let would_misread = !fit.reads_type_notes && run::activation::request::requires_type_notes(&run);
-                // The workflow's code must not count as part of a task that is tried apart.
+                // The workflow's code must not count as part of a task that is quarantined.
                 if self.takes_preview && entry.reminder.is_none() && !would_misread && task.apart_claim.is_empty() {
                     let at = task_run_ref(&entry).node_run;
                     let preview = run::activation::early::preview(&run, at, &self.client_id, stamp, &state.definitions);
                     task.activation_preview = preview.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
                 }
-                let other = |it| misfits::other_schemas(&run, it, &fit.schemas_id, &state.definitions);
+                let other = |it| incompatible_tasks::other_schemas(&run, it, &fit.schemas_id, &state.definitions);
                 task.expected_schemas = run.task(task_run_ref(&entry)).and_then(other).unwrap_or_default();
-                if MachineVersion::from_stamp(stamp).records_metrics() {
+                if MachineVersion::from_stamp(stamp).is_at_least(METRICS) {
                     let metrics = state.metrics.task(tenant, task_def);
                     record(&mut metrics.taskattempt_scheduled_to_running, stamp.now_ms - entry.scheduled_ms);
                 }
@@ -151,20 +156,21 @@ fn move_aside(
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
 ) -> bool {
     let at = task_run_ref(entry);
-    let unread_notes = misfits::unread_call(run, at, fit).or_else(|| misfits::unread_type_notes(run, at, fit));
+    let unread_notes =
+        incompatible_tasks::unread_call(run, at, fit).or_else(|| incompatible_tasks::unread_type_notes(run, at, fit));
     if fit.declined.is_empty() && unread_notes.is_none() || entry.is_void {
         return false;
     }
     let Some((task_run, task_state)) = run.task_mut(at).filter(|(_, it)| it.queue_sequence == sequence) else {
         return false;
     };
-    let key = misfits::key_of(task_run);
-    let declined = fit.declined.iter().find(|misfit| misfit.key == key);
-    let Some(misfit) = unread_notes.as_ref().or(declined) else { return false };
+    let key = incompatible_tasks::key_of(task_run);
+    let declined = fit.declined.iter().find(|incompatibility| incompatibility.key == key);
+    let Some(incompatibility) = unread_notes.as_ref().or(declined) else { return false };
     if task_state.has_workflow_queue {
         return false;
     }
-    misfits::set_aside(task_run, task_state, misfit);
+    incompatible_tasks::set_aside(task_run, task_state, incompatibility);
     limits::attempt::enqueue(run, at, &mut state.context(stamp, effects));
     true
 }
@@ -257,8 +263,8 @@ fn claim(
     // The heartbeat check has the timeout.
     let origin = command.origin.map(|origin| PollOrigin { absence_timeout_ms: 0, ..origin });
     let claim = deadline::ClaimState { origin, ..Default::default() };
-    let claim = MachineVersion::from_stamp(stamp).settles_claims().then_some(claim);
-    if let Some(claim) = claim.filter(|claim| lost_attempts::is_tried_apart(state, *claim)) {
+    let claim = MachineVersion::from_stamp(stamp).is_at_least(CLAIM_RECONCILIATION).then_some(claim);
+    if let Some(claim) = claim.filter(|claim| lost_attempts::is_quarantined(state, *claim)) {
         task.apart_claim =
             claims::describe(run, at, claim).as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
     }

@@ -17,6 +17,7 @@ use crate::{
     internal::{self, correlation::Message as Sent, deadline::Kind, receive_message::Message},
     key, outbox, pb, placement,
     run::{Run, correlation, deadline, encoding::tree_record, milliseconds, timestamp},
+    version::{EVENT_ARRIVAL_ORDER, EVENT_SERIES},
 };
 
 /// Returns the id of the record of a correlation key, which replaces a WfRunId.
@@ -98,7 +99,7 @@ impl CommandBehavior for internal::PutCorrelatedEvent {
             content: Some(content),
             external_events: Vec::new(),
         };
-        series::push(record.kind.as_key(), event, version.has_event_series().then(|| self.event_id.clone()));
+        series::push(record.kind.as_key(), event, version.is_at_least(EVENT_SERIES).then(|| self.event_id.clone()));
         record.deadlines.clear();
         if let Some(seconds) = config.ttl_seconds {
             let due_ms = stamp.now_ms.saturating_add(seconds.saturating_mul(1000));
@@ -125,7 +126,7 @@ fn check_further(
     content: &pb::VariableValue,
 ) -> Result<(), Rejection> {
     let name = put.external_event_def_id.as_ref().map_or("", |id| &id.name);
-    let has_id = MachineVersion::from_stamp(stamp).has_event_series() && !put.event_id.is_empty();
+    let has_id = MachineVersion::from_stamp(stamp).is_at_least(EVENT_SERIES) && !put.event_id.is_empty();
     if has_id && state.definitions.has_event_series(tenant, name) {
         return series::check_new(correlation, &put.event_id, content, stamp.now_ms);
     }
@@ -257,10 +258,10 @@ fn correlate(
             claimed: false,
         };
         let mut message = internal::DeliverCorrelatedEvent { event: Some(made), ..Default::default() };
-        if version.orders_events_by_arrival() {
+        if version.is_at_least(EVENT_ARRIVAL_ORDER) {
             message.stored_at_key_ms = event.created_at.as_ref().map(milliseconds);
         }
-        if version.has_event_series() || !received.is_empty() {
+        if version.is_at_least(EVENT_SERIES) || !received.is_empty() {
             message.key.clone_from(&id.key);
             let follows = received.into_iter().next().unwrap_or_default();
             message.follows = Some(follows).filter(|_| !config.delete_after_first_correlation);

@@ -114,7 +114,7 @@ fn positions(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + 
 pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: NodeRunRef, effects: &mut Effects) {
     trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
     state.ended_runs.push(run.key.clone());
-    crate::run::activation::held_tasks::release_descendants(&mut run, &mut state.context(stamp, effects));
+    crate::run::activation::blocked_tasks::release_descendants(&mut run, &mut state.context(stamp, effects));
     let id = run.id();
     let node_refs: Vec<NodeRunRef> = positions(&run, from).take(DELETES_MAX).collect();
     delete_records(state, stamp, &mut run, &node_refs, effects);

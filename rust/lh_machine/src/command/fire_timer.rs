@@ -3,7 +3,7 @@
 use super::{auxiliary_record, correlated_event, delete_wf_run, run_wf::key_runs, scheduled_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    claims::{self, late_words, lost_attempts, outages},
+    claims::{self, late_reports, lost_attempts, outages},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{
         self,
@@ -19,6 +19,7 @@ use crate::{
         self, NodeRunRef, Run, TaskRunRef, advance, clock_set_back, control::retention, deadline, events, task_run_ref,
     },
     state::Context,
+    version::{CLOCK_CORRECTION, OUTAGE_TOLERANCE, RETENTION_DUE_CHECK},
 };
 
 impl CommandBehavior for internal::FireTimer {
@@ -78,7 +79,7 @@ impl CommandBehavior for internal::FireTimer {
             state.return_run(run);
             return Ok(Reply::Done);
         }
-        if MachineVersion::from_stamp(stamp).outlasts_outages() {
+        if MachineVersion::from_stamp(stamp).is_at_least(OUTAGE_TOLERANCE) {
             outages::postpone_timeouts(&mut run, &self.outages);
         }
         let stamp = &Stamp { now_ms: command_time(state, &run, stamp.now_ms), ..*stamp };
@@ -132,13 +133,13 @@ fn is_armed_timer(run: &Run, due_ms: i64, now_ms: i64, effects: &mut Effects) ->
 
 /// Returns whether the armed timer fires before its time, which may have been set by a clock that was ahead.
 fn is_early(run: &Run, due_ms: i64, stamp: &Stamp) -> bool {
-    run.armed_ms == due_ms && due_ms > stamp.now_ms && MachineVersion::from_stamp(stamp).follows_set_clocks()
+    run.armed_ms == due_ms && due_ms > stamp.now_ms && MachineVersion::from_stamp(stamp).is_at_least(CLOCK_CORRECTION)
 }
 
 /// Returns whether the timer that would delete a run fires before its time. A deletion that has begun continues.
 fn is_still_retained(run: &Run, due_ms: i64, stamp: &Stamp) -> bool {
     let is_being_deleted = run.deadlines.iter().any(|deadline| matches!(deadline.kind, Some(Kind::Delete(_))));
-    due_ms > stamp.now_ms && !is_being_deleted && MachineVersion::from_stamp(stamp).retains_runs_until_due()
+    due_ms > stamp.now_ms && !is_being_deleted && MachineVersion::from_stamp(stamp).is_at_least(RETENTION_DUE_CHECK)
 }
 
 /// Processes the deadlines of a record that is no run: events expire (05/E-27), and a schedule starts a run.
@@ -228,6 +229,6 @@ pub(crate) fn time_out(
     task_run.set_status(TaskStatus::TaskTimeout);
     task::end_attempt(run, at, RetryAdvice::default(), context);
     if let Some(claim) = claim {
-        late_words::await_word(run, at, claim, context);
+        late_reports::await_late_report(run, at, claim, context);
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     outbox,
     run::encoding::record,
     state::MetaValue,
+    version::LIMITS,
 };
 
 impl CommandBehavior for internal::MetaWrite {
@@ -22,7 +23,7 @@ impl CommandBehavior for internal::MetaWrite {
     /// server of the cluster does not know.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let is_limit = |write: &internal::meta_write::Write| write.key.first() == Some(&(MetaKind::Limit as u8));
-        if !MachineVersion::from_stamp(stamp).knows_limits() && self.writes.iter().any(is_limit) {
+        if MachineVersion::from_stamp(stamp).is_before(LIMITS) && self.writes.iter().any(is_limit) {
             let text = "A server of the cluster has an older release, which does not support limits: update it first.";
             return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
         }

@@ -15,6 +15,7 @@ use crate::{
     request_size,
     run::{Run, TaskRunRef, deadline, encoding::record, size_limit, task_run_ref, timestamp},
     value,
+    version::{CHECKPOINT_SERIALS, COMPLETED_TASK_INPUTS},
 };
 use prost::Message;
 
@@ -45,7 +46,7 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         let Some(number) = number else {
             return Ok(reply(FlowControlContinue::StopTask, None));
         };
-        let serial = if MachineVersion::from_stamp(stamp).ignores_repeated_checkpoints() { self.serial } else { 0 };
+        let serial = if MachineVersion::from_stamp(stamp).is_at_least(CHECKPOINT_SERIALS) { self.serial } else { 0 };
         let latest = node.and_then(|node| at.find_state(node)).map_or(0, |task_state| task_state.checkpoint_serial);
         if (1..=latest).contains(&serial) {
             return Ok(reply(FlowControlContinue::ContinueTask, None));
@@ -86,7 +87,7 @@ impl CommandBehavior for CompleteTaskInputsRequest {
     /// Replaces the values of the inputs, which keep their masks.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, _: &mut Effects) -> Result<Reply, Rejection> {
         let version = MachineVersion::from_stamp(stamp);
-        if !version.completes_task_inputs() {
+        if version.is_before(COMPLETED_TASK_INPUTS) {
             let text = "The inputs of a task can be completed once all servers of the cluster are upgraded.";
             return Err(Rejection::new(RejectionCode::Unimplemented, text));
         }

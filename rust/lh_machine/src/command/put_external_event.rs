@@ -13,6 +13,7 @@ use crate::{
     schema::entrances,
     spec::CompiledWfSpec,
     value,
+    version::REPEATED_VALUE_CHECK,
 };
 
 impl CommandBehavior for pb::PutExternalEventRequest {
@@ -104,7 +105,7 @@ pub(super) fn accept(
     if let Err(rejection) = check_new(state, &run_key, &id, request) {
         // Content that the run's only version refuses repeats no event (03/E-1760).
         let run = state.run(&run_key).filter(|run| run.wf_run.old_wf_spec_versions.is_empty());
-        if let Some(run) = run.filter(|_| version.checks_repeated_values()) {
+        if let Some(run) = run.filter(|_| version.is_at_least(REPEATED_VALUE_CHECK)) {
             let content = request.content.clone().unwrap_or_default();
             entrances::event(std::iter::once(&run.spec), name, content, None, version)?;
         }

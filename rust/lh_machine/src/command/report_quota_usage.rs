@@ -6,6 +6,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::ReportQuotaUsage,
     pb,
+    version::QUOTA_USAGE,
 };
 
 impl CommandBehavior for ReportQuotaUsage {
@@ -23,7 +24,7 @@ impl CommandBehavior for ReportQuotaUsage {
         _effects: &mut Effects,
     ) -> Result<Reply, Rejection> {
         // Older machine versions decode this command as an empty one.
-        if !MachineVersion::from_stamp(stamp).counts_quota_use() {
+        if MachineVersion::from_stamp(stamp).is_before(QUOTA_USAGE) {
             return Err(empty_command());
         }
         let parts = self.parts.iter().filter_map(|part| Some((part.quota_id.as_ref()?, part.usage?)));

@@ -3,7 +3,7 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
-    claims::late_words,
+    claims::late_reports,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal, key,
     missing_records::{ancestor_records, spilled_task},
@@ -16,6 +16,7 @@ use crate::{
     },
     schema::entrances,
     value,
+    version::{DERIVED_MASKS, EXCEPTION_ALIASES, EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS, MASKED_REPORTS, STORED_OUTCOMES},
 };
 
 impl CommandBehavior for pb::ReportTaskRun {
@@ -44,7 +45,7 @@ impl CommandBehavior for pb::ReportTaskRun {
     }
 
     /// Accepts the report if its attempt is RUNNING. A report on any other existing attempt
-    /// succeeds without effect (04/TW-39), unless it is a late word.
+    /// succeeds without effect (04/TW-39), unless it is a late report.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let result = interpret(self)?;
         let id = self.task_run_id.as_ref();
@@ -72,13 +73,13 @@ impl CommandBehavior for pb::ReportTaskRun {
         task::end_attempt(&mut run, at, RetryAdvice::from_report(self, context.machine_version), &mut context);
         activation::early::end_joins(&mut run, self, context.machine_version);
         let run = advance::advance_after_task(run, at, &mut context);
-        let has_late_word = late_words::has_word(&run);
+        let has_late_report = late_reports::has_late_report(&run);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
         activation::early::take(state, stamp, (&run_key, at), self, effects);
         // A failure may have waited for this task before it ended the run.
-        if has_late_word {
-            late_words::reopening::continue_failed_run(state, stamp, &run_key, effects);
+        if has_late_report {
+            late_reports::reopening::continue_failed_run(state, stamp, &run_key, effects);
         }
         Ok(Reply::Done)
     }
@@ -99,12 +100,12 @@ fn take_if_awaited(
     reported: ReportedOutcome,
 ) {
     let Some((run, id)) = state.run(run_key).zip(report.task_run_id.as_ref()) else { return };
-    let Some((index, _)) = late_words::find(run, id, report.attempt_number) else { return };
-    late_words::take_word((state, stamp, effects), run_key, |run, context| {
+    let Some((index, _)) = late_reports::find(run, id, report.attempt_number) else { return };
+    late_reports::take_late_report((state, stamp, effects), run_key, |run, context| {
         run.add_grown_bytes(stored_bytes(report));
         let record =
             |run: &mut Run, context: &crate::state::Context<'_>| record_result(run, at, report, reported, context);
-        late_words::store_report(run, index, report, context, record);
+        late_reports::store_report(run, index, report, context, record);
     });
 }
 
@@ -129,7 +130,7 @@ impl CommandBehavior for internal::DescribeFailure {
         _effects: &mut Effects,
     ) -> Result<Reply, Rejection> {
         let version = MachineVersion::from_stamp(stamp);
-        if !version.knows_extensions() {
+        if version.is_before(EXTENSIONS) {
             return Err(super::empty_command());
         }
         let (Some(id), Some(mut cause)) = (&self.task_run_id, self.cause.clone()) else { return Ok(Reply::Done) };
@@ -145,26 +146,26 @@ impl CommandBehavior for internal::DescribeFailure {
                 && task_run.attempts.len() as i64 - 1 == i64::from(self.attempt_number)
         };
         let run_key = key::run(tenant, wf_run_id);
-        if let Some(run) = state.run(&run_key).filter(|_| version.applies_exception_aliases())
+        if let Some(run) = state.run(&run_key).filter(|_| version.is_at_least(EXCEPTION_ALIASES))
             && let Some(name) = run.task(at).map(task::task_def_name)
         {
             for schemas in [state.definitions.task_schemas(tenant, name), run.spec.schemas()].into_iter().flatten() {
                 schemas.add_exception_aliases(name, &mut cause.classes);
             }
         }
-        let awaited = state.run(&run_key).and_then(|run| late_words::find(run, id, self.attempt_number));
+        let awaited = state.run(&run_key).and_then(|run| late_reports::find(run, id, self.attempt_number));
         if let Some((index, _)) = awaited
             && let Some(mut run) = state.take_run(&run_key)
         {
-            late_words::describe_failure(&mut run, index, cause);
+            late_reports::describe_failure(&mut run, index, cause);
             state.put_run(run);
             return Ok(Reply::Done);
         }
         let is_needed = state.run(&run_key).is_some_and(|it| {
-            (version.stores_outcomes() || cause::is_read(it, version)) && it.task(at).is_some_and(is_running)
+            (version.is_at_least(STORED_OUTCOMES) || cause::is_read(it, version)) && it.task(at).is_some_and(is_running)
         });
         let Some(mut run) = is_needed.then(|| state.take_run(&run_key)).flatten() else { return Ok(Reply::Done) };
-        if !version.keeps_all_exceptions() && !cause::is_read(&run, version) {
+        if version.is_before(EXCEPTIONS_OF_ALL_RUNS) && !cause::is_read(&run, version) {
             cause.fields.clear();
         }
         run.add_grown_bytes(prost::Message::encoded_len(&cause));
@@ -296,7 +297,7 @@ fn record_result(
             Ok(output) => result = Some(task_attempt::Result::Output(output)),
             Err((failed, mut message)) => {
                 // The refusal of a schema quotes no value.
-                if masked && failed != TaskStatus::TaskFailed && context.machine_version.masks_output_in_reports() {
+                if masked && failed != TaskStatus::TaskFailed && context.machine_version.is_at_least(MASKED_REPORTS) {
                     message = value::mask::mask_operands(&message);
                 }
                 status = failed;
@@ -312,7 +313,7 @@ fn record_result(
     attempt.masked_value = masked;
     attempt.set_status(status);
     attempt.result = result;
-    if context.machine_version.masks_all_by_source() {
+    if context.machine_version.is_at_least(DERIVED_MASKS) {
         masking::mask_report(&task_run.input_variables, attempt, context.machine_version);
     }
     task_run.set_status(status);

@@ -9,7 +9,7 @@ pub(crate) mod targets;
 use super::stop_wf_run;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    claims::late_words::{adoption, reopening},
+    claims::late_reports::{adoption, reopening},
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     internal::{ContinueRescue, FailureOrigin, RescuedThread, deadline::Kind},
     key,
@@ -25,6 +25,10 @@ use crate::{
         related_runs::RelatedRuns,
     },
     state::Context,
+    version::{
+        ANCESTOR_PERMITS, CONFINED_RESCUES, REPAIR_OPTIONS, REPLAYED_FIXES, RERUN_TAKEOVER, RESCUED_PARENT_CHECK,
+        RESCUED_TASK_LINKS, RESCUES_KEEP_OTHER_WORK, SUPPLIED_RESULTS, WITHDRAWN_ATTEMPTS,
+    },
 };
 
 impl CommandBehavior for pb::RescueThreadRunRequest {
@@ -44,12 +48,12 @@ impl CommandBehavior for pb::RescueThreadRunRequest {
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         if !self.own_workflows.is_empty() {
-            if !MachineVersion::from_stamp(stamp).confines_rescues() {
+            if MachineVersion::from_stamp(stamp).is_before(CONFINED_RESCUES) {
                 return Self { own_workflows: String::new(), ..self.clone() }.apply(state, stamp, tenant, effects);
             }
             confinement::check(self, state, tenant)?;
         }
-        if MachineVersion::from_stamp(stamp).replays_fixes()
+        if MachineVersion::from_stamp(stamp).is_at_least(REPLAYED_FIXES)
             && let Some(reply) = replayed::begin_rescue(self, state, stamp, tenant, effects)?
         {
             return Ok(reply);
@@ -70,7 +74,7 @@ fn rescue_failed(
     tenant: &str,
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
-    let is_forced = request.is_forced && MachineVersion::from_stamp(stamp).has_repair_choices();
+    let is_forced = request.is_forced && MachineVersion::from_stamp(stamp).is_at_least(REPAIR_OPTIONS);
     let forced_run = request.wf_run_id.as_ref().filter(|_| is_forced);
     let has_result = request.skip_current_node && !request.supplied_result.is_empty();
     let reopened = forced_run.map(|id| forced::reopen_tree(state, tenant, id, has_result)).transpose()?;
@@ -90,10 +94,10 @@ fn rescue_all(
     let run = stop_wf_run::take_to_continue(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
     let (id, skip_current_node) = (run.id(), request.skip_current_node);
     let version = MachineVersion::from_stamp(stamp);
-    let uses_latest = request.uses_latest && version.has_repair_choices();
+    let uses_latest = request.uses_latest && version.is_at_least(REPAIR_OPTIONS);
     let is_whole = !skip_current_node && activation::rescue::applies(&run) && check(&run, 0).is_ok();
     let mut threads = if is_whole { targets::all(state, &run) } else { vec![(id.clone(), request.thread_run_number)] };
-    let has_result = skip_current_node && !request.supplied_result.is_empty() && version.takes_supplied_results();
+    let has_result = skip_current_node && !request.supplied_result.is_empty() && version.is_at_least(SUPPLIED_RESULTS);
     let supplied_result = has_result.then(|| supplied_result::accept(&run, request, &state.definitions, version));
     state.return_run(run);
     let supplied_result = supplied_result.transpose()?;
@@ -110,7 +114,7 @@ fn rescue_all(
     Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
 }
 
-/// Retries the held calls of the failed handlers of a run, or dismisses these handlers (03/E-2321, E-2322).
+/// Retries the retained calls of the failed handlers of a run, or dismisses these handlers (03/E-2321, E-2322).
 fn rescue_handlers(
     request: &pb::RescueThreadRunRequest,
     state: &mut State,
@@ -119,7 +123,7 @@ fn rescue_handlers(
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
     let mut run = stop_wf_run::take(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
-    let children = activation::failed_handlers::held_children(&run.history);
+    let children = activation::failed_handlers::retained_children(&run.history);
     if request.skip_current_node {
         activation::failed_handlers::dismiss(&mut run);
     } else if let Err(rejection) = activation::failed_handlers::require_waiting(&run) {
@@ -135,7 +139,7 @@ fn rescue_handlers(
     let shown = public_wf_run(&run, context.machine_version);
     let related_runs = context.related_runs;
     state.put_back(run, related_runs);
-    if !request.skip_current_node && MachineVersion::from_stamp(stamp).replays_fixes() {
+    if !request.skip_current_node && MachineVersion::from_stamp(stamp).is_at_least(REPLAYED_FIXES) {
         rescue_children(request, children, state, stamp, tenant, effects);
     }
     Ok(Reply::WfRun(Box::new(shown)))
@@ -167,10 +171,11 @@ pub(crate) fn execute(
 ) -> Result<(), Rejection> {
     let mut run = stop_wf_run::take_to_continue(state, tenant, Some(id), rescued.thread_run_number)?;
     let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
-    let rerun = rerun_instead(&run, &context.related_runs).filter(|_| context.machine_version.takes_over_by_reruns());
+    let rerun =
+        rerun_instead(&run, &context.related_runs).filter(|_| context.machine_version.is_at_least(RERUN_TAKEOVER));
     let delayed = if let Some(rejection) = rerun.map(taken_over) {
         Err(rejection)
-    } else if context.machine_version.limits_rescued_ancestors() {
+    } else if context.machine_version.is_at_least(ANCESTOR_PERMITS) {
         delayed_rescue::delay(&run, rescued, &mut context)
     } else {
         let is_delayed = check(&run, rescued.thread_run_number).is_ok()
@@ -308,7 +313,7 @@ fn is_handled_by(run: &Run, number: i32, waiting: &pb::ThreadRun) -> bool {
 pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'_>) -> Result<Box<Run>, Rejection> {
     let mut ancestors = Vec::new();
     let outcome = rescue_copy(run, request, &mut ancestors, context);
-    if outcome.is_ok() || !context.machine_version.checks_rescued_parents() {
+    if outcome.is_ok() || context.machine_version.is_before(RESCUED_PARENT_CHECK) {
         ancestors.into_iter().for_each(|ancestor| context.related_runs.replace(ancestor));
     }
     outcome
@@ -338,7 +343,7 @@ fn rescue_copy(
         return Ok(rescued);
     }
     let failed_threads = failed_threads(run, number);
-    if context.machine_version.checks_rescued_parents() {
+    if context.machine_version.is_at_least(RESCUED_PARENT_CHECK) {
         failed_threads[1..].iter().try_for_each(|parent| check(run, *parent))?;
     }
     let mut rescued = Box::new(run.clone());
@@ -347,7 +352,7 @@ fn rescue_copy(
     for number in &failed_threads {
         revive(&mut rescued, *number);
         let end = run.thread(*number).and_then(|thread| thread.end_time.as_ref());
-        if let Some(end) = end.filter(|_| context.machine_version.rescues_spare_other_work()) {
+        if let Some(end) = end.filter(|_| context.machine_version.is_at_least(RESCUES_KEEP_OTHER_WORK)) {
             user_task::reopen_orphaned(&mut rescued, milliseconds(end), context);
         }
     }
@@ -369,7 +374,7 @@ fn rescue_copy(
         let arrival = advance::enter(&mut rescued, thread, &node, context);
         context.supplied_result = None;
         arrival.map_err(|failure| could_not(&failure.message))?;
-        if context.machine_version.links_rescued_tasks() && !(skip && thread == number) {
+        if context.machine_version.is_at_least(RESCUED_TASK_LINKS) && !(skip && thread == number) {
             let failed = match origin(run, thread) {
                 Some(origin) => run.resident_node(NodeRunRef::new(thread, origin.position)),
                 None => run.nodes.get(&node_ref).map(Box::as_ref),
@@ -378,7 +383,7 @@ fn rescue_copy(
                 task_rescue::replace(&mut rescued, thread, failed);
             }
         }
-        if context.machine_version.has_repair_choices() && !(skip && thread == number) {
+        if context.machine_version.is_at_least(REPAIR_OPTIONS) && !(skip && thread == number) {
             task_rescue::take_latest_options(&mut rescued, thread, request.uses_latest, context);
         }
         halt_new_children(&mut rescued, thread, context.machine_version);
@@ -390,7 +395,7 @@ fn rescue_copy(
 /// Halts the threads that a thread below a halted one has started on its arrival.
 fn halt_new_children(run: &mut Run, thread: i32, version: MachineVersion) {
     let is_halting = run.thread(thread).is_some_and(|thread| thread.status() == LhStatus::Halting);
-    if is_halting && version.withdraws_attempts() {
+    if is_halting && version.is_at_least(WITHDRAWN_ATTEMPTS) {
         halt::halt_children(run, thread, |_| true);
     }
 }
@@ -401,7 +406,7 @@ fn continue_workflow(run: &mut Run, skips: bool, is_automatic: bool, context: &m
         return reopening::rescue_overruled(run, context);
     }
     activation::rescue::rescue(run, skips, context);
-    if context.machine_version.replays_fixes() {
+    if context.machine_version.is_at_least(REPLAYED_FIXES) {
         activation::failed_handlers::retry(run);
     }
 }

@@ -19,6 +19,7 @@ use crate::{
     schema::entrances,
     spec::CompiledWfSpec,
     trace,
+    version::{EARLY_REFUSALS, REPEATED_VALUE_CHECK},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -158,7 +159,7 @@ pub(super) fn delete_refused(state: &mut State, stamp: &Stamp, run: Box<Run>, po
     let (tenant, id, mut posted) =
         (run.tenant.clone(), run.id(), Vec::from_iter(run.events.external_events().cloned()));
     delete_wf_run::delete(state, stamp, run, delete_wf_run::FIRST, effects);
-    if posted.is_empty() || !MachineVersion::from_stamp(stamp).refuses_unseen_runs_only() {
+    if posted.is_empty() || MachineVersion::from_stamp(stamp).is_before(EARLY_REFUSALS) {
         return;
     }
     // Events that were posted in advance remain for the next start with this id (05/E-19).
@@ -209,7 +210,7 @@ fn check(
         return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("KEY_IN_USE", &[("run", later)]));
     }
     if state.has_run(&run_key) && !mutants::is_on(Mutant::StartTwice) {
-        if let Some(run) = state.run(&run_key).filter(|_| version.checks_repeated_values()) {
+        if let Some(run) = state.run(&run_key).filter(|_| version.is_at_least(REPEATED_VALUE_CHECK)) {
             check_repeated(state, run, request, version)?;
         }
         return Err(Rejection::new(

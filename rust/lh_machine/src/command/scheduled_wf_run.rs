@@ -26,6 +26,7 @@ use crate::{
     run::{Run, TreeRecord, deadline, encoding::tree_record, start::initial_values, timestamp},
     spec::CompiledWfSpec,
     value::mask,
+    version::{CALENDAR_SCHEDULES, SCHEDULE_CHECK, SCHEDULE_OPTIONS},
 };
 use timetable::Timetable;
 
@@ -146,12 +147,12 @@ impl CommandBehavior for internal::ScheduleWf {
                 zone_rules: vec![],
             }),
             created_ms: stamp.now_ms,
-            zone_rules: if version.changes_schedules() { self.zone_rules.clone() } else { Vec::new() },
-            has_debian_dialect: version.has_calendar_schedules(),
+            zone_rules: if version.is_at_least(SCHEDULE_OPTIONS) { self.zone_rules.clone() } else { Vec::new() },
+            has_debian_dialect: version.is_at_least(CALENDAR_SCHEDULES),
             ..Default::default()
         };
         bind_to_spec(&mut schedule, state, tenant, version)?;
-        let next_ms = timetable::first_start(&schedule, stamp, version.checks_schedules())?;
+        let next_ms = timetable::first_start(&schedule, stamp, version.is_at_least(SCHEDULE_CHECK))?;
         let reply = Reply::ScheduledWfRun(Box::new(masked_schedule(&schedule)));
         let mut record = new_record(tenant, schedule);
         if let Some(next_ms) = next_ms {
@@ -193,7 +194,7 @@ fn bind_to_spec(
     let spec = state.definitions.wf_spec(tenant, name, request.major_version, request.revision);
     let spec = spec.ok_or_else(|| Rejection::invalid(format!("WfSpec {name} does not exist.")))?;
     require_supported(&spec)?;
-    let values = if version.checks_schedules() {
+    let values = if version.is_at_least(SCHEDULE_CHECK) {
         require_startable(state, tenant, request, &spec, version)?
     } else {
         BTreeMap::new()

@@ -6,9 +6,8 @@ use crate::{
     admin::Misfit,
     command::{AdmissionClass, CommandBehavior, CommandProperties},
     extensions::COMPUTING_TASK,
-    internal, key,
+    incompatible_tasks, internal, key,
     limits::{Requester, attempt, permits},
-    misfits,
     missing_records::ancestor_records,
     node::task,
     pb::{self, TaskStatus},
@@ -19,6 +18,7 @@ use crate::{
     },
     state::Context,
     step_queues,
+    version::{DECLINED_CLAIM_CHECK, DECLINED_TASKS, INCARNATIONS},
 };
 
 impl CommandBehavior for internal::UnclaimTask {
@@ -33,7 +33,7 @@ impl CommandBehavior for internal::UnclaimTask {
     /// Returns the attempt to the front of its queue, with the same number, or withdraws it if its thread was stopped
     /// meanwhile. An attempt that has progressed since does not change.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        revert(self, QueuePlace::Front, state, stamp, tenant, effects);
+        revert(self, QueuePosition::Front, state, stamp, tenant, effects);
         Ok(Reply::Done)
     }
 }
@@ -49,8 +49,8 @@ impl CommandBehavior for internal::DeclineTask {
 
     /// Does the same, but appends the attempt to a side queue.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let (Some(claim), Some(misfit), true) =
-            (&self.claim, &self.misfit, MachineVersion::from_stamp(stamp).knows_misfits())
+        let (Some(claim), Some(incompatibility), true) =
+            (&self.claim, &self.misfit, MachineVersion::from_stamp(stamp).is_at_least(DECLINED_TASKS))
         else {
             return Err(super::empty_command());
         };
@@ -60,15 +60,16 @@ impl CommandBehavior for internal::DeclineTask {
         let is_valid = |task_run: &pb::TaskRun| {
             task_run.id == claim.task_run_id
                 && task::task_def_name(task_run) != COMPUTING_TASK
-                && misfits::key_of(task_run) == misfit.key.strip_suffix('+').unwrap_or(&misfit.key)
+                && incompatible_tasks::key_of(task_run)
+                    == incompatibility.key.strip_suffix('+').unwrap_or(&incompatibility.key)
         };
         if !task_run.is_some_and(is_valid) {
             return Err(Rejection::invalid("There is no such task that can be declined under this key."));
         }
         let holder = task_run.and_then(|task_run| task_run.attempts.last()).map(|attempt| &attempt.task_worker_id);
         let is_foreign = !self.worker.is_empty() && holder != Some(&self.worker);
-        if !(is_foreign && MachineVersion::from_stamp(stamp).declines_own_claims_only()) {
-            revert(claim, QueuePlace::Aside(misfit), state, stamp, tenant, effects);
+        if !(is_foreign && MachineVersion::from_stamp(stamp).is_at_least(DECLINED_CLAIM_CHECK)) {
+            revert(claim, QueuePosition::Aside(incompatibility), state, stamp, tenant, effects);
         }
         Ok(Reply::Done)
     }
@@ -76,7 +77,7 @@ impl CommandBehavior for internal::DeclineTask {
 
 /// Where an attempt waits after its claim is reverted.
 #[derive(Clone, Copy)]
-pub(crate) enum QueuePlace<'a> {
+pub(crate) enum QueuePosition<'a> {
     /// The front of its queue.
     Front,
     /// The end of its queue.
@@ -88,7 +89,7 @@ pub(crate) enum QueuePlace<'a> {
 /// Reverts the claim of an attempt, if it is running.
 pub(crate) fn revert(
     claim: &internal::UnclaimTask,
-    place: QueuePlace<'_>,
+    position: QueuePosition<'_>,
     state: &mut State,
     stamp: &Stamp,
     tenant: &str,
@@ -101,7 +102,7 @@ pub(crate) fn revert(
     let mut context = state.context_with_ancestors(tenant, wf_run_id, stamp, effects);
     let (mut is_undone, mut is_corrected) = (false, false);
     if let Some((task_run, task_state)) = run.task_mut(at)
-        && (task_run.id == claim.task_run_id || !context.machine_version.separates_incarnations())
+        && (task_run.id == claim.task_run_id || context.machine_version.is_before(INCARNATIONS))
         && task_run.attempts.len() as i64 - 1 == i64::from(claim.attempt_number)
         && let Some(attempt) = task_run.attempts.last_mut()
         && attempt.status() == TaskStatus::TaskRunning
@@ -111,16 +112,16 @@ pub(crate) fn revert(
         attempt.task_worker_id.clear();
         attempt.task_worker_version = None;
         task_run.set_status(TaskStatus::TaskScheduled);
-        if let QueuePlace::Aside(misfit) = place {
-            misfits::set_aside(task_run, task_state, misfit);
+        if let QueuePosition::Aside(incompatibility) = position {
+            incompatible_tasks::set_aside(task_run, task_state, incompatibility);
         }
         is_corrected = task_state.corrected.is_some();
         let name = task_run.task_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
         let requester = Requester::Attempt { at, task_def: &name };
         if task_state.limits.is_none() || permits::on_unclaimed(&mut run, requester, &mut context) {
-            match place {
-                QueuePlace::End | QueuePlace::Aside(_) => attempt::enqueue(&mut run, at, &mut context),
-                QueuePlace::Front => return_to_front(&mut run, at, &mut context),
+            match position {
+                QueuePosition::End | QueuePosition::Aside(_) => attempt::enqueue(&mut run, at, &mut context),
+                QueuePosition::Front => return_to_front(&mut run, at, &mut context),
             }
         }
         is_undone = true;

@@ -9,6 +9,7 @@ use crate::{
     missing_records::ancestor_records,
     mutants::{self, Mutant},
     outbox,
+    version::RUNNING_WORK_COUNTS,
 };
 
 impl CommandBehavior for CountWork {
@@ -23,7 +24,7 @@ impl CommandBehavior for CountWork {
 
     /// Counts what is running. The run need not exist, and a repetition has no effect.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).counts_running_work() {
+        if MachineVersion::from_stamp(stamp).is_before(RUNNING_WORK_COUNTS) {
             return Err(empty_command());
         }
         let Some(id) = &self.wf_run_id else {

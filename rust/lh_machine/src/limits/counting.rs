@@ -9,6 +9,7 @@ use crate::{
     pb::TaskStatus,
     run::{Run, TaskRunRef, milliseconds},
     state::Context,
+    version::RUNNING_WORK_COUNTS,
 };
 
 /// Applies the limit with this name to a run and its running attempts. A run that waits requests the permits that it
@@ -30,7 +31,7 @@ pub fn count_work(mut run: Box<Run>, limit: &str, context: &mut Context<'_>) -> 
 /// Moves a run to the pools of its new keys, and to its new place among those that wait, after a client has corrected a
 /// variable. The caller advances the run.
 pub fn on_corrected(mut run: Box<Run>, thread: i32, variable: &str, context: &mut Context<'_>) -> Box<Run> {
-    if thread != MAIN_THREAD || !context.machine_version.counts_running_work() {
+    if thread != MAIN_THREAD || context.machine_version.is_before(RUNNING_WORK_COUNTS) {
         return run;
     }
     let all = Requester::Run.limits(&run, context);

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::{MachineVersion, admin::Limit, key};
+use crate::{MachineVersion, admin::Limit, key, version::DISTINCT_LIMIT_KEYS};
 
 /// A limit as the shards of runs store it.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub struct DefinedLimit {
 impl DefinedLimit {
     /// Returns whether its pools are named after digests of values.
     pub fn hashes_keys(&self, version: MachineVersion) -> bool {
-        self.has_hashed_keys && !self.by.is_empty() && version.separates_limit_keys()
+        self.has_hashed_keys && !self.by.is_empty() && version.is_at_least(DISTINCT_LIMIT_KEYS)
     }
 
     /// Returns the name of its pool for a key.

@@ -16,6 +16,7 @@ use crate::{
     internal::{CountPermit, PermitHolder, PermitRecord, RequestPermit, permit_decision::Kind},
     mutants::{self, Mutant},
     state::packed_records::PackedRecords,
+    version::{EARLY_REFUSALS, LIMIT_KEY_REMOVAL, RUNNING_WORK_COUNTS, WEIGHTED_STARTS},
 };
 
 /// Maximum number of holders that one command grants, refuses or replaces. A timer that is due at once continues.
@@ -220,7 +221,7 @@ impl PermitPool {
     /// which a deleted run may still use it.
     pub fn give_back(&mut self, holder: &PermitHolder, has_started: bool, hold_ms: i64, stamp: &Stamp) {
         let Some(sequence) = self.by_holder.get(&hash(holder)).copied() else { return };
-        let (now_ms, forgets) = (stamp.now_ms, MachineVersion::from_stamp(stamp).forgets_limit_keys());
+        let (now_ms, forgets) = (stamp.now_ms, MachineVersion::from_stamp(stamp).is_at_least(LIMIT_KEY_REMOVAL));
         if forgets {
             self.by_holder.remove(&hash(holder));
         }
@@ -253,9 +254,9 @@ impl PermitPool {
     pub fn decide(&mut self, limit: Option<&Limit>, stamp: &Stamp) -> PoolDecisions {
         let (now_ms, seed, version) = (stamp.now_ms, stamp.seed, MachineVersion::from_stamp(stamp));
         self.expire(limit, now_ms);
-        let newest = self.newest.take().filter(|_| !version.refuses_unseen_runs_only());
+        let newest = self.newest.take().filter(|_| version.is_before(EARLY_REFUSALS));
         let period_ms = limit.map_or(0, |limit| limit.period_ms);
-        if limit.is_some_and(|limit| limit.is_counting) && version.counts_running_work() {
+        if limit.is_some_and(|limit| limit.is_counting) && version.is_at_least(RUNNING_WORK_COUNTS) {
             return PoolDecisions { holders: Vec::new(), next_ms: self.next_ms(period_ms) };
         }
         let excess = u32::from(mutants::is_on(Mutant::PermitBeyondLimit));
@@ -269,7 +270,7 @@ impl PermitPool {
                 return decisions;
             }
             let Some(next) = self.next_holder(seed, decisions.holders.len()) else { break };
-            if version.weighs_starts() && limit.is_some_and(|limit| self.is_too_heavy(next, limit)) {
+            if version.is_at_least(WEIGHTED_STARTS) && limit.is_some_and(|limit| self.is_too_heavy(next, limit)) {
                 if self.next.is_none() {
                     self.change(next, |record| record.is_next = true);
                 }
@@ -302,7 +303,7 @@ impl PermitPool {
                 decisions.holders.extend(refused.map(|holder| (holder, Kind::Refused)));
             }
             Some(WhenFull::Replace) => {
-                let count_max = if version.counts_running_work() { GRANTS_MAX } else { usize::MAX };
+                let count_max = if version.is_at_least(RUNNING_WORK_COUNTS) { GRANTS_MAX } else { usize::MAX };
                 let replaced = self.replace_oldest(running_max, count_max);
                 decisions.next_ms = (replaced.len() == count_max).then_some(now_ms);
                 decisions.holders.extend(replaced.into_iter().map(|holder| (holder, Kind::Replaced)));

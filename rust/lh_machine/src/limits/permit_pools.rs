@@ -25,6 +25,7 @@ use crate::{
     run::encoding::record,
     state::{CorruptRecord, Writes, decode},
     value::types,
+    version::RUNNING_WORK_COUNTS,
 };
 
 /// The pools of a shard, by tenant and name.
@@ -150,7 +151,7 @@ pub(crate) fn on_limit_changed(state: &mut State, stamp: &Stamp, meta_key: &[u8]
     let is_deleted = state.definitions.limits().get(meta_key).is_none();
     let prefix = format!("{name}/");
     // After counting, there may be a pool for each run.
-    let concerns_all = is_deleted || !MachineVersion::from_stamp(stamp).counts_running_work();
+    let concerns_all = is_deleted || MachineVersion::from_stamp(stamp).is_before(RUNNING_WORK_COUNTS);
     let is_concerned = |numbers: PoolUse| concerns_all || numbers.waiting > 0 || numbers.starts > 0;
     let pools = state.permit_pools.with_prefix(&tenant, &prefix).filter(|(_, pool)| is_concerned(pool.numbers()));
     let pools: Vec<String> = pools.map(|(name, _)| name.to_owned()).collect();

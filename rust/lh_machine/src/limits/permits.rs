@@ -18,6 +18,7 @@ use crate::{
     placement::SlotTable,
     run::{Run, TaskRunRef},
     state::Context,
+    version::EARLY_REFUSALS,
 };
 
 /// Returns whether the requester has all permits that it needs now. If not, it requests the next one. Permits that it
@@ -57,7 +58,7 @@ pub fn request_missing(
     if let Some(permit) = missing {
         let (pool, label, number) = (permit.pool, permit.label, next_number(context));
         let may_be_refused = permit.limit.when_full() == WhenFull::Refuse
-            && context.machine_version.refuses_unseen_runs_only()
+            && context.machine_version.is_at_least(EARLY_REFUSALS)
             && run_start::may_be_refused(run, context.machine_version);
         usable.push(HeldPermit { pool: pool.clone(), number, weight: permit.weight, ..Default::default() });
         let holder = requester.holder(run, number);

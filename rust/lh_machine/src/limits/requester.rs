@@ -17,6 +17,7 @@ use crate::{
     run::{NodeRunRef, Run, TaskRunRef, VariableRef},
     state::Context,
     value::convert,
+    version::{DISTINCT_LIMIT_KEYS, EARLY_REFUSALS, FRACTIONAL_PRIORITIES, STEP_QUEUES, WEIGHTED_STARTS},
 };
 
 /// Thread whose state contains that of the run's limits, and whose variables limits of workflows refer to.
@@ -78,7 +79,7 @@ impl<'a> Requester<'a> {
         let limits = self.limits(run, context).into_iter().flat_map(ApplicableLimits::with_permits);
         let limits = limits.filter(|limit| applies(limit));
         let mut needed: Vec<_> = limits.filter_map(|limit| self.permit(run, limit, context.machine_version)).collect();
-        if context.machine_version.refuses_unseen_runs_only() {
+        if context.machine_version.is_at_least(EARLY_REFUSALS) {
             // A run is refused before it waits for another limit, or replaces another run.
             needed.sort_by_key(|permit| permit.limit.when_full() != WhenFull::Refuse);
         }
@@ -122,7 +123,7 @@ impl<'a> Requester<'a> {
             Some(constant) => (constant, 0.0),
             None => self.value(run, limit, &limit.priority_by).map_or((0, 0.0), |(value, _)| priority_of(value)),
         });
-        let priority_rest = if context.machine_version.keeps_priority_fractions() { rest } else { 0.0 };
+        let priority_rest = if context.machine_version.is_at_least(FRACTIONAL_PRIORITIES) { rest } else { 0.0 };
         // 0 means that there is no key.
         let fair_key = fair_by.map_or(0, |limit| self.fair_key(run, limit, context.machine_version).max(1));
         Some(QueueOrder { priority, priority_rest, fair_key, round: 0 })
@@ -131,7 +132,7 @@ impl<'a> Requester<'a> {
     /// Returns the hash of the value that takes turns with others. Without a value, the requester has turns of its own.
     fn fair_key(self, run: &Run, limit: &Limit, version: MachineVersion) -> u64 {
         let value = self.value(run, limit, &limit.fair_by).map(|(value, _)| value);
-        if !version.separates_limit_keys() {
+        if version.is_before(DISTINCT_LIMIT_KEYS) {
             return xxh3_64(value.and_then(|value| convert::to_text(value).ok()).unwrap_or_default().as_bytes());
         }
         let own = || xxh3_64(&self.holder(run, 0).unwrap_or_default().encode_to_vec());
@@ -142,7 +143,8 @@ impl<'a> Requester<'a> {
     /// Each workflow has its own pools for built-in steps, because a queued step holds its permit (04/TW-79).
     fn permit<'b>(self, run: &Run, limit: &'b DefinedLimit, version: MachineVersion) -> Option<NeededPermit<'b>> {
         let (value, is_masked) = self.value(run, limit, &limit.by).unzip();
-        let workflow = (limit.task == COMPUTING_TASK && version.confines_steps()).then_some(run.spec.id.name.as_str());
+        let workflow =
+            (limit.task == COMPUTING_TASK && version.is_at_least(STEP_QUEUES)).then_some(run.spec.id.name.as_str());
         let (name, label) = if limit.hashes_keys(version) {
             let key = LimitKey::of(value, is_masked == Some(true))?;
             let digest = key.digest ^ workflow.map_or(0, |name| xxh3_128(name.as_bytes()));
@@ -157,7 +159,7 @@ impl<'a> Requester<'a> {
 
     /// Returns how much its start counts: the value of the input, rounded up, and at least 1 (04/E-5660).
     fn weight(self, run: &Run, limit: &Limit, version: MachineVersion) -> u32 {
-        if limit.weight_by.is_empty() || !version.weighs_starts() {
+        if limit.weight_by.is_empty() || version.is_before(WEIGHTED_STARTS) {
             return 0;
         }
         match self.value(run, limit, &limit.weight_by).and_then(|(value, _)| value.value.as_ref()) {

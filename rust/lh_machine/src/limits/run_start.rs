@@ -24,6 +24,7 @@ use crate::{
     },
     spec::CompiledWfSpec,
     state::Context,
+    version::{ANCESTOR_PERMITS, EARLY_REFUSALS, REPLACED_RUN_CANCELLATION, START_OPTIONS},
 };
 
 /// Name of the failure of a child run that was refused.
@@ -40,7 +41,7 @@ pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_
     let order = Requester::Run.order(run, context);
     let may_be_refused = !only_waits(run) && refusing_limit(run, context).is_some();
     // A child that a node has started remains if it is refused.
-    let is_undecided = may_be_refused && command.is_some() && context.machine_version.refuses_unseen_runs_only();
+    let is_undecided = may_be_refused && command.is_some() && context.machine_version.is_at_least(EARLY_REFUSALS);
     if let Some(thread) = run.threads.get_mut(&MAIN_THREAD) {
         let (schedule_id, scheduled_ms) =
             command.map(|it| (it.schedule_id.clone(), it.scheduled_ms)).unwrap_or_default();
@@ -140,7 +141,7 @@ pub fn resume_waiting(run: &mut Run) {
 
 /// Returns the names of the limits that may refuse the run, which waits for the decision.
 pub fn may_be_refused_by(run: &Run, context: &Context<'_>) -> Option<String> {
-    let is_decided = context.machine_version.knows_start_options() && !is_undecided(run);
+    let is_decided = context.machine_version.is_at_least(START_OPTIONS) && !is_undecided(run);
     if !is_waiting(run) || run.wf_run.parent_trigger.is_some() || is_decided {
         return None;
     }
@@ -157,7 +158,7 @@ fn refusing_limit(run: &Run, context: &Context<'_>) -> Option<String> {
 pub fn return_permits(run: &mut Run, context: &mut Context<'_>) {
     // A cancellation may have ended it before the decision.
     admit(run);
-    if context.machine_version.limits_rescued_ancestors() {
+    if context.machine_version.is_at_least(ANCESTOR_PERMITS) {
         delayed_rescue::abandon(run, context);
     }
     if Requester::Run.state(run).is_none_or(|state| state.permits.is_empty()) {
@@ -203,7 +204,7 @@ pub(crate) fn on_decision(
 
 /// Returns whether a limit may still refuse the run.
 pub(super) fn may_be_refused(run: &Run, version: MachineVersion) -> bool {
-    let would_vanish = version.refuses_unseen_runs_only() && !is_undecided(run) && run.wf_run.parent_trigger.is_none();
+    let would_vanish = version.is_at_least(EARLY_REFUSALS) && !is_undecided(run) && run.wf_run.parent_trigger.is_none();
     !only_waits(run) && !would_vanish && limits(run).is_some_and(|limits| limits.may_be_refused)
 }
 
@@ -252,7 +253,7 @@ fn request_or_start(mut run: Box<Run>, only_waits: bool, context: &mut Context<'
         return run;
     }
     let has_all = permits::request_missing(&mut run, Requester::Run, only_waits, context);
-    if context.machine_version.refuses_unseen_runs_only() && !awaits_refusing_limit(&run, context) {
+    if context.machine_version.is_at_least(EARLY_REFUSALS) && !awaits_refusing_limit(&run, context) {
         limits_mut(&mut run)
             .into_iter()
             .for_each(|limits| (limits.is_undecided, limits.may_be_refused) = (false, false));
@@ -288,7 +289,7 @@ fn take_holder(state: &mut State, tenant: &str, holder: &PermitHolder) -> Option
 
 fn end(state: &mut State, stamp: &Stamp, mut run: Box<Run>, failure: Failure, effects: &mut Effects) {
     let (tenant, id) = (run.tenant.clone(), run.id());
-    if failure.failure_name == REPLACED && MachineVersion::from_stamp(stamp).cancels_replaced_runs() {
+    if failure.failure_name == REPLACED && MachineVersion::from_stamp(stamp).is_at_least(REPLACED_RUN_CANCELLATION) {
         state.return_run(run);
         return cancellation::cancel_tree(
             state,

@@ -13,6 +13,7 @@ use crate::{
     state::Context,
     trace,
     value::{self, VarSubError},
+    version::DISTINCT_KEYS_AND_IDS,
 };
 
 fn has_mark(run: &Run, node_ref: NodeRunRef, mark: &str) -> bool {
@@ -85,7 +86,7 @@ fn send_event(
         _ => return Err(invalid(VarSubError::new("An event is sent to a WF_RUN_ID or to a STR."))),
     };
     let (event, content) = (Some(definition), Some(content));
-    let is_by_id = context.machine_version.tells_keys_from_ids() && is_addressed_by_id(node);
+    let is_by_id = context.machine_version.is_at_least(DISTINCT_KEYS_AND_IDS) && is_addressed_by_id(node);
     let request = NodeRequest { target: Some(target), event, content, is_by_id, ..Default::default() };
     send(run, node_ref, context.slots.route(&run.tenant, &root), request, context);
     Ok(())

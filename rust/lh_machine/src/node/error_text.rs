@@ -1,6 +1,10 @@
 //! Selects the part of a worker's error message that explains the failure of its task (04/TW-57a).
 
-use crate::{MachineVersion, value::truncate::truncate_middle};
+use crate::{
+    MachineVersion,
+    value::truncate::truncate_middle,
+    version::{MULTILINE_EXCEPTIONS, STACK_FRAMES},
+};
 
 /// First line of the traceback of a Python exception group. The lines below it have a margin.
 const GROUP_HEAD: &str = "  + Exception Group Traceback (most recent call last):";
@@ -8,8 +12,8 @@ const GROUP_HEAD: &str = "  + Exception Group Traceback (most recent call last):
 /// Returns the exception of a Python traceback with all its lines, the summary of another language's stack trace, and
 /// one line of any other message.
 pub(super) fn reason(text: &str, version: MachineVersion) -> String {
-    let exception = version.keeps_whole_exceptions().then(|| python_exception(text)).flatten();
-    let summary = || version.keeps_first_frames().then(|| stack_summary(text)).flatten();
+    let exception = version.is_at_least(MULTILINE_EXCEPTIONS).then(|| python_exception(text)).flatten();
+    let summary = || version.is_at_least(STACK_FRAMES).then(|| stack_summary(text)).flatten();
     exception.or_else(summary).unwrap_or_else(|| main_line(text).to_owned())
 }
 

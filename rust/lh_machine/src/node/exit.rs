@@ -8,6 +8,7 @@ use crate::{
     run::{NodeRunRef, Run, activation, cause, failure, interrupt, scope::RunScope},
     state::Context,
     value,
+    version::{DERIVED_MASKS, EXTENSIONS},
 };
 
 pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) -> NodeProgress {
@@ -33,7 +34,7 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
         Some(ExitResult::ReturnContent(content)) => match scope.track(|| value::resolve::resolve(content, &scope)) {
             Ok(output) => {
                 if let Some(state) = run.threads.get_mut(&node_ref.thread) {
-                    state.has_masked_output = output.is_masked && context.machine_version.masks_all_by_source();
+                    state.has_masked_output = output.is_masked && context.machine_version.is_at_least(DERIVED_MASKS);
                 }
                 let output = match value::type_notes::accept(output.value) {
                     value if node_ref.thread == 0 => {
@@ -46,7 +47,7 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_
             Err(error) => NodeProgress::Failed(failure::value_failure("VAR_ERROR", error)),
         },
         Some(ExitResult::FailureDef(pb::FailureDef { failure_name, content: Some(content), .. }))
-            if failure_name == extensions::RAISE && context.machine_version.knows_extensions() =>
+            if failure_name == extensions::RAISE && context.machine_version.is_at_least(EXTENSIONS) =>
         {
             NodeProgress::Failed(match cause::raise(content, &scope) {
                 Ok(raised) => {

@@ -8,6 +8,7 @@ use crate::{
     run::{NodeRunRef, Run, deadline, events, failure, is_terminal, milliseconds, scope::RunScope},
     state::Context,
     value::{self, VarSubError},
+    version::{ANY_CORRELATION_KEY, DERIVED_MASKS, EVENTS_WHILE_HALTED},
 };
 
 pub(crate) fn arrive(
@@ -21,7 +22,7 @@ pub(crate) fn arrive(
         let (key, is_masked) = correlation_key(run, node_ref, key, context).map_err(invalid)?;
         if let Some(waiting) = waiting_mut(run, node_ref) {
             waiting.correlation_key = Some(key);
-            waiting.mask_correlation_key |= is_masked && context.machine_version.masks_all_by_source();
+            waiting.mask_correlation_key |= is_masked && context.machine_version.is_at_least(DERIVED_MASKS);
         }
     }
     if let Some(timeout) = &node.timeout_seconds {
@@ -65,7 +66,7 @@ fn correlation_key(
     let scope = RunScope::of(run, node_ref.thread, context);
     let computed = scope.track(|| value::resolve::resolve(key, &scope))?;
     match computed.value.value {
-        Some(Value::Str(key)) if key.is_empty() && context.machine_version.takes_any_key() => {
+        Some(Value::Str(key)) if key.is_empty() && context.machine_version.is_at_least(ANY_CORRELATION_KEY) => {
             Err(VarSubError::new("The correlation key is empty: no event can have it."))
         }
         Some(Value::Str(key)) => Ok((key, computed.is_masked)),
@@ -131,7 +132,7 @@ pub fn time_out(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     let Some(waiting) = waiting_mut(run, node_ref) else { return };
     waiting.timed_out = true;
     let definition = waiting.external_event_def_id.as_ref().map(|id| id.name.clone()).unwrap_or_default();
-    if context.machine_version.takes_events_in_time()
+    if context.machine_version.is_at_least(EVENTS_WHILE_HALTED)
         && events::eligible(run, &definition, node_ref).is_some()
         && let Some(record) = run.nodes.get_mut(&node_ref)
     {

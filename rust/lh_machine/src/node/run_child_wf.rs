@@ -20,6 +20,7 @@ use crate::{
     state::Context,
     trace,
     value::{self, VarSubError},
+    version::{CHILD_ID_LIMIT, DEEPER_TREES, DERIVED_INPUT_MASKS, KEYED_CHILD_JOINS},
 };
 
 /// Maximum number of runs that the nodes of one command can start. It ends WfSpecs that start each other without end
@@ -35,7 +36,7 @@ const EARLIER_DEPTH_MAX: usize = 64;
 
 /// Rejects the id of a run that would exceed [`DEPTH_MAX`].
 pub fn require_depth(id: &pb::WfRunId, version: MachineVersion) -> Result<(), Rejection> {
-    let depth_max = if version.nests_deeper() { DEPTH_MAX } else { EARLIER_DEPTH_MAX };
+    let depth_max = if version.is_at_least(DEEPER_TREES) { DEPTH_MAX } else { EARLIER_DEPTH_MAX };
     if key::path(id).len() > depth_max {
         return Err(Rejection::invalid(format!("There can be {depth_max} WfRuns above each other.")));
     }
@@ -126,7 +127,8 @@ pub(super) fn arrive(
     let invalid = |error: VarSubError| failure::value_failure("VAR_SUB_ERROR", error);
     let mut inputs = checked_inputs(run, node_ref.thread, node, context)?;
     let id = child_id(run, node_ref, node, context).map_err(invalid)?;
-    let is_keyed = node.child_id.is_some() && run.spec.is_resumable && context.machine_version.joins_keyed_children();
+    let is_keyed =
+        node.child_id.is_some() && run.spec.is_resumable && context.machine_version.is_at_least(KEYED_CHILD_JOINS);
     if is_keyed && let Some((first_id, wf_spec_id)) = child_with_key(run, &id) {
         if wf_spec_id.name != inputs.spec.id.name {
             let message =
@@ -141,7 +143,7 @@ pub(super) fn arrive(
         return Err(failure::technical("CHILD_FAILURE", message));
     }
     let is_too_deep = require_depth(&id, context.machine_version).is_err();
-    if is_too_deep && context.machine_version.nests_deeper() {
+    if is_too_deep && context.machine_version.is_at_least(DEEPER_TREES) {
         failure::report_loop(run, context);
         let message = format!(
             "Runs can be nested {DEPTH_MAX} deep, and this child would be deeper. Use a loop or continue_as_new() \
@@ -228,7 +230,7 @@ fn shown_inputs(
     let shown = inputs.values.iter().map(|(name, value)| {
         let declared = spec.declared(&spec.wf_spec.entrypoint_thread_name, name);
         let is_masked = inputs.masked.contains(name) || declared.is_some_and(|declared| declared.masked);
-        let is_hidden = is_masked && context.machine_version.masks_inputs_by_source();
+        let is_hidden = is_masked && context.machine_version.is_at_least(DERIVED_INPUT_MASKS);
         (name.clone(), if is_hidden { value::mask::mask_value() } else { value.clone() })
     });
     shown.collect()
@@ -248,7 +250,7 @@ pub(super) fn child_id(
     if !check::name::is_name(&id) {
         return Err(VarSubError::new(format!("Child WfRun ID must be a valid hostname: '{id}'")));
     }
-    if id.len() > check::NAME_BYTES_MAX && context.machine_version.limits_ids() {
+    if id.len() > check::NAME_BYTES_MAX && context.machine_version.is_at_least(CHILD_ID_LIMIT) {
         let text = format!("Child WfRun ID has {} bytes; it can have {}", id.len(), check::NAME_BYTES_MAX);
         return Err(VarSubError::new(text));
     }

@@ -22,6 +22,7 @@ use crate::{
     state::Context,
     step_queues,
     value::{self, VarSubError, mask, truncate::truncate_middle},
+    version::{DERIVED_INPUT_MASKS, HANDED_BACK_TASKS, OMITTED_INPUTS, RETRY_OPTIONS, STEP_QUEUES},
 };
 
 /// Timeout of a TaskNode whose `timeout_seconds` is 0 (04/TW-53).
@@ -133,7 +134,8 @@ pub(crate) fn task_def(
     context: &Context<'_>,
 ) -> Result<std::sync::Arc<pb::TaskDef>, pb::Failure> {
     let task_def = find_task_def(run, node_ref, node, context)?;
-    if context.machine_version.confines_steps() && step_queues::is_foreign_step(&task_def, run.spec_of(node_ref.thread))
+    if context.machine_version.is_at_least(STEP_QUEUES)
+        && step_queues::is_foreign_step(&task_def, run.spec_of(node_ref.thread))
     {
         let name = task_def.id.as_ref().map_or("", |id| &id.name);
         let message =
@@ -180,10 +182,10 @@ pub(crate) fn inputs(
     task_def: &pb::TaskDef,
     context: &Context<'_>,
 ) -> Result<Vec<pb::VarNameAndVal>, VarSubError> {
-    let (assignments, spelling) = calls::split(&node.variables);
+    let (assignments, binding) = calls::split(&node.variables);
     let (given, expected) = (assignments.len(), task_def.input_vars.len());
     let omits_optional = || (crate::check::required_inputs(&task_def.input_vars)..expected).contains(&given);
-    if given != expected && !(context.machine_version.allows_omitted_inputs() && omits_optional()) {
+    if given != expected && !(context.machine_version.is_at_least(OMITTED_INPUTS) && omits_optional()) {
         return Err(VarSubError::new(format!("The TASK node gives {given} inputs, its TaskDef has {expected}.")));
     }
     let scope = RunScope::of(run, node_ref.thread, context);
@@ -201,12 +203,12 @@ pub(crate) fn inputs(
         inputs.push(pb::VarNameAndVal {
             var_name: definition.name.clone(),
             value: Some(input.value),
-            masked: declared.masked || input.is_masked && context.machine_version.masks_inputs_by_source(),
+            masked: declared.masked || input.is_masked && context.machine_version.is_at_least(DERIVED_INPUT_MASKS),
         });
     }
     let evaluate = |assignment| value::ingress::accept_untyped(value::resolve::resolve(assignment, &scope)?, &scope);
-    let spelling = scope.track(|| spelling.map_or(Ok(value::NULL), evaluate))?;
-    calls::add_spelling(&mut inputs, spelling.value, spelling.is_masked);
+    let binding = scope.track(|| binding.map_or(Ok(value::NULL), evaluate))?;
+    calls::add_binding(&mut inputs, binding.value, binding.is_masked);
     Ok(inputs)
 }
 
@@ -249,7 +251,7 @@ pub fn schedule_attempt_at(run: &mut Run, at: TaskRunRef, end: QueueEnd, context
     state.misfit_key.clear();
     task_run.set_status(TaskStatus::TaskScheduled);
     let name = task_def_name(task_run).to_owned();
-    state.has_workflow_queue = name == COMPUTING_TASK && context.machine_version.confines_steps();
+    state.has_workflow_queue = name == COMPUTING_TASK && context.machine_version.is_at_least(STEP_QUEUES);
     metric_events::record_scheduled(task_run, &tenant, context);
     if !context.definitions.limits().is_empty() {
         return limits::attempt::schedule(run, at, &name, end, context);
@@ -343,7 +345,7 @@ fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Conte
         return false;
     }
     let mut returned = 0;
-    if context.machine_version.reschedules_returned_tasks() {
+    if context.machine_version.is_at_least(HANDED_BACK_TASKS) {
         returned = task_run.attempts.iter().filter(|attempt| is_returned(attempt)).count();
         if returned <= RETURNED_ATTEMPTS_MAX && task_run.attempts.last().is_some_and(is_returned) {
             task_run.total_attempts = task_run.total_attempts.saturating_add(1);
@@ -377,7 +379,7 @@ fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Conte
 /// Has the last attempt, which is PENDING, scheduled at this time.
 pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64, context: &Context<'_>) {
     let attempt_number = run.task(at).map_or(0, |task_run| task_run.attempts.len() as i32 - 1);
-    let delay_ms = context.machine_version.knows_retry_options().then(|| due_ms.saturating_sub(context.now_ms));
+    let delay_ms = context.machine_version.is_at_least(RETRY_OPTIONS).then(|| due_ms.saturating_sub(context.now_ms));
     let kind = deadline::Kind::TaskRetry(deadline::TaskRetry { attempt_number, reminder: at.reminder, delay_ms });
     run::deadline::add(run, at.node_run, due_ms, kind);
 }

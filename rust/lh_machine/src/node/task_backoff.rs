@@ -5,6 +5,7 @@ use crate::{
     mutants::{self, Mutant},
     pb,
     run::milliseconds,
+    version::RETRY_OPTIONS,
 };
 
 /// What a worker has reported about the next attempt.
@@ -22,7 +23,7 @@ const ADVISED_DELAY_MS_MAX: i64 = 1_000_000_000_000;
 impl RetryAdvice {
     /// Returns the advice in a report.
     pub fn from_report(report: &pb::ReportTaskRun, version: MachineVersion) -> Self {
-        if !version.knows_retry_options() {
+        if version.is_before(RETRY_OPTIONS) {
             return Self::default();
         }
         let delay_ms = (report.retry_after_ms > 0).then_some(report.retry_after_ms.min(ADVISED_DELAY_MS_MAX));
@@ -91,7 +92,7 @@ pub fn known_policy(
     policy: pb::ExponentialBackoffRetryPolicy,
     version: MachineVersion,
 ) -> pb::ExponentialBackoffRetryPolicy {
-    if version.knows_retry_options() {
+    if version.is_at_least(RETRY_OPTIONS) {
         return policy;
     }
     pb::ExponentialBackoffRetryPolicy { jitter: 0.0, deadline_ms: 0, ..policy }

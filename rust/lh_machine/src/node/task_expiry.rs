@@ -7,11 +7,12 @@ use crate::{
     pb::{self, TaskStatus, variable_value::Value},
     run::{NodeRunRef, Run, TaskRunRef, VariableRef, control::withdrawal, deadline, task_run_ref},
     state::Context,
+    version::RETRY_OPTIONS,
 };
 
 /// Gives a new TaskRun its deadline, if the run has one for its tasks.
 pub(super) fn start(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
-    if !run.spec.has_expiry || !context.machine_version.knows_retry_options() {
+    if !run.spec.has_expiry || context.machine_version.is_before(RETRY_OPTIONS) {
         return;
     }
     let variable = run.variables.get(&VariableRef::new(0, EXPIRES));

@@ -16,6 +16,7 @@ use crate::{
     pb::{self, TaskStatus, task_attempt},
     run::{NodeRunRef, Run, TaskRunRef, advance, deadline, milliseconds, task_run_ref},
     state::Context,
+    version::{HEARTBEATS, OUTAGE_TOLERANCE},
 };
 
 /// Interval of reminders, in heartbeat timeouts. Each is a log entry, and matters only if worker and leader fail
@@ -37,7 +38,7 @@ impl CommandBehavior for internal::ExpireAttempt {
 
     /// Ends the attempt like its overall timeout, with an error that names the cause.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).knows_heartbeats() {
+        if MachineVersion::from_stamp(stamp).is_before(HEARTBEATS) {
             return Err(command::empty_command());
         }
         let Some(id) = &self.task_run_id else { return Ok(Reply::Done) };
@@ -84,10 +85,10 @@ pub(crate) fn end_lost_attempt(
 /// Begins the heartbeats of an attempt that was just claimed, if its poll asks for them (04/E-2820). Returns whether
 /// its function continues when its worker loses contact.
 pub(crate) fn begin(run: &mut Run, at: TaskRunRef, claim: &internal::ClaimTask, context: &mut Context<'_>) -> bool {
-    let origin = claim.origin.filter(|_| context.machine_version.outlasts_outages());
+    let origin = claim.origin.filter(|_| context.machine_version.is_at_least(OUTAGE_TOLERANCE));
     let absence_timeout_ms = origin.map_or(0, |origin| origin.absence_timeout_ms);
     let timeout_ms = claim.heartbeat_timeout_ms.max(absence_timeout_ms);
-    if timeout_ms == 0 || !context.machine_version.knows_heartbeats() {
+    if timeout_ms == 0 || context.machine_version.is_before(HEARTBEATS) {
         return false;
     }
     let Some((task_run, task_state)) = run.task_mut(at) else { return false };

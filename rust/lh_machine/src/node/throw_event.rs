@@ -5,6 +5,7 @@ use crate::{
     run::{NodeRunRef, Run, events, failure, scope::RunScope},
     state::{Context, RECORD_BYTES_MAX},
     value::{self, VarSubError},
+    version::LARGE_VALUES,
 };
 
 /// Creates the event. If its content cannot be evaluated, the NodeRun gets the id, but no event is created (05/E-60).
@@ -38,7 +39,7 @@ fn content(
     let content = value::resolve::resolve(assignment, &RunScope::of(run, node_ref.thread, context))?;
     let content = value::type_notes::accept(content);
     let bytes = prost::Message::encoded_len(&content);
-    if bytes > RECORD_BYTES_MAX && !context.machine_version.shares_values() {
+    if bytes > RECORD_BYTES_MAX && context.machine_version.is_before(LARGE_VALUES) {
         let text = format!("RESOURCE_EXHAUSTED: the event would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");
         return Err(VarSubError::new(text));
     }

@@ -15,6 +15,7 @@ use crate::{
     run::{Run, activation::unfinished_events, history::taken_over_by, timestamp},
     trace,
     value::{self, mask},
+    version::{CLEANUP_CHECK, REPLAYED_FIXES},
 };
 
 /// Returns the history of a run, as an `admin.WfRunHistory`.
@@ -32,8 +33,8 @@ pub(super) fn history(
         (found.rescue, found.forced_rescue) = rescue_plan::plans(state, tenant, id, fetched)?;
     }
     let version = MachineVersion::from_number(state.applied().machine_version);
-    found.has_replays = version.replays_fixes();
-    found.has_dry_reruns = version.guards_cleanups();
+    found.has_replays = version.is_at_least(REPLAYED_FIXES);
+    found.has_dry_reruns = version.is_at_least(CLEANUP_CHECK);
     Ok(found.encode_to_vec())
 }
 

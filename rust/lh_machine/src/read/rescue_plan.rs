@@ -31,6 +31,7 @@ use crate::{
     },
     schema::entrances::task_of_jobs,
     value,
+    version::SUPPLIED_RESULTS,
 };
 
 /// Maximum number of NodeRuns that are read for the handling of one failure. With more, a rescue is refused.
@@ -93,7 +94,8 @@ fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>,
     };
     let (wf_run_id, thread_run_number) = whole.unwrap_or_else(|| (run.id(), thread));
     let version = MachineVersion::from_number(reader.state.applied().machine_version);
-    let failed_task = supplied_result::failed_task(&run, thread, version).filter(|_| version.takes_supplied_results());
+    let failed_task =
+        supplied_result::failed_task(&run, thread, version).filter(|_| version.is_at_least(SUPPLIED_RESULTS));
     Ok(Some(RescuePlan {
         task_def: failed_task.map(|task| task.task_def).unwrap_or_default(),
         wf_run_id: Some(wf_run_id),

@@ -13,6 +13,7 @@ use crate::{
     },
     pb::TaskStatus,
     run::{TaskRunRef, control::withdrawal::stopped_thread, milliseconds},
+    version::{HANDED_BACK_TASKS, WITHDRAWN_ATTEMPTS},
 };
 
 /// Returns an [`internal::TaskAttemptState`]. Errors: `NOT_FOUND` if there is no such attempt, also after its run was
@@ -42,7 +43,7 @@ pub(super) fn task_attempt(
         // Before version 7, a returned task failed. Before version 9, a returned reminder was queued at once.
         let version = MachineVersion::from_number(state.applied().machine_version);
         let is_returnable =
-            version.withdraws_attempts() || at.reminder.is_none() && version.reschedules_returned_tasks();
+            version.is_at_least(WITHDRAWN_ATTEMPTS) || at.reminder.is_none() && version.is_at_least(HANDED_BACK_TASKS);
         let is_stopped = || stopped_thread(at.node_run.thread, &|number| view.thread(number)).is_some();
         let is_running = attempt.status() == TaskStatus::TaskRunning;
         let attempt_state = internal::TaskAttemptState {

@@ -21,6 +21,7 @@ use crate::{
     },
     state::CorruptRecord,
     value::mask,
+    version::DERIVED_MASKS,
 };
 
 /// The public parts of a run.
@@ -167,7 +168,7 @@ pub(crate) fn public_wf_run(run: &Run, machine_version: MachineVersion) -> pb::W
     let mut wf_run = run.wf_run.clone();
     for thread in &mut wf_run.thread_runs {
         thread.error_message.iter_mut().for_each(|error| mask_error(run.variables.values(), error));
-        if let Some(output) = thread.output.as_mut().filter(|_| machine_version.masks_all_by_source()) {
+        if let Some(output) = thread.output.as_mut().filter(|_| machine_version.is_at_least(DERIVED_MASKS)) {
             mask::apply(output, run.threads.get(&thread.number).is_some_and(|state| state.has_masked_output));
         }
     }
@@ -270,7 +271,7 @@ fn with_view<T>(
 const KEPT_RECORD_BYTES_MIN: usize = 16 << 10;
 
 thread_local! {
-    /// The large record that this thread has decoded last, with its stored form.
+    /// The large record that this thread has decoded last, with its stored encoding.
     static KEPT_RECORD: RefCell<Option<(Vec<u8>, Rc<internal::RunRecord>)>> = const { RefCell::new(None) };
 }
 

@@ -10,7 +10,7 @@ use super::{
     metric_events, migration, related_runs, thread_limit, timestamp,
 };
 use crate::{
-    claims::late_words::adoption,
+    claims::late_reports::adoption,
     command::scheduled_wf_run,
     extensions,
     limits::run_start,
@@ -93,7 +93,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
     }
     super::deadline::update_timer(run, context);
     inherited_variables::notify_children(run, context);
-    activation::held_tasks::notify_relatives(run, context);
+    activation::blocked_tasks::notify_relatives(run, context);
     activation::abandoned_children::on_advanced(run, context);
     activation::cancelled_children::report(run, &mut context.related_runs);
     related_runs::notify_parent(run, &mut context.related_runs, context.machine_version);
@@ -124,7 +124,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     changed |= interrupt::start_pending(run, context);
     changed |= handler::start_pending(run, context);
     changed |= activation::resumption::resume_together(run, context);
-    activation::held_tasks::old_logs::update(run, context);
+    activation::blocked_tasks::old_logs::update(run, context);
     let mut exclusive = exclusive_thread(run, run.wf_run.thread_runs.iter(), context);
     run.cursor = 0;
     while run.cursor < run.wf_run.thread_runs.len() {
@@ -141,7 +141,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
             exclusive = exclusive_thread(run, holders, context);
         }
     }
-    changed = changed || activation::schedule(run, context) || activation::held_tasks::release(run, context);
+    changed = changed || activation::schedule(run, context) || activation::blocked_tasks::release(run, context);
     adoption::adopt_results(run, context) || changed
 }
 

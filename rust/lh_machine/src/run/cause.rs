@@ -18,6 +18,7 @@ use crate::{
     node::{task::truncate_message, wait_for_threads},
     pb::{self, LhStatus, TaskStatus, node_run::NodeType},
     value::{self, VarSubError, mask},
+    version::{EXCEPTIONS_OF_ALL_RUNS, EXTENSIONS},
 };
 
 const TIMEOUT_CLASSES: &[&str] = &["TimeoutError", "OSError", "Exception", "BaseException"];
@@ -25,13 +26,13 @@ const TIMEOUT_CLASSES: &[&str] = &["TimeoutError", "OSError", "Exception", "Base
 /// Returns whether a handler of the run or of one above it may read causes.
 pub fn is_read(run: &Run, version: MachineVersion) -> bool {
     let is_child = || run.wf_run.parent_trigger.is_some();
-    version.knows_extensions() && (run.spec.reads_failures || run.migration.is_some() || is_child())
+    version.is_at_least(EXTENSIONS) && (run.spec.reads_failures || run.migration.is_some() || is_child())
 }
 
 /// Stores the cause of the failure with which a NodeRun ends its thread.
 pub(super) fn keep(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, version: MachineVersion) {
     let is_read = is_read(run, version);
-    if !is_read && !version.keeps_all_exceptions() {
+    if !is_read && version.is_before(EXCEPTIONS_OF_ALL_RUNS) {
         return;
     }
     let cause = of_node(run, node_ref, failure);

@@ -14,6 +14,7 @@ use crate::{
     pb::{self, LhStatus, node_run::NodeType},
     placement,
     state::Context,
+    version::{ANY_CORRELATION_KEY, EVENT_SERIES},
 };
 
 /// The registrations of a run, as its record has them.
@@ -75,7 +76,7 @@ pub fn on_checked(run: &mut Run, node_ref: NodeRunRef) -> bool {
 
 /// Returns whether a NodeRun wants the next event of its key that its run does not have (05/E-88).
 pub fn reads_series(run: &Run, node_ref: NodeRunRef, machine_version: MachineVersion) -> bool {
-    machine_version.has_event_series() && run.has_python_rules(node_ref.thread, machine_version)
+    machine_version.is_at_least(EVENT_SERIES) && run.has_python_rules(node_ref.thread, machine_version)
 }
 
 /// Stores an event that was sent to this NodeRun for any NodeRun that waits for its key, now or later. It is ignored if
@@ -138,7 +139,7 @@ fn waiting(run: &Run, machine_version: MachineVersion) -> BTreeMap<NodeRunRef, p
 
 /// Returns whether an event can be put under this key (05/E-44).
 pub fn is_key(key: &str, machine_version: MachineVersion) -> bool {
-    !key.is_empty() && (machine_version.takes_any_key() || !key.contains(['/', '~']))
+    !key.is_empty() && (machine_version.is_at_least(ANY_CORRELATION_KEY) || !key.contains(['/', '~']))
 }
 
 fn send(run: &Run, id: &pb::CorrelatedEventId, message: Message, context: &mut Context<'_>) {

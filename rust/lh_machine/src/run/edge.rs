@@ -19,6 +19,7 @@ use crate::{
     pb,
     state::{Context, RECORD_BYTES_MAX},
     value::{self, Scope, VarSubError},
+    version::{DERIVED_MASKS, LARGE_VALUES, SAFE_MIGRATIONS},
 };
 
 /// Takes the first edge whose condition holds, applies its mutations and activates its sink. If a condition or a
@@ -152,7 +153,7 @@ pub(crate) fn write(
     archived_parts::restore_thread(owner, thread);
     let variable_ref = VariableRef::new(thread, name);
     if let Some(variable) = owner.variables.get_mut(&variable_ref) {
-        variable.masked |= is_masked && context.machine_version.masks_all_by_source();
+        variable.masked |= is_masked && context.machine_version.is_at_least(DERIVED_MASKS);
         let correction = matches!(writer, VariableWriter::Client(_)).then(|| value.clone());
         context.work.record_write(bytes, variable.value.as_ref() != Some(&value));
         let before = variable.value.replace(value).unwrap_or_default();
@@ -228,7 +229,7 @@ fn mutate(
             .or_else(|| {
                 // The owner may have migrated to a version that no longer declares the variable.
                 let own = run.spec_of(source.thread).declared(owner_thread, name);
-                own.filter(|_| owner.0 == 0 && context.machine_version.preserves_migrated_runs())
+                own.filter(|_| owner.0 == 0 && context.machine_version.is_at_least(SAFE_MIGRATIONS))
             })
             .ok_or_else(|| named(VarSubError::new(format!("Variable {name} is not declared."))))?;
         let new = scope.track(|| {
@@ -244,7 +245,7 @@ fn mutate(
         });
         let new = new.map_err(named)?;
         let bytes = prost::Message::encoded_len(&new.value);
-        if bytes > RECORD_BYTES_MAX && !context.machine_version.shares_values() {
+        if bytes > RECORD_BYTES_MAX && context.machine_version.is_before(LARGE_VALUES) {
             let text =
                 format!("RESOURCE_EXHAUSTED: the value would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");
             return Err(named(VarSubError::new(text)));

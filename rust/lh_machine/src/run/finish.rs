@@ -9,6 +9,7 @@ use crate::{
     mutants::{self, Mutant},
     pb,
     state::Context,
+    version::{DERIVED_MASKS, POSTPONED_CANCELLATION, UNREAD_EVENT_RELEASE},
 };
 
 /// Sets the current NodeRun to COMPLETED, then takes an edge to the next node or, on EXIT, completes the thread.
@@ -25,12 +26,18 @@ pub fn finish_node(
     let is_exit = matches!(node_run.node_type, Some(pb::node_run::NodeType::Exit(_)));
     let node_name = node_run.node_name.clone();
     if is_exit && node_ref.thread == 0 && run.history.cancellation.is_some() {
-        if !(context.machine_version.postpones_cancellations() && activation::control::has_returned_first(run)) {
+        if !(context.machine_version.is_at_least(POSTPONED_CANCELLATION)
+            && activation::control::has_returned_first(run))
+        {
             return cancellation::finish_cleanup(run, None, context);
         }
         run.history.cancellation = None;
     }
-    if is_exit && node_ref.thread == 0 && run.spec.is_resumable && context.machine_version.releases_unread_events() {
+    if is_exit
+        && node_ref.thread == 0
+        && run.spec.is_resumable
+        && context.machine_version.is_at_least(UNREAD_EVENT_RELEASE)
+    {
         let unread = activation::renewal::unread(run, node_ref);
         events::release_latest(run, unread.iter().filter(|it| it.key.is_empty()).map(|it| it.name.as_str()));
     }
@@ -38,7 +45,7 @@ pub fn finish_node(
         complete_thread(run, node_ref.thread, output, context);
         return;
     }
-    if output.is_some() && context.machine_version.masks_all_by_source() {
+    if output.is_some() && context.machine_version.is_at_least(DERIVED_MASKS) {
         masking::mask_output(run, node_ref, &node_name, context.definitions);
     }
     if activation::is_awaited(run, node_ref) {

@@ -16,6 +16,7 @@ use crate::{
     pb::{self, failure_handler_def::FailureToCatch, node_run::NodeType, thread_halt_reason::Reason},
     spec::{CompiledWfSpec, INPUT},
     state::Context,
+    version::EXTENSIONS,
 };
 
 /// Returns whether the handler catches this failure (03/E-503).
@@ -82,7 +83,7 @@ pub fn start_thread(
 ) -> i32 {
     let mut masked = Vec::new();
     for (name, value) in &mut values {
-        if name.starts_with(extensions::FAILURE_VARIABLE) && context.machine_version.knows_extensions() {
+        if name.starts_with(extensions::FAILURE_VARIABLE) && context.machine_version.is_at_least(EXTENSIONS) {
             let failure = failure(run);
             *value = failure.value;
             masked.extend(failure.is_masked.then(|| name.clone()));

@@ -14,6 +14,7 @@ use crate::{
     internal::deadline::{Continue, Kind},
     pb::{self, variable_value::Value},
     state::Context,
+    version::{LOOP_DETECTION, SLICED_LOOPS},
 };
 
 /// Number of passes per run and command after which it is checked for a loop.
@@ -127,11 +128,11 @@ impl LoopGuard {
             continue_later(run, 1, context)
         } else if self.passes < self.next_check {
             return true;
-        } else if version.limits_loops_only() && 2 * self.visited_nodes(run) > self.passes - OBSERVED_FROM {
+        } else if version.is_at_least(LOOP_DETECTION) && 2 * self.visited_nodes(run) > self.passes - OBSERVED_FROM {
             // A run that visits new nodes in most passes does not loop.
             self.next_check *= 2;
             return true;
-        } else if version.slices_computations()
+        } else if version.is_at_least(SLICED_LOOPS)
             && self.has_progress(run, &context.work)
             && !self.is_endless(run, context)
         {

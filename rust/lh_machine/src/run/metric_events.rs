@@ -5,13 +5,14 @@ use crate::{
     RunEnd,
     pb::{self, LhStatus, TaskStatus},
     state::{Context, metric_windows::record},
+    version::METRICS,
 };
 
 /// Records the change of status since the previous call. All latencies are measured from the start of the run.
 pub fn record_status(run: &mut Run, context: &mut Context<'_>) {
     let status = run.wf_run.status();
     let before = run.reported_status.replace(status);
-    if before == Some(status) || status == LhStatus::Starting || !context.machine_version.records_metrics() {
+    if before == Some(status) || status == LhStatus::Starting || context.machine_version.is_before(METRICS) {
         return;
     }
     if is_terminal(status) {
@@ -44,7 +45,7 @@ pub fn record_status(run: &mut Run, context: &mut Context<'_>) {
 /// Records that the last attempt of a TaskRun was queued. Its latency is the time since
 /// the end of the preceding attempt.
 pub fn record_scheduled(task_run: &pb::TaskRun, tenant: &str, context: &mut Context<'_>) {
-    if !context.machine_version.records_metrics() {
+    if context.machine_version.is_before(METRICS) {
         return;
     }
     let before = task_run.attempts.iter().rev().nth(1).and_then(|attempt| attempt.end_time.as_ref());
@@ -54,7 +55,7 @@ pub fn record_scheduled(task_run: &pb::TaskRun, tenant: &str, context: &mut Cont
 
 /// Records the end of the last attempt of a TaskRun, and that of the TaskRun if the attempt `is_final`.
 pub fn record_ended(run: &Run, at: TaskRunRef, is_final: bool, context: &mut Context<'_>) {
-    let Some(task_run) = run.task(at).filter(|_| context.machine_version.records_metrics()) else { return };
+    let Some(task_run) = run.task(at).filter(|_| context.machine_version.is_at_least(METRICS)) else { return };
     let ended = |attempt: &&pb::TaskAttempt| attempt.end_time.is_some();
     let Some(attempt) = task_run.attempts.iter().rev().find(ended) else { return };
     let metrics = context.metrics.task(&run.tenant, name(task_run));

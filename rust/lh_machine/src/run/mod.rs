@@ -44,7 +44,7 @@ pub use tracked_map::TrackedMap;
 
 use crate::{
     MachineVersion, internal, key, node::thread_waits::ThreadWaits, pb, spec::CompiledWfSpec,
-    state::counts::RunContribution,
+    state::counts::RunContribution, version::EXTENSIONS,
 };
 
 /// Estimated bytes of the maps and lists of a run without their values, including its entry in the cache.
@@ -217,7 +217,7 @@ impl Run {
 
     /// Returns whether a ThreadRun behaves like a task of asyncio (03/E-1004).
     pub fn has_python_rules(&self, thread: i32, version: MachineVersion) -> bool {
-        self.spec_of(thread).has_python_rules && version.knows_extensions()
+        self.spec_of(thread).has_python_rules && version.is_at_least(EXTENSIONS)
     }
 
     /// Returns the definition of the node of a NodeRun in the run's record.

@@ -11,10 +11,10 @@ use super::{
     NodeRunRef, Run, activation::abandoned_children, control::cancellation::CANCELLED, inherited_variables, is_terminal,
 };
 use crate::{
-    internal, key,
+    MachineVersion, internal, key,
     mutants::{self, Mutant},
     pb,
-    version::MachineVersion,
+    version::{BLOCKED_TASKS, RENAMED_CHILD_RESULTS, VOID_CHILD_FAILURES},
 };
 
 /// The related runs of a command.
@@ -183,22 +183,22 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
         return;
     }
     let Some(parent) = related_runs.parent_mut(&run.tenant, id) else { return };
-    if let Some(output) = output.as_mut().filter(|_| version.renames_child_results()) {
+    if let Some(output) = output.as_mut().filter(|_| version.is_at_least(RENAMED_CHILD_RESULTS)) {
         crate::schema::renaming::apply(output, &run.spec, &parent.spec);
     }
-    let is_rescued = !is_terminal(status) && parent.spec.is_resumable && version.voids_failures_for_good();
+    let is_rescued = !is_terminal(status) && parent.spec.is_resumable && version.is_at_least(VOID_CHILD_FAILURES);
     let void_wait = ended_wait(parent, &id.id).filter(|_| is_rescued);
     let child = parent.children.entry(id.id.clone()).or_default();
     child.void_wait = void_wait.or(child.void_wait);
     child.id.clone_from(&id.id);
     child.set_status(status);
-    child.has_pending_cleanup = version.waits_for_workflows() && abandoned_children::has_pending_cleanup(run);
+    child.has_pending_cleanup = version.is_at_least(BLOCKED_TASKS) && abandoned_children::has_pending_cleanup(run);
     child.output = output;
     child.has_masked_output = has_masked_output;
     child.failure = failure;
     child.cause = run.threads.get(&0).and_then(|thread| thread.cause.clone());
     // A cancelled run keeps a cause only if its cleanup has failed, which is an error for its parent (03/E-4463).
-    if version.waits_for_workflows() && run.is_cancelled() && child.cause.is_some() {
+    if version.is_at_least(BLOCKED_TASKS) && run.is_cancelled() && child.cause.is_some() {
         for failure in child.failure.iter_mut().filter(|failure| failure.failure_name == CANCELLED) {
             "CHILD_FAILURE".clone_into(&mut failure.failure_name);
         }

@@ -8,6 +8,7 @@ use crate::{
     pb::{self, TaskStatus, task_attempt, variable_value::Value},
     state::RECORD_BYTES_MAX,
     value::{self, MESSAGE_BYTES_MAX, VarSubError, truncate::truncate_middle},
+    version::{LARGE_VALUES, TRUNCATED_TEXTS},
 };
 
 /// Maximum bytes per text, tried in this order until the TaskRun fits: with many attempts, less remains for each.
@@ -25,7 +26,7 @@ pub(crate) fn check_inputs(
     bytes: usize,
     machine_version: MachineVersion,
 ) -> Result<(), VarSubError> {
-    if !machine_version.shares_values() && bytes > RECORD_BYTES_MAX {
+    if machine_version.is_before(LARGE_VALUES) && bytes > RECORD_BYTES_MAX {
         return Err(VarSubError::new(format!(
             "RESOURCE_EXHAUSTED: the TaskRun would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}."
         )));
@@ -43,7 +44,7 @@ pub(crate) fn check_inputs(
 
 /// Reduces the TaskRun to the maximum size after this attempt has ended.
 pub(crate) fn enforce(task_run: &mut pb::TaskRun, attempt: usize, machine_version: MachineVersion) {
-    let shares_values = machine_version.shares_values();
+    let shares_values = machine_version.is_at_least(LARGE_VALUES);
     let excess = |task_run: &pb::TaskRun| {
         let bytes = task_run.encoded_len();
         let is_excess = |bytes: usize| (bytes > RECORD_BYTES_MAX).then_some(bytes);
@@ -61,7 +62,7 @@ pub(crate) fn enforce(task_run: &mut pb::TaskRun, attempt: usize, machine_versio
     if excess(task_run).is_none() {
         return;
     }
-    if machine_version.truncates_texts() {
+    if machine_version.is_at_least(TRUNCATED_TEXTS) {
         for bytes in TEXT_BYTES {
             task_run.attempts.iter_mut().for_each(|attempt| truncate_texts(attempt, bytes));
             if excess(task_run).is_none() {

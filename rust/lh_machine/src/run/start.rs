@@ -14,6 +14,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::{Context, DefinitionsOf},
     value::{self, VarSubError},
+    version::{ACTIVATIONS, INCARNATIONS, RUN_DESCRIPTIONS},
 };
 
 /// Checks inputs against the variables of a ThreadSpec and returns the initial value of each variable that it owns.
@@ -106,7 +107,7 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
 /// An earlier run of the same batch has the same seed, but it has advanced the queues if it had a task. Seeds below 256
 /// give 0, so that scripts can name tasks by the ids of their runs.
 pub fn new_incarnation(context: &Context<'_>) -> u64 {
-    if !context.machine_version.separates_incarnations() {
+    if context.machine_version.is_before(INCARNATIONS) {
         return 0;
     }
     (context.seed >> 8).wrapping_mul((context.queues.sequence() << 1) | 1)
@@ -177,11 +178,11 @@ pub(super) fn activate_thread(
     if number == 0 {
         crate::index::choose_value_index(run, context.machine_version);
     }
-    if number == 0 && context.machine_version.describes_runs() {
+    if number == 0 && context.machine_version.is_at_least(RUN_DESCRIPTIONS) {
         history::inputs::begin(run);
         history::title::begin(run, context.machine_version);
     }
-    if number == 0 && run.spec.is_resumable && context.machine_version.knows_activations() {
+    if number == 0 && run.spec.is_resumable && context.machine_version.is_at_least(ACTIVATIONS) {
         activation::begin(run);
     }
     thread.start_time = Some(now);

@@ -12,7 +12,7 @@ use super::{
     wire::{self, DeclaredType},
 };
 use crate::{
-    Rejection,
+    MachineVersion, Rejection,
     pb::{self, VariableValue, variable_value::Value},
     run::Run,
     spec::CompiledWfSpec,
@@ -21,7 +21,10 @@ use crate::{
         StructDefs, type_notes,
         types::{self, var_def_type},
     },
-    version::MachineVersion,
+    version::{
+        JOB_DEFAULTS, REPAIR_OPTIONS, REQUIRED_INPUT_DEFAULTS, STRICT_SCHEMAS, STRUCT_RESULTS_AS_JSON,
+        UNIFORM_ENCODINGS,
+    },
 };
 
 /// Start of the name of the workflow whose runs are the jobs of a task, and a variable that only it has (09/PY-60).
@@ -74,14 +77,14 @@ pub(crate) fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
 fn widened(value: VariableValue, rule: &Rule, version: MachineVersion) -> VariableValue {
     let is_float = || rule.present_members().all(|it| matches!(it.kind, RuleKind::Double(_)));
     match value.value {
-        Some(Value::Int(whole)) if version.unifies_value_forms() && is_float() => {
+        Some(Value::Int(whole)) if version.is_at_least(UNIFORM_ENCODINGS) && is_float() => {
             crate::value::of(Value::Double(whole as f64))
         }
         _ => value,
     }
 }
 
-/// Returns the inputs of a run or a job in their stored form.
+/// Returns the inputs of a run or a job in their stored encoding.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` with the path of the first wrong part.
@@ -151,7 +154,8 @@ pub fn with_defaults(
     tenant: &str,
     version: MachineVersion,
 ) -> Result<Values, Rejection> {
-    let schema = spec.schemas().and_then(|it| it.inputs.as_ref()).filter(|_| version.supplies_required_defaults());
+    let schema =
+        spec.schemas().and_then(|it| it.inputs.as_ref()).filter(|_| version.is_at_least(REQUIRED_INPUT_DEFAULTS));
     let Some((schema, thread)) = schema.zip(spec.thread(&spec.wf_spec.entrypoint_thread_name)) else {
         return Ok(values);
     };
@@ -178,7 +182,7 @@ pub fn job_defaults(
     tenant: &str,
     version: MachineVersion,
 ) -> Values {
-    let Some(task) = task_of_jobs(spec).filter(|_| version.gives_jobs_task_defaults()) else { return Values::new() };
+    let Some(task) = task_of_jobs(spec).filter(|_| version.is_at_least(JOB_DEFAULTS)) else { return Values::new() };
     let Some(task_def) = definitions.task_def(tenant, task) else { return Values::new() };
     let (null, schema) = (VariableValue::default(), definitions.task_schemas(tenant, task));
     let allows_null = |name: &str| {
@@ -216,7 +220,7 @@ pub fn require_bounds(spec: &CompiledWfSpec, values: &Values, version: MachineVe
     Ok(())
 }
 
-/// Returns a list, a map or a record that a WfSpec of the builder gives to a task, in its stored form (03/E-1380).
+/// Returns a list, a map or a record that a WfSpec of the builder gives to a task, in its stored encoding (03/E-1380).
 ///
 /// # Errors
 /// The message for the failure of the node.
@@ -235,7 +239,7 @@ pub fn task_input(
         masked_fields::apply_to_task(schemas, (task_def, name), &mut value, version);
     }
     let is_unchecked = !run.spec.has_python_rules && task_of_jobs(&run.spec).is_none();
-    if !(is_container && is_unchecked && version.reads_schemas_closely()) {
+    if !(is_container && is_unchecked && version.is_at_least(STRICT_SCHEMAS)) {
         return Ok(value);
     }
     let schema = context.definitions.task_schemas(&run.tenant, task_def).and_then(|it| it.inputs.as_ref());
@@ -244,7 +248,7 @@ pub fn task_input(
     read_named(rule, name, value, Some((declared, &defs)), false, version).map_err(|it| it.message)
 }
 
-/// Returns the corrected value of an input or a local in its stored form. Only an input has a `declared` type.
+/// Returns the corrected value of an input or a local in its stored encoding. Only an input has a `declared` type.
 ///
 /// # Errors
 /// As [`inputs`].
@@ -272,7 +276,7 @@ pub fn variable(
 }
 
 /// Returns the content of an event that a run of one of these versions will get. It must fit one of them, and gets its
-/// stored form only if all agree on that.
+/// stored encoding only if all agree on that.
 ///
 /// # Errors
 /// As [`inputs`], for the first version.
@@ -288,7 +292,7 @@ pub fn event<'a>(
     // The text of a number, which no schema has taken for a decimal (03/E-1381).
     let mut stored = match &stored.value {
         Some(Value::JsonObj(text))
-            if version.reads_schemas_closely() && text.starts_with(|it: char| it == '-' || it.is_ascii_digit()) =>
+            if version.is_at_least(STRICT_SCHEMAS) && text.starts_with(|it: char| it == '-' || it.is_ascii_digit()) =>
         {
             wire::value_of(text, None).unwrap_or(stored)
         }
@@ -386,7 +390,7 @@ pub fn answer(
     stored.and_then(|it| it.map_or_else(|| wire::value_of(&text, None), Ok)).map(Some).map_err(|it| refusal(it, true))
 }
 
-/// Returns the result of a task in its stored form. `schemas` are those of the run's version, and `present` those of
+/// Returns the result of a task in its stored encoding. `schemas` are those of the run's version, and `present` those of
 /// the TaskDef, whose enums may have more members by now (03/E-2460).
 ///
 /// # Errors
@@ -419,7 +423,7 @@ fn read_task_result(
     let strictness = if expected.is_external { Strictness::Strict } else { Strictness::Python };
     let read = |schema: &Schema| wire::read((schema, &schema.root), &output, declared, strictness, version);
     let present = present.and_then(|schemas| schemas.result.as_ref());
-    let may_grow = version.has_repair_choices() && !expected.is_external;
+    let may_grow = version.is_at_least(REPAIR_OPTIONS) && !expected.is_external;
     let is_known_now = || may_grow && present.is_some_and(|schema| read(schema).is_ok());
     match read(&expected.schema) {
         Ok(stored) => Ok(stored.unwrap_or(output)),
@@ -437,7 +441,7 @@ pub fn run_result(
 ) -> VariableValue {
     let of_task = || {
         // A parent may assign the result to a variable of the TaskDef's type.
-        if !context.machine_version.unifies_value_forms() || run.id().parent_wf_run_id.is_some() {
+        if context.machine_version.is_before(UNIFORM_ENCODINGS) || run.id().parent_wf_run_id.is_some() {
             return None;
         }
         let has_schema = |task: &&str| context.definitions.task_schemas(&run.tenant, task).is_some();
@@ -448,7 +452,8 @@ pub fn run_result(
     };
     let schema = spec.schemas().and_then(|it| it.result.as_ref());
     let of_structs = || {
-        let is_converted = context.machine_version.returns_structs_as_json() && run.id().parent_wf_run_id.is_none();
+        let is_converted =
+            context.machine_version.is_at_least(STRUCT_RESULTS_AS_JSON) && run.id().parent_wf_run_id.is_none();
         wire::structs_as_json(&output, &spec.schemas().filter(|_| is_converted)?.attributes)
     };
     match schema.map_or_else(of_task, |it| wire::result_of(&it.root, &output).or_else(of_structs)) {

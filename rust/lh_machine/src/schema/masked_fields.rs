@@ -11,6 +11,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::Definitions,
     value::mask::fields::{self, FieldPath},
+    version::FIELD_MASKS,
 };
 
 /// Stands for the result of a task among the names of its inputs.
@@ -34,7 +35,7 @@ impl MaskedFields {
 
     /// Returns whether an input has masked fields.
     pub fn has(&self, name: &str, version: MachineVersion) -> bool {
-        version.masks_fields() && self.0.contains_key(name)
+        version.is_at_least(FIELD_MASKS) && self.0.contains_key(name)
     }
 
     /// Masks the fields of an event that a workflow receives.

@@ -1,4 +1,4 @@
-//! Checks the values that enter a run against the JSON Schemas of its version, and gives them their one stored form (03
+//! Checks the values that enter a run against the JSON Schemas of its version, and gives them their one stored encoding (03
 //! section 16, decision 057).
 //!
 //! ```text

@@ -9,6 +9,7 @@ use crate::{
     pb::{self, node::Node},
     run::{NodeRunRef, Run, activation::arguments::unset_declared_options},
     state::Context,
+    version::OWNER_OPTIONS,
 };
 
 /// The options in the schemas of a TaskDef that an application owns.
@@ -64,7 +65,7 @@ pub(crate) fn apply(task_run: &mut pb::TaskRun, run: &Run, node_ref: NodeRunRef,
     let Some(delegated) = expected.and_then(|schemas| schemas.delegated_options.get(name)) else { return };
     let deployed = context.definitions.task_schemas(&run.tenant, name);
     let Some(owner) = deployed.and_then(|schemas| schemas.owner_options.as_ref()) else { return };
-    if !context.machine_version.applies_owner_options() {
+    if context.machine_version.is_before(OWNER_OPTIONS) {
         return;
     }
     let call = options_of_call(run, node_ref);

@@ -1,4 +1,4 @@
-//! Takes a value in any form of the contract through the reader, and returns it in the form of its declared type.
+//! Takes a value in any encoding of the contract through the reader, and returns it in the encoding of its declared type.
 
 use std::{borrow::Cow, collections::BTreeSet, ops::BitOr};
 
@@ -17,6 +17,7 @@ use crate::{
     node::instant,
     pb::{self, TypeDefinition, VariableType, VariableValue, variable_value::Value},
     value::{self, StructDefs, json, json_conversion, types},
+    version::{STRICT_SCHEMAS, TIMESTAMP_OFFSETS},
 };
 
 /// The only key of the object around a value of a union without a common type.
@@ -25,7 +26,7 @@ const WRAPPER: &str = "value";
 /// The type that the contract declares for a value, if any, with the StructDefs that it may refer to.
 pub type DeclaredType<'a> = Option<(&'a TypeDefinition, &'a dyn StructDefs)>;
 
-/// Checks a value against a rule of a schema. Returns its stored form; `None` if it has that already. What JSON cannot
+/// Checks a value against a rule of a schema. Returns its stored encoding; `None` if it has that already. What JSON cannot
 /// express, such as NaN or malformed text, is left to the checks of the contract.
 ///
 /// # Errors
@@ -65,10 +66,10 @@ pub fn read(
         reading.is_changed |= wrapped.is_none();
     }
     let is_native = matches!(value.value, Some(Value::UtcTimestamp(_))) && reading.text.starts_with('"');
-    if (!reading.is_changed || is_native) && declared.is_none_or(|(declared, _)| has_form(value, declared)) {
+    if (!reading.is_changed || is_native) && declared.is_none_or(|(declared, _)| has_encoding(value, declared)) {
         return Ok(None);
     }
-    let renamed = declared.filter(|_| version.reads_schemas_closely()).and_then(|(declared, defs)| {
+    let renamed = declared.filter(|_| version.is_at_least(STRICT_SCHEMAS)).and_then(|(declared, defs)| {
         let mut json = json::parse_any(&reading.text).ok()?;
         name_fields(&mut json, declared, defs).then(|| json.to_string())
     });
@@ -78,13 +79,13 @@ pub fn read(
         None => value.type_notes.clone(),
     };
     let converted = value_of(text, declared).map_err(|mismatch| match Data::parse(text) {
-        Some(data) if version.reads_schemas_closely() && !has_distinct_keys(&data) => {
+        Some(data) if version.is_at_least(STRICT_SCHEMAS) && !has_distinct_keys(&data) => {
             Mismatch::new("must not have two keys with the same meaning")
         }
         _ => mismatch,
     })?;
     let mut stored = value::type_notes::attach(converted, notes);
-    if version.keeps_offsets() {
+    if version.is_at_least(TIMESTAMP_OFFSETS) {
         offsets::keep(&mut stored, text);
     }
     Ok(Some(stored))
@@ -133,16 +134,16 @@ fn has_distinct_keys(data: &Data<'_>) -> bool {
 }
 
 /// Returns whether a value needs no conversion to a type. An INT is a DOUBLE, and keeps its class.
-fn has_form(value: &VariableValue, declared: &TypeDefinition) -> bool {
+fn has_encoding(value: &VariableValue, declared: &TypeDefinition) -> bool {
     match (&value.value, types::kind(declared)) {
         (None, _) | (Some(Value::Int(_)), types::TypeKind::Primitive(VariableType::Double)) => true,
         (_, types::TypeKind::Primitive(target)) => types::primitive_of_value(value) == Some(target),
         (Some(Value::Array(array)), types::TypeKind::Array(element)) => {
-            element.is_none_or(|element| array.items.iter().all(|item| has_form(item, element)))
+            element.is_none_or(|element| array.items.iter().all(|item| has_encoding(item, element)))
         }
         (Some(Value::Map(map)), types::TypeKind::Map(key, item)) => map.entries.iter().all(|entry| {
             let fits = |part: &Option<VariableValue>, declared: Option<&TypeDefinition>| {
-                part.as_ref().zip(declared).is_none_or(|(part, declared)| has_form(part, declared))
+                part.as_ref().zip(declared).is_none_or(|(part, declared)| has_encoding(part, declared))
             };
             fits(&entry.key, key) && fits(&entry.value, item)
         }),
@@ -201,7 +202,7 @@ pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue,
     }
 }
 
-/// Returns the result of a run in the one form of its type, which published clients can read; `None` if it has that.
+/// Returns the result of a run in the one encoding of its type, which published clients can read; `None` if it has that.
 pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
     let is = |format| rule.present_members().all(|it| matches!(it.kind, RuleKind::Formatted(own, _) if own == format));
     match value.value.as_ref()? {

@@ -8,10 +8,11 @@ use prost::Message;
 
 use super::CorruptRecord;
 use crate::{
-    Rejection, admin, internal,
+    Rejection, admin,
+    incompatible_tasks::TaskSchemas,
+    internal,
     key::{self, MetaKind},
     limits::LimitIndex,
-    misfits::TaskSchemas,
     pb,
     run::encoding::record,
     schema::Schemas,

@@ -23,7 +23,7 @@ use crate::{
             archived_parts,
             large_values::{LARGE_VALUE_BYTES, SharingLevel},
             record::{self, CLOSED_NODE_RUNS_INLINE_MAX},
-            value_places::MessageKind,
+            value_fields::MessageKind,
         },
         events::workflow_event_def_name,
         is_terminal, task_run_ref,
@@ -319,7 +319,7 @@ fn spill(
         return 0;
     }
     let current: BTreeSet<NodeRunRef> = run.wf_run.thread_runs.iter().map(NodeRunRef::current).collect();
-    let timed_out = crate::claims::late_words::needed_nodes(run);
+    let timed_out = crate::claims::late_reports::needed_nodes(run);
     let closed: Vec<NodeRunRef> = run
         .nodes
         .iter()

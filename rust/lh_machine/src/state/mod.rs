@@ -42,6 +42,7 @@ use crate::{
     },
     step_queues,
     trace::Span,
+    version::{ARCHIVED_PARTS, POOL_TIMER_TABLE, SHORT_RECORDS, STORED_VERSION},
 };
 
 /// Maximum size of a stored public object, in bytes (01/SIZ-1).
@@ -190,7 +191,7 @@ impl State {
     /// Returns whether [`key::TABLE_POOL_TIMER`] is complete. No older release, which would neglect that table, opens
     /// such a store.
     pub(crate) fn lists_pool_timers(&self) -> bool {
-        MachineVersion::from_number(self.applied.machine_version).lists_pool_timers()
+        MachineVersion::from_number(self.applied.machine_version).is_at_least(POOL_TIMER_TABLE)
     }
 
     /// Loads a stored entry when the shard opens, see [`State::needs_table`].
@@ -285,13 +286,13 @@ impl State {
         }
         self.change_feeds.set_stamp(stamp);
         let machine_version = MachineVersion::from_stamp(stamp);
-        self.flush_progress.is_short = machine_version.shortens_records();
-        self.flush_progress.archives_parts = machine_version.archives_parts();
+        self.flush_progress.is_short = machine_version.is_at_least(SHORT_RECORDS);
+        self.flush_progress.archives_parts = machine_version.is_at_least(ARCHIVED_PARTS);
         self.flush_progress.sharing = SharingLevel::of_version(machine_version);
-        if machine_version.lists_pool_timers() && !self.lists_pool_timers() {
+        if machine_version.is_at_least(POOL_TIMER_TABLE) && !self.lists_pool_timers() {
             self.permit_pools.list_timers(&mut self.pending_writes);
         }
-        if machine_version.is_stored() {
+        if machine_version.is_at_least(STORED_VERSION) {
             self.applied.machine_version = self.applied.machine_version.max(machine_version.number());
         }
         self.applied.last_stamp_ms = stamp.now_ms;

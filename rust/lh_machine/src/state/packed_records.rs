@@ -1,7 +1,7 @@
 //! Keeps numbered records in their encoded form, for the tables in which millions of entries may wait.
 //!
 //! A decoded message in a tree takes three to five times the size of its encoding: it has room for all absent fields,
-//! an allocation for each text, and a place in a node that is half empty. Here, neighbouring records share a page.
+//! an allocation for each text, and a location in a node that is half empty. Here, neighbouring records share a page.
 
 use std::{collections::BTreeMap, marker::PhantomData, ops::Range};
 
@@ -32,11 +32,11 @@ pub struct RecordPage<M> {
 impl<M: Codec + Default> RecordPage<M> {
     /// Returns the records with their sequence numbers.
     pub fn iter(&self) -> impl Iterator<Item = (u64, M)> {
-        self.places().map(|(sequence, place)| (sequence, self.decode(place)))
+        self.locations().map(|(sequence, location)| (sequence, self.decode(location)))
     }
 
-    /// Returns the sequence number of each record, and the place of its header and its data.
-    fn places(&self) -> impl Iterator<Item = (u64, Range<usize>)> {
+    /// Returns the sequence number of each record, and the location of its header and its data.
+    fn locations(&self) -> impl Iterator<Item = (u64, Range<usize>)> {
         let mut end = 0;
         std::iter::from_fn(move || {
             let start = end;
@@ -47,29 +47,29 @@ impl<M: Codec + Default> RecordPage<M> {
         })
     }
 
-    /// Returns the place of a record. For a missing record, it is the empty range at which the record belongs.
-    fn place_of(&self, sequence: u64) -> Range<usize> {
-        match self.places().find(|(found, _)| *found >= sequence) {
-            Some((found, place)) if found == sequence => place,
+    /// Returns the location of a record. For a missing record, it is the empty range at which the record belongs.
+    fn location_of(&self, sequence: u64) -> Range<usize> {
+        match self.locations().find(|(found, _)| *found >= sequence) {
+            Some((found, location)) if found == sequence => location,
             Some((_, following)) => following.start..following.start,
             None => self.bytes.len()..self.bytes.len(),
         }
     }
 
-    fn decode(&self, place: Range<usize>) -> M {
-        M::decode(&self.bytes[place][HEADER_BYTES..]).expect("a page has only records that it has encoded")
+    fn decode(&self, location: Range<usize>) -> M {
+        M::decode(&self.bytes[location][HEADER_BYTES..]).expect("a page has only records that it has encoded")
     }
 
-    /// Writes a record to a place that [`Self::place_of`] has returned.
-    fn write(&mut self, place: Range<usize>, sequence: u64, record: &M) {
-        self.length += usize::from(place.is_empty());
-        self.bytes.drain(place.clone());
+    /// Writes a record to a location that [`Self::location_of`] has returned.
+    fn write(&mut self, location: Range<usize>, sequence: u64, record: &M) {
+        self.length += usize::from(location.is_empty());
+        self.bytes.drain(location.clone());
         let data_bytes = record.encoded_len();
         self.bytes.reserve(HEADER_BYTES + data_bytes);
         self.bytes.extend_from_slice(&sequence.to_le_bytes());
         self.bytes.extend_from_slice(&(data_bytes as u32).to_le_bytes());
         record.append_to(&mut self.bytes);
-        self.bytes[place.start..].rotate_right(HEADER_BYTES + data_bytes);
+        self.bytes[location.start..].rotate_right(HEADER_BYTES + data_bytes);
     }
 
     /// Frees the spare capacity. It copies, because allocators ignore a request to shrink by less than half.
@@ -92,16 +92,16 @@ impl<M: Codec + Default> PackedRecords<M> {
     /// Returns a copy of a record.
     pub fn get(&self, sequence: u64) -> Option<M> {
         let (_, page) = self.pages.range(..=sequence).next_back()?;
-        let place = page.place_of(sequence);
-        (!place.is_empty()).then(|| page.decode(place))
+        let location = page.location_of(sequence);
+        (!location.is_empty()).then(|| page.decode(location))
     }
 
     /// Returns the record that has `before` records with lower numbers.
     pub fn nth(&self, mut before: usize) -> Option<(u64, M)> {
         for page in self.pages.values() {
             if before < page.length {
-                let (sequence, place) = page.places().nth(before)?;
-                return Some((sequence, page.decode(place)));
+                let (sequence, location) = page.locations().nth(before)?;
+                return Some((sequence, page.decode(location)));
             }
             before -= page.length;
         }
@@ -110,16 +110,16 @@ impl<M: Codec + Default> PackedRecords<M> {
 
     /// Returns the sequence numbers in ascending order.
     pub fn sequences(&self) -> impl Iterator<Item = u64> {
-        self.pages.values().flat_map(RecordPage::places).map(|(sequence, _)| sequence)
+        self.pages.values().flat_map(RecordPage::locations).map(|(sequence, _)| sequence)
     }
 
     /// Adds or replaces a record.
     pub fn insert(&mut self, sequence: u64, record: &M) {
         if let Some((_, page)) = self.pages.range_mut(..=sequence).next_back() {
-            let place = page.place_of(sequence);
-            if place.start < page.bytes.len() || page.bytes.len() < PAGE_BYTES {
-                self.length += usize::from(place.is_empty());
-                return page.write(place, sequence, record);
+            let location = page.location_of(sequence);
+            if location.start < page.bytes.len() || page.bytes.len() < PAGE_BYTES {
+                self.length += usize::from(location.is_empty());
+                return page.write(location, sequence, record);
             }
             page.compact();
         }
@@ -130,12 +130,12 @@ impl<M: Codec + Default> PackedRecords<M> {
     /// Removes a record and returns it.
     pub fn remove(&mut self, sequence: u64) -> Option<M> {
         let (&bound, page) = self.pages.range_mut(..=sequence).next_back()?;
-        let place = page.place_of(sequence);
-        if place.is_empty() {
+        let location = page.location_of(sequence);
+        if location.is_empty() {
             return None;
         }
-        let record = page.decode(place.clone());
-        page.bytes.drain(place);
+        let record = page.decode(location.clone());
+        page.bytes.drain(location);
         page.length -= 1;
         self.length -= 1;
         if page.length == 0 {

@@ -86,7 +86,7 @@ mod tests {
     fn a_queue_agrees_with_a_tree_while_it_grows_and_shrinks() {
         let mut entries = QueueEntries::default();
         let mut tree = BTreeMap::new();
-        let mut changes_of_form = 0;
+        let mut changes_of_encoding = 0;
         for step in 0..6_000_i32 {
             let random = xxh3_64(&step.to_le_bytes());
             let sequence = random % 600;
@@ -107,8 +107,8 @@ mod tests {
             assert_eq!(entries.nth(probe as usize), nth);
             assert!(entries.sequences().eq(tree.keys().copied()));
             assert_eq!(entries.len(), tree.len());
-            changes_of_form += usize::from(was_unpacked != entries.packed.is_empty());
+            changes_of_encoding += usize::from(was_unpacked != entries.packed.is_empty());
         }
-        assert_eq!(changes_of_form, 6);
+        assert_eq!(changes_of_encoding, 6);
     }
 }

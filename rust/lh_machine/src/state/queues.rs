@@ -8,10 +8,10 @@ use std::{
 use super::{Writes, queue_entries::QueueEntries};
 use crate::{
     extensions::COMPUTING_TASK,
+    incompatible_tasks,
     internal::{QueueEntry, QueueOrder},
     key,
     limits::WorkOrder,
-    misfits,
     run::encoding::record,
     step_queues,
 };
@@ -259,7 +259,7 @@ impl TaskQueues {
     /// Returns the non-empty side queues of a TaskDef.
     pub fn side_queues<'a>(&'a self, tenant: &str, task_def: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
         let queues = self.by_tenant.get(tenant).into_iter().flat_map(BTreeMap::keys).map(String::as_str);
-        queues.filter(move |queue| misfits::parts_of(queue).is_some_and(|(name, _)| name == task_def))
+        queues.filter(move |queue| incompatible_tasks::parts_of(queue).is_some_and(|(name, _)| name == task_def))
     }
 
     /// Returns all non-empty queues: tenant, TaskDef, length.

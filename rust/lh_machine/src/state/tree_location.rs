@@ -15,7 +15,7 @@ use crate::{
     placement::{PARKED, SlotTable, correlation_root, permit_root, schedule_root, shard_of},
 };
 
-/// The place of a tree, as one shard knows it.
+/// The location of a tree, as one shard knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TreeLocation {
     /// This shard has the tree, or would create it.
@@ -48,7 +48,7 @@ impl State {
         }
     }
 
-    /// Returns the place of the tree with this root id.
+    /// Returns the location of the tree with this root id.
     pub fn locate(&self, tenant: &str, root_id: &str) -> TreeLocation {
         if !self.has_slot_table() {
             return TreeLocation::Here;
@@ -85,7 +85,7 @@ impl State {
         }
     }
 
-    /// Returns the place of the tree that a command concerns.
+    /// Returns the location of the tree that a command concerns.
     pub fn locate_command(&self, command: &Command) -> TreeLocation {
         let root_id = command.kind.as_ref().filter(|_| self.has_slot_table());
         let root_id = root_id.and_then(|kind| self.root_of(&command.tenant, kind));
@@ -98,7 +98,7 @@ impl State {
         Some(shard_of(&command.tenant, &root_id, key::SLOTS as usize))
     }
 
-    /// Returns the place of the tree that a read concerns.
+    /// Returns the location of the tree that a read concerns.
     pub fn locate_read(&self, tenant: &str, read: &Read) -> TreeLocation {
         if !self.has_slot_table() {
             return TreeLocation::Here;

@@ -23,6 +23,7 @@ use crate::{
     internal::{RunTrace, SpanLink, SpanPart, TraceContext, TracedStep},
     pb::{self, node::Node},
     run::{NodeRunRef, Run},
+    version::{TRACING, UNSAMPLED_TRACES},
 };
 
 /// End of the names of nodes that the compiler of Python workflows adds. They are no steps of the source.
@@ -36,7 +37,7 @@ pub(crate) fn of_start(
     run_key: &[u8],
     stamp: &Stamp,
 ) -> Option<Box<RunTrace>> {
-    let sampled = sampled.filter(|_| MachineVersion::from_stamp(stamp).traces_runs());
+    let sampled = sampled.filter(|_| MachineVersion::from_stamp(stamp).is_at_least(TRACING));
     let Some(above) = parent.and_then(|parent| parent.history.trace.as_deref()) else {
         return sampled.map(|context| new_trace(context.clone(), None, stamp.now_ms));
     };
@@ -52,7 +53,7 @@ pub(crate) fn of_start(
 
 /// Returns the context that a run passes to its tasks and child runs if it has no trace.
 pub(crate) fn unsampled(caller: Option<&TraceContext>, stamp: &Stamp) -> Option<Box<TraceContext>> {
-    caller.filter(|_| MachineVersion::from_stamp(stamp).passes_unsampled_traces()).cloned().map(Box::new)
+    caller.filter(|_| MachineVersion::from_stamp(stamp).is_at_least(UNSAMPLED_TRACES)).cloned().map(Box::new)
 }
 
 /// Returns the trace of the child run that a node starts.
@@ -77,7 +78,7 @@ pub(crate) fn of_rerun(
         TraceContext { trace_id_high: (id >> 64) as u64, trace_id_low: id as u64, span_seed, ..Default::default() }
     };
     let context = sampled.cloned().or_else(|| link.is_some().then(new_root))?;
-    MachineVersion::from_stamp(stamp).traces_runs().then(|| new_trace(context, link, stamp.now_ms))
+    MachineVersion::from_stamp(stamp).is_at_least(TRACING).then(|| new_trace(context, link, stamp.now_ms))
 }
 
 /// Opens the span of a NodeRun, unless its node only connects others or is an activation (03/E-1143).

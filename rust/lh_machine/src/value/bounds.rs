@@ -9,6 +9,7 @@ use crate::{
     MachineVersion,
     pb::{self, TypeDefinition, VariableValue, WfRunId, variable_value::Value},
     state::RECORD_BYTES_MAX,
+    version::LARGE_VALUES,
 };
 
 use super::{
@@ -38,7 +39,7 @@ thread_local! {
 /// Sets the maximum size of values to that of a machine version. [`crate::apply()`] does so before each command,
 /// because values are computed in many places that have no other data of the batch.
 pub fn select_limit(machine_version: MachineVersion) {
-    BYTES_MAX.set(if machine_version.shares_values() { VALUE_BYTES_MAX } else { RECORD_BYTES_MAX });
+    BYTES_MAX.set(if machine_version.is_at_least(LARGE_VALUES) { VALUE_BYTES_MAX } else { RECORD_BYTES_MAX });
 }
 
 /// Returns the maximum size of a value, in bytes. Before machine version 8, it was [`RECORD_BYTES_MAX`].

@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use crate::{
     MachineVersion,
     pb::{self, Comparator, VariableValue, variable_value::Value},
+    version::MIXED_NUMBER_COMPARISON,
 };
 
 use super::{NULL, VarSubError, convert, json, text, types};
@@ -57,8 +58,10 @@ fn order(left: &VariableValue, right: &VariableValue, version: MachineVersion) -
     Ok(match (left_inner, right_inner) {
         (Value::Int(left), Value::Int(right)) => left.cmp(right),
         (Value::Double(left), Value::Double(right)) => order_doubles(*left, *right),
-        (Value::Int(left), Value::Double(right)) if version.compares_number_types() => order_numbers(*left, *right),
-        (Value::Double(left), Value::Int(right)) if version.compares_number_types() => {
+        (Value::Int(left), Value::Double(right)) if version.is_at_least(MIXED_NUMBER_COMPARISON) => {
+            order_numbers(*left, *right)
+        }
+        (Value::Double(left), Value::Int(right)) if version.is_at_least(MIXED_NUMBER_COMPARISON) => {
             order_numbers(*right, *left).reverse()
         }
         (Value::Str(left), Value::Str(right)) => order_texts(left, right),

@@ -7,6 +7,7 @@ use prost::Message;
 use crate::{
     MachineVersion,
     pb::{VariableValue, variable_assignment::FormatString, variable_value::Value},
+    version::{EXACT_FORMAT, LITERAL_APOSTROPHES},
 };
 
 use super::{
@@ -62,7 +63,7 @@ fn fill_placeholders(
                 filled.push('\'');
             }
             '\'' if quoted => quoted = false,
-            '\'' if characters.peek() == Some(&'{') || !version.quotes_before_braces() => quoted = true,
+            '\'' if characters.peek() == Some(&'{') || version.is_before(LITERAL_APOSTROPHES) => quoted = true,
             '{' if !quoted => {
                 let placeholder = placeholder(&mut characters).ok_or_else(|| {
                     VarSubError::new(format!("unmatched braces in the format '{}'", text::excerpt(pattern)))
@@ -118,7 +119,8 @@ impl Placeholder {
         let index = index.ok_or_else(|| {
             VarSubError::new(format!("'{}' is not the number of an argument", text::excerpt(&self.index)))
         })?;
-        let is_exact = self.kind.as_deref() == Some("exact") && self.style.is_none() && version.formats_exactly();
+        let is_exact =
+            self.kind.as_deref() == Some("exact") && self.style.is_none() && version.is_at_least(EXACT_FORMAT);
         let pattern = if is_exact { None } else { self.pattern()? };
         let Some(argument) = arguments.get(index) else { return Ok(format!("{{{index}}}")) };
         match (&argument.value, pattern) {

@@ -2,9 +2,12 @@
 
 use std::borrow::Cow;
 
-use crate::pb::{
-    self, LhPath, TypeDefinition, VariableAssignment, VariableValue,
-    variable_assignment::{Expression, Path, Source, expression::Operation},
+use crate::{
+    pb::{
+        self, LhPath, TypeDefinition, VariableAssignment, VariableValue,
+        variable_assignment::{Expression, Path, Source, expression::Operation},
+    },
+    version::EXPRESSION_FUNCTIONS,
 };
 
 use super::{
@@ -68,7 +71,9 @@ fn source<'s>(
         Source::LiteralValue(value) => Cow::Borrowed(value),
         Source::NodeOutput(node) => Cow::Borrowed(scope.node_output(&node.node_name)?),
         Source::FormatString(format) => match functions::name_of(format) {
-            Some(name) if scope.machine_version().has_functions() => functions::call(name, &format.args, scope)?,
+            Some(name) if scope.machine_version().is_at_least(EXPRESSION_FUNCTIONS) => {
+                functions::call(name, &format.args, scope)?
+            }
             _ => Cow::Owned(format::render(format, scope)?),
         },
         Source::Expression(expression) => Cow::Owned(evaluate(expression, scope)?),

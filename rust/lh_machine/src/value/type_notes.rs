@@ -1,13 +1,17 @@
 //! Carries the *type notes* of a value: what its JSON has lost, such as a time zone (03/E-2200 to E-2206).
 //!
 //! Python writes and reads them (`python/littlehorse/values/notes/`). They are one byte that says how much depends on
-//! them, followed by lines of JSON. Only the outermost value has notes, and they hold for each of its forms.
+//! them, followed by lines of JSON. Only the outermost value has notes, and they hold for each of its encodings.
 
 use std::cell::Cell;
 
 use serde_json::Value as Json;
 
-use crate::{MachineVersion, pb::VariableValue};
+use crate::{
+    MachineVersion,
+    pb::VariableValue,
+    version::{ARGUMENT_BINDINGS, FIELD_MASKS, TYPE_NOTES},
+};
 
 /// How much depends on the notes of a value, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,15 +45,15 @@ thread_local! {
     /// Whether they can mask fields.
     static MASK_FIELDS: Cell<bool> = const { Cell::new(true) };
 
-    /// Whether it keeps spellings, and the marks of omitted arguments.
+    /// Whether it keeps argument bindings, and the marks of omitted arguments.
     static KEEPS_CALLS: Cell<bool> = const { Cell::new(true) };
 }
 
 /// Follows a machine version, like [`super::select_limit`].
 pub fn select_version(machine_version: MachineVersion) {
-    ARE_KEPT.set(machine_version.keeps_type_notes());
-    MASK_FIELDS.set(machine_version.masks_fields());
-    KEEPS_CALLS.set(machine_version.keeps_calls());
+    ARE_KEPT.set(machine_version.is_at_least(TYPE_NOTES));
+    MASK_FIELDS.set(machine_version.is_at_least(FIELD_MASKS));
+    KEEPS_CALLS.set(machine_version.is_at_least(ARGUMENT_BINDINGS));
 }
 
 /// Returns whether the batch that this thread applies knows masked fields.
@@ -57,7 +61,7 @@ pub fn can_mask_fields() -> bool {
     MASK_FIELDS.get()
 }
 
-/// Returns [`MachineVersion::keeps_calls`] for the batch that this thread applies.
+/// Returns whether the version of the batch that this thread applies is at least [`ARGUMENT_BINDINGS`].
 pub fn keeps_calls() -> bool {
     KEEPS_CALLS.get()
 }
@@ -88,14 +92,14 @@ pub fn have_secret(value: &VariableValue) -> bool {
     value.type_notes.first() == Some(&SECRET)
 }
 
-/// Gives notes to another form of their value. NULL has none, unless it is an omitted argument.
+/// Gives notes to another encoding of their value. NULL has none, unless it is an omitted argument.
 pub fn attach(mut value: VariableValue, notes: Vec<u8>) -> VariableValue {
     let may_have_notes = value.value.is_some() || notes == OMITTED && keeps_calls();
     value.type_notes = if may_have_notes && ARE_KEPT.get() { notes } else { Vec::new() };
     value
 }
 
-/// Converts a value to another form, and keeps its notes.
+/// Converts a value to another encoding, and keeps its notes.
 ///
 /// # Errors
 /// That of `convert`.

@@ -1,11 +1,7 @@
 //! Versions how the machine passes on Python calls.
 
-use super::MachineVersion;
+use super::BehaviorChange;
 
-impl MachineVersion {
-    /// Returns whether a task gets its spelling, and the marks of omitted arguments. Before version 19, it got only the
-    /// inputs of its TaskDef (04/E-3300).
-    pub fn keeps_calls(self) -> bool {
-        self.0 >= 19
-    }
-}
+/// A task gets its argument binding, and the marks of omitted arguments. Before version 19, it got only the
+/// inputs of its TaskDef (04/E-3300).
+pub const ARGUMENT_BINDINGS: BehaviorChange = BehaviorChange::since(19);

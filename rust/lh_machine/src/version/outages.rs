@@ -1,11 +1,7 @@
 //! Selects how attempts are treated whose workers were out of contact.
 
-use super::MachineVersion;
+use super::BehaviorChange;
 
-impl MachineVersion {
-    /// Returns whether outages postpone timeouts, late words count, and evidence of a death ends an attempt. Before
-    /// version 19, only timers decided (04/E-2800 to E-2822).
-    pub fn outlasts_outages(self) -> bool {
-        self.0 >= 19
-    }
-}
+/// Outages postpone timeouts, late reports count, and evidence of a death ends an attempt. Before
+/// version 19, only timers decided (04/E-2800 to E-2822).
+pub const OUTAGE_TOLERANCE: BehaviorChange = BehaviorChange::since(19);

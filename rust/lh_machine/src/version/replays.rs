@@ -1,12 +1,8 @@
 //! Selects the behaviour of rescues and reruns that use a fix.
 
-use super::MachineVersion;
+use super::BehaviorChange;
 
-impl MachineVersion {
-    /// Returns whether a worker executes a new version against the recorded steps before a rescue or a rerun uses it,
-    /// and whether any failure of a handler waits for a rescue. Before version 19, a rescued run moved afterwards, or
-    /// continued with its old code (03/E-3000 to E-3021).
-    pub fn replays_fixes(self) -> bool {
-        self.0 >= 19
-    }
-}
+/// A worker executes a new version against the recorded steps before a rescue or a rerun uses it,
+/// and whether any failure of a handler waits for a rescue. Before version 19, a rescued run moved afterwards, or
+/// continued with its old code (03/E-3000 to E-3021).
+pub const REPLAYED_FIXES: BehaviorChange = BehaviorChange::since(19);

@@ -1,10 +1,6 @@
 //! Versions the forms that record and restrict who answers them.
 
-use super::MachineVersion;
+use super::BehaviorChange;
 
-impl MachineVersion {
-    /// Returns whether the forms of `ask_signed` can open. Before version 20, their steps fail (06/E-4706).
-    pub fn has_signed_forms(self) -> bool {
-        self.0 >= 20
-    }
-}
+/// The forms of `ask_signed` can open. Before version 20, their steps fail (06/E-4706).
+pub const SIGNED_FORMS: BehaviorChange = BehaviorChange::since(20);

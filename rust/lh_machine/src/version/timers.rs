@@ -1,17 +1,11 @@
 //! Versions how timers are stored and fired.
 
-use super::MachineVersion;
+use super::BehaviorChange;
 
-impl MachineVersion {
-    /// Returns whether the timers of permit pools are also listed in a table of their own. Before version 20, a shard
-    /// had to read all timers to find them (08/E-4000).
-    pub fn lists_pool_timers(self) -> bool {
-        self.0 >= 20
-    }
+/// The timers of permit pools are also listed in a table of their own. Before version 20, a shard
+/// had to read all timers to find them (08/E-4000).
+pub const POOL_TIMER_TABLE: BehaviorChange = BehaviorChange::since(20);
 
-    /// Returns whether a finished run outlasts a timer that fires before the end of its retention. Before version 20,
-    /// a clock that was set back deleted it (08/E-4001).
-    pub fn retains_runs_until_due(self) -> bool {
-        self.0 >= 20
-    }
-}
+/// A finished run outlasts a timer that fires before the end of its retention. Before version 20,
+/// a clock that was set back deleted it (08/E-4001).
+pub const RETENTION_DUE_CHECK: BehaviorChange = BehaviorChange::since(20);

@@ -1,10 +1,6 @@
 //! Selects how values are masked.
 
-use super::MachineVersion;
+use super::BehaviorChange;
 
-impl MachineVersion {
-    /// Returns whether a mask can cover single fields of JSON. Before version 19, it covered a whole value (03/E-3110).
-    pub fn masks_fields(self) -> bool {
-        self.0 >= 19
-    }
-}
+/// A mask can cover single fields of JSON. Before version 19, it covered a whole value (03/E-3110).
+pub const FIELD_MASKS: BehaviorChange = BehaviorChange::since(19);

@@ -384,7 +384,7 @@ fn no_task_begins_while_a_timer_is_overdue() {
     assert_eq!(world.claim(TASK), None);
 }
 
-/// 03/E-4400: the other attempts stay in their queue, and the held one returns to its place.
+/// 03/E-4400: the other attempts stay in their queue, and the blocked attempt returns to its position.
 #[test]
 fn a_lagging_workflow_holds_only_the_attempts_that_are_claimed() {
     let mut world = ScriptWorld::start("gather( task task | task | task | task )");

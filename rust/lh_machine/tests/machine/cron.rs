@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use lh_machine::{
     MachineVersion,
     cron::{Cron, Dialect, zone},
+    version::CALENDAR_SCHEDULES,
 };
 
 /// Returns the next minutes after a time, formatted in UTC.
@@ -12,7 +13,7 @@ fn next(expression: &str, zone_name: &str, after: &str, count: usize) -> Vec<Str
 }
 
 fn next_by(version: MachineVersion, expression: &str, zone_name: &str, after: &str, count: usize) -> Vec<String> {
-    let dialect = if version.has_calendar_schedules() { Dialect::Debian } else { Dialect::Original };
+    let dialect = if version.is_at_least(CALENDAR_SCHEDULES) { Dialect::Debian } else { Dialect::Original };
     let cron = Cron::parse(expression, dialect).unwrap();
     let mut at_ms = after.parse::<Timestamp>().unwrap().as_millisecond();
     let mut next = || {

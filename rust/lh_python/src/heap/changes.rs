@@ -244,7 +244,7 @@ pub(super) fn is_of_machine(context: Context<'_, '_>, entry: &HeapEntry) -> PyRe
     entry.value.bind(context.py).get_type().is_subclass(context.rules.classes.tracked.bind(context.py))
 }
 
-/// Returns whether parts have the same stored form. A shape may compute equal parts again each time.
+/// Returns whether parts have the same stored encoding. A shape may compute equal parts again each time.
 fn are_same(context: Context<'_, '_>, old: &[Py<PyAny>], new: &[Object<'_>]) -> PyResult<bool> {
     for (old, new) in old.iter().zip(new) {
         if !is_same(context, old.bind(context.py), new, context.rules.inline_depth_max)? {

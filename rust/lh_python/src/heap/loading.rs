@@ -260,20 +260,20 @@ impl<'a, 'py> Loader<'a, 'py> {
         if part.is_exact_instance_of::<PyDict>() {
             return Err(damaged("a part is an object".to_owned()));
         }
-        let Ok(form) = part.cast_exact::<PyList>() else { return Ok(part.clone()) };
+        let Ok(encoding) = part.cast_exact::<PyList>() else { return Ok(part.clone()) };
         if let Some(number) = reference(part)? {
             let slot = self.nested(|loader| loader.make(number))?;
             return Ok(self.value_of(slot));
         }
-        let tag = form.get_item(0)?.cast_into::<PyString>()?;
+        let tag = encoding.get_item(0)?.cast_into::<PyString>()?;
         if tag.to_str()? == "@" {
-            return self.entry_named(&form.get_item(1)?.cast_into()?);
+            return self.entry_named(&encoding.get_item(1)?.cast_into()?);
         }
         let shape = self.shape_with(&tag)?;
         if shape.fill_function(self.context.py)?.is_some() {
             return Err(damaged(format!("a {tag} needs a row")));
         }
-        let parts: Vec<_> = form.iter().skip(1).collect();
+        let parts: Vec<_> = encoding.iter().skip(1).collect();
         let parts = self.nested(|loader| loader.decode_all(&parts))?;
         let kind = shape.kind(self.context)?;
         self.new_object((&shape, kind), &parts)
@@ -308,8 +308,8 @@ fn damaged(reason: String) -> PyErr {
 
 /// Returns the number of the row that a part refers to.
 fn reference(part: &Object<'_>) -> PyResult<Option<i64>> {
-    let Ok(form) = part.cast_exact::<PyList>() else { return Ok(None) };
-    let first = form.get_item(0)?;
+    let Ok(encoding) = part.cast_exact::<PyList>() else { return Ok(None) };
+    let first = encoding.get_item(0)?;
     first.is_exact_instance_of::<PyInt>().then(|| first.extract()).transpose()
 }
 

@@ -56,7 +56,7 @@ pub(super) struct Writer<'a, 'py> {
 
 /// Whether a tuple is written in place.
 #[derive(PartialEq, Eq)]
-enum TupleForm {
+enum TupleEncoding {
     Inline,
     InRow,
     /// It has an item about which only Python knows.
@@ -205,17 +205,17 @@ impl<'a, 'py> Writer<'a, 'py> {
             return json::write(&named, &mut self.written.text, rules);
         }
         let needs_row = match part.cast_exact::<PyTuple>() {
-            Ok(items) => match self.form_of(items, rules.inline_depth_max)? {
-                TupleForm::Inline => return self.write_inline(part),
-                form => form == TupleForm::InRow,
+            Ok(items) => match self.encoding_of(items, rules.inline_depth_max)? {
+                TupleEncoding::Inline => return self.write_inline(part),
+                encoding => encoding == TupleEncoding::InRow,
             },
             Err(_) if has_class(part, &rules.classes.decimal) => return self.write_inline(part),
             Err(_) => self.is_plain(part)?,
         };
         if !needs_row || table.names.bind(py).contains(&id)? {
-            let form = rules.part_without_row.bind(py).call1((&table.object, part))?;
-            if !form.is_none() {
-                return self.write_form(part, &form);
+            let encoding = rules.part_without_row.bind(py).call1((&table.object, part))?;
+            if !encoding.is_none() {
+                return self.write_encoding(part, &encoding);
             }
         }
         let number = self.register(part)?;
@@ -223,10 +223,10 @@ impl<'a, 'py> Writer<'a, 'py> {
         Ok(())
     }
 
-    /// Writes the form that Python has given a part. Python is asked only once about the class of many records.
-    fn write_form(&mut self, part: &Object<'py>, form: &Object<'py>) -> PyResult<()> {
+    /// Writes the encoding that Python has given a part. Python is asked only once about the class of many records.
+    fn write_encoding(&mut self, part: &Object<'py>, encoding: &Object<'py>) -> PyResult<()> {
         let start = self.written.text.len();
-        json::write(form, &mut self.written.text, self.context.rules)?;
+        json::write(encoding, &mut self.written.text, self.context.rules)?;
         if part.is_instance_of::<PyType>() {
             self.named_classes.insert(id_of(part.as_unbound()), (part.clone(), start..self.written.text.len()));
         }
@@ -259,32 +259,32 @@ impl<'a, 'py> Writer<'a, 'py> {
             || self.context.table.plain_shapes.bind(value.py()).contains(value.get_type())?)
     }
 
-    fn form_of(&self, items: &Bound<'py, PyTuple>, depth: usize) -> PyResult<TupleForm> {
+    fn encoding_of(&self, items: &Bound<'py, PyTuple>, depth: usize) -> PyResult<TupleEncoding> {
         let rules = self.context.rules;
         if depth == 0 || items.len() > rules.inline_items_max {
-            return Ok(TupleForm::InRow);
+            return Ok(TupleEncoding::InRow);
         }
-        let mut form = TupleForm::Inline;
+        let mut encoding = TupleEncoding::Inline;
         for item in items {
             let of_item = if self.is_scalar(&item)? || has_class(&item, &rules.classes.decimal) {
-                TupleForm::Inline
+                TupleEncoding::Inline
             } else if let Ok(inner) = item.cast_exact::<PyTuple>() {
-                self.form_of(inner, depth - 1)?
+                self.encoding_of(inner, depth - 1)?
             } else if has_class(&item, &rules.classes.method) || self.is_plain(&item)? {
-                TupleForm::InRow
+                TupleEncoding::InRow
             } else {
-                TupleForm::Unknown
+                TupleEncoding::Unknown
             };
             match of_item {
-                TupleForm::InRow => return Ok(TupleForm::InRow),
-                TupleForm::Unknown => form = TupleForm::Unknown,
-                TupleForm::Inline => {}
+                TupleEncoding::InRow => return Ok(TupleEncoding::InRow),
+                TupleEncoding::Unknown => encoding = TupleEncoding::Unknown,
+                TupleEncoding::Inline => {}
             }
         }
-        Ok(form)
+        Ok(encoding)
     }
 
-    /// Writes a scalar, a Decimal, or a tuple whose form is [`TupleForm::Inline`].
+    /// Writes a scalar, a Decimal, or a tuple whose encoding is [`TupleEncoding::Inline`].
     fn write_inline(&mut self, value: &Object<'py>) -> PyResult<()> {
         let rules = self.context.rules;
         if let Ok(items) = value.cast_exact::<PyTuple>() {

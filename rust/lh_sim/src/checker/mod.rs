@@ -2,7 +2,7 @@
 //!
 //! `limits` I23 · `starts` I1-I3 · `searches` I18 · `deletions` I1, I10 · `tasks` I4, I7, I9, I26 · `states` with `edges` I13 and times ·
 //! `threads` handlers, children and stopped runs · `events` I15 · `user_tasks` user tasks · `timers` I10, I11 ·
-//! `heartbeats` I25 · `scripts` I27 · `late_words` I28 · `liveness` whether everything finishes
+//! `heartbeats` I25 · `scripts` I27 · `late_reports` I28 · `liveness` whether everything finishes
 //!
 //! Calls about one run take effect in the order in which they were sent, or never.
 
@@ -10,7 +10,7 @@ mod deletions;
 mod edges;
 mod events;
 mod heartbeats;
-mod late_words;
+mod late_reports;
 mod limits;
 mod liveness;
 mod scripts;
@@ -172,7 +172,7 @@ impl<'h> HistoryIndex<'h> {
         self.operations_of_tree(run).any(|operation| operation.action == Action::Rescue && operation.line < line)
     }
 
-    /// Returns whether an operator or a late word may have rescued a run before `line`.
+    /// Returns whether an operator or a late report may have rescued a run before `line`.
     fn is_rescued(&self, run: &str, line: usize) -> bool {
         self.is_rescued_by_operator(run, line) || self.has_silence(run, line)
     }
@@ -246,7 +246,7 @@ pub fn check(lines: &[HistoryRecord]) -> Vec<Violation> {
     tasks::check(&index, &mut violations);
     heartbeats::check(&index, &mut violations);
     scripts::check(&index, &mut violations);
-    late_words::check(&index, &mut violations);
+    late_reports::check(&index, &mut violations);
     limits::check(&index, &mut violations);
     states::check(&index, &mut violations);
     threads::check(&index, &mut violations);
@@ -268,7 +268,7 @@ pub fn coverage(lines: &[HistoryRecord]) -> Coverage {
     let completed = index.last_views().filter(|(_, view)| view.status == "COMPLETED");
     let results = completed.filter_map(|(_, view)| view.trail.as_ref()).map(Vec::len).sum();
     let mut coverage = Coverage { results, early_activations: scripts::count_early(&index), ..Coverage::default() };
-    coverage.late_results = index.last_views().flat_map(|(_, view)| late_words::adoptions(view)).count();
+    coverage.late_results = index.last_views().flat_map(|(_, view)| late_reports::adoptions(view)).count();
     for line in lines {
         match &line.event {
             HistoryEvent::Answered { outcome, .. } => match outcome {

@@ -59,7 +59,7 @@ fn compare(run: &str, before: &RunView, now: &RunView, is_rescued: bool, violati
         match tasks.get(old.task.as_str()) {
             None => report(violations, format!("TaskRun {} is gone", old.task)),
             Some(new) => {
-                let is_reopened = old.attempts.last().is_some_and(|last| last.takes_late_word())
+                let is_reopened = old.attempts.last().is_some_and(|last| last.takes_late_report())
                     && new.attempts.len() > old.attempts.len();
                 if !may_follow(TASK_RUN, &old.status, &new.status) && !is_reopened {
                     report(violations, format!("TaskRun {} went from {} to {}", old.task, old.status, new.status));

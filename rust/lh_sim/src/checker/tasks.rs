@@ -18,7 +18,7 @@ struct SentReport<'h> {
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     let deliveries = deliveries(index, violations);
-    check_settled(index, violations);
+    check_reconciled(index, violations);
     let reports = reports(index);
     for observations in index.observations.values() {
         for observation in observations {
@@ -64,10 +64,10 @@ fn deliveries<'h>(
 }
 
 /// Checks that a worker can have every attempt offered again that has not reached it (I26).
-fn check_settled(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
+fn check_reconciled(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     for line in index.lines {
         if let HistoryEvent::Unsettled { worker, task, attempt } = &line.event {
-            let text = format!("attempt {attempt} of {task} is claimed for {worker}, which cannot settle it");
+            let text = format!("attempt {attempt} of {task} is claimed for {worker}, which cannot reconcile it");
             violations.push(Violation { rule: "I26", text });
         }
     }

@@ -78,7 +78,7 @@ fn check_stopped(
             .filter(|observation| observation.lines_before_read > *acknowledged && observation.line < until);
         let mut stopped_views = stopped_views.filter_map(|observation| observation.view);
         let Some(first) = stopped_views.next().filter(|view| !is_final(&view.status)) else { continue };
-        // A stop does not change a failed run (03/E-701), which a late word may then rescue (04/E-2812).
+        // A stop does not change a failed run (03/E-701), which a late report may then rescue (04/E-2812).
         let has_failed_before = |node: &NodeView| {
             node.status == "ERROR" && node.end_ms.is_some_and(|end_ms| end_ms <= index.lines[*acknowledged].wall_ms)
         };

@@ -1,6 +1,6 @@
 //! Simulates workers that lose contact until their attempts have ended, and then say what has happened (04/E-2810).
 //!
-//! The word comes at a random time after the timeout, so it races with retries, with the reactions and cancellations
+//! The late report comes at a random time after the timeout, so it races with retries, with the reactions and cancellations
 //! of workflows, with operators, and with the moves of runs.
 
 use std::{sync::Arc, time::Duration};
@@ -77,13 +77,13 @@ async fn answer_late(reporter: TaskReporter, origin: PollOrigin, mut random: Ran
     // A report of its death ends the attempt as the heartbeat timeout would, but at a known moment.
     let lost =
         ClaimSettlement { claim: Some(claim), outcome: Outcome::Disconnected as i32, evidence: Evidence::Exit as i32 };
-    settle(simulation, run, &lost).await;
+    reconcile(simulation, run, &lost).await;
     let delay_max_ms = *random.pick(&[20, 300, 3_000]);
     sleep(Duration::from_millis(random.within(0..delay_max_ms))).await;
     if has_begun {
         reporter.report(random.chance(85), 0, &mut random).await;
     } else {
-        settle(simulation, run, &ClaimSettlement { outcome: Outcome::Missing as i32, ..lost }).await;
+        reconcile(simulation, run, &ClaimSettlement { outcome: Outcome::Missing as i32, ..lost }).await;
     }
 }
 
@@ -94,7 +94,7 @@ async fn find_claim(simulation: &Simulation, run: &str, origin: PollOrigin) -> O
     listed.claims.into_iter().find(|claim| claim.origin == Some(origin))
 }
 
-async fn settle(simulation: &Simulation, run: &str, settlement: &ClaimSettlement) {
+async fn reconcile(simulation: &Simulation, run: &str, settlement: &ClaimSettlement) {
     for _ in 0..SETTLEMENTS_MAX {
         let reply = simulation.wait_for_server().await.propose(run, Kind::SettleClaim(settlement.clone()));
         if outcome(reply, READ_TIMEOUT).await == CallOutcome::Ok {

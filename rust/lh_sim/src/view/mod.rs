@@ -240,8 +240,8 @@ fn attempt_view(attempt: &pb::TaskAttempt) -> AttemptView {
         // It has waited for no backoff and needed no permit.
         return AttemptView { schedule_ms: None, start_ms: None, ..view };
     }
-    // A late word replaces the result.
-    if view.takes_late_word() { AttemptView { token: None, ..view } } else { view }
+    // A late report replaces the result.
+    if view.takes_late_report() { AttemptView { token: None, ..view } } else { view }
 }
 
 /// Returns the strings of a JSON list.

@@ -33,7 +33,7 @@ from littlehorse.server.search.paging import by_name
 from littlehorse.server.services import Services
 
 OPTIONAL_INPUTS_SINCE = 9
-"""First machine version in which a TASK node may omit inputs (`allows_omitted_inputs` in version/)."""
+"""First machine version in which a TASK node may omit inputs (`OMITTED_INPUTS` in version/)."""
 
 
 def put(

@@ -48,19 +48,19 @@ from littlehorse.server.services import Services
 from littlehorse.shard.scan import Position, encode_position
 
 EXTENSIONS_SINCE = 9
-"""First machine version that knows the names of `spec_extensions` (`knows_extensions` in version/)."""
+"""First machine version that knows the names of `spec_extensions` (`EXTENSIONS` in version/)."""
 
 ACTIVATIONS_SINCE = 12
-"""First machine version that executes resumable WfSpecs (`knows_activations` in version/)."""
+"""First machine version that executes resumable WfSpecs (`ACTIVATIONS` in version/)."""
 
 RETRY_OPTIONS_SINCE = 14
-"""First machine version with jitter, deadlines of retries and expiry (`knows_retry_options` in version/)."""
+"""First machine version with jitter, deadlines of retries and expiry (`RETRY_OPTIONS` in version/)."""
 
 CALLS_SINCE = 19
-"""First machine version that passes on argument bindings and omitted arguments (`keeps_calls` in version/)."""
+"""First machine version that passes on argument bindings and omitted arguments (`ARGUMENT_BINDINGS` in version/)."""
 
 FAILED_RETENTION_SINCE = 20
-"""First machine version that keeps failed runs longer (`retains_failed_runs_longer` in version/)."""
+"""First machine version that keeps failed runs longer (`FAILED_RUN_RETENTION` in version/)."""
 
 
 def put(

@@ -38,7 +38,7 @@ from littlehorse.text.run_ids import run_id_of, run_name
 EXAMINED_PER_CALL = 1_000
 """TaskRuns or child runs that one call examines. It then ends well within the deadline of a client."""
 _ENDS_BACKOFFS_SINCE = 20
-"""First machine version that knows `EndBackoff` (`ends_backoffs` in version/)."""
+"""First machine version that knows `EndBackoff` (`END_BACKOFF` in version/)."""
 
 
 def list_failing(services: Services, call: Call, _request: ListFailingTasksRequest) -> ListFailingTasksResponse:

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
-use lh_machine::{internal::ClaimTask, misfits, pb};
+use lh_machine::{incompatible_tasks, internal::ClaimTask, pb};
 use tokio::time::Instant;
 
 use super::{Dispatcher, DispatcherState, PollReservation, WaitingPoll, notification::poll_waiting};
@@ -28,7 +28,7 @@ impl ClaimSource for Dispatcher {
         if state.close_reason.is_some() {
             return Vec::new();
         }
-        if misfits::parts_of(task_def).is_some() {
+        if incompatible_tasks::parts_of(task_def).is_some() {
             return self.take_side_polls(state, demand);
         }
         let Some((tenant, task_def)) = state.interned_names(tenant, task_def) else { return Vec::new() };

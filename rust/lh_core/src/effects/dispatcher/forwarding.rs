@@ -16,7 +16,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use lh_machine::{TaskDispatch, internal::ClaimTask, misfits, pb};
+use lh_machine::{TaskDispatch, incompatible_tasks, internal::ClaimTask, pb};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
     time::Instant,
@@ -90,7 +90,7 @@ impl RemoteBacklogs {
 
     /// Returns the side queues of a TaskDef that have backlogs.
     fn side_queues(&self, tenant: &str, task_def: &str) -> Vec<(String, String)> {
-        let is_side = |queue: &str| misfits::parts_of(queue).is_some_and(|(name, _)| name == task_def);
+        let is_side = |queue: &str| incompatible_tasks::parts_of(queue).is_some_and(|(name, _)| name == task_def);
         self.0.keys().filter(|(other, queue)| other == tenant && is_side(queue)).cloned().collect()
     }
 
@@ -165,7 +165,7 @@ impl Dispatcher {
             return;
         }
         let mut guard = self.lock();
-        let task_def = misfits::parts_of(task_def).map_or(task_def, |(task_def, _)| task_def);
+        let task_def = incompatible_tasks::parts_of(task_def).map_or(task_def, |(task_def, _)| task_def);
         let Some((shared_tenant, shared_name)) = guard.interned_names(tenant, task_def) else { return };
         let DispatcherState { queues, streams, reserved, remote_backlogs, kept_polls, close_reason: None, .. } =
             &mut *guard
@@ -178,7 +178,7 @@ impl Dispatcher {
         let mut forwarded = Vec::new();
         for names in remote_backlogs.side_queues(tenant, task_def).into_iter().chain([(tenant.into(), task_def.into())])
         {
-            let key = misfits::parts_of(&names.1).map(|(_, key)| key);
+            let key = incompatible_tasks::parts_of(&names.1).map(|(_, key)| key);
             while !queue.polls.is_empty()
                 && let Some(backlog) = remote_backlogs.next(&names, queue.local_demand_ms())
             {
@@ -254,7 +254,7 @@ impl Dispatcher {
 
     /// Returns polls for which tasks may have been claimed that will not arrive.
     ///
-    /// A worker settles its claims when a stream ends with an error, so its stream is closed (04/E-2302). Published
+    /// A worker reconciles its claims when a stream ends with an error, so its stream is closed (04/E-2302). Published
     /// workers keep their streams, because they would take a minute to open new ones.
     pub fn give_up(&self, polls: Vec<u64>) {
         let mut streams = BTreeSet::new();

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
-use lh_machine::{internal::ClaimTask, misfits};
+use lh_machine::{incompatible_tasks, internal::ClaimTask};
 
 use super::{Dispatcher, DispatcherState, PollReservation, WaitingPoll};
 use crate::ports::PollDemand;
@@ -13,7 +13,7 @@ use crate::ports::PollDemand;
 /// Removes the oldest poll that does not decline the key of a side queue; without a key, the oldest one.
 pub fn pop_fitting(polls: &mut BTreeMap<u64, WaitingPoll>, key: Option<&str>) -> Option<(u64, WaitingPoll)> {
     let Some(key) = key else { return polls.pop_first() };
-    let number = *polls.iter().find(|(_, poll)| !misfits::declines(&poll.fit, key))?.0;
+    let number = *polls.iter().find(|(_, poll)| !incompatible_tasks::declines(&poll.fit, key))?.0;
     polls.remove_entry(&number)
 }
 
@@ -21,7 +21,7 @@ impl Dispatcher {
     /// Takes the polls for the demand of a side queue.
     pub(super) fn take_side_polls(&self, state: &mut DispatcherState, demand: PollDemand<'_>) -> Vec<ClaimTask> {
         let mut claims = Vec::new();
-        let Some((task_def, key)) = misfits::parts_of(demand.task_def) else { return claims };
+        let Some((task_def, key)) = incompatible_tasks::parts_of(demand.task_def) else { return claims };
         for name in [demand.task_def, task_def] {
             let Some((tenant, name)) = state.interned_names(demand.tenant, name) else { continue };
             let DispatcherState { queues, streams, reserved, .. } = &mut *state;

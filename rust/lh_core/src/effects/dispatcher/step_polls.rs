@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use lh_machine::step_queues;
+use lh_machine::{step_queues, version::STEP_QUEUES};
 use tokio::time::Instant;
 
 use super::{Dispatcher, DispatcherState, ReservedPoll};
@@ -25,7 +25,7 @@ impl Dispatcher {
             return;
         }
         let mut state = self.lock();
-        let separates_steps = self.machine_version.get().confines_steps();
+        let separates_steps = self.machine_version.get().is_at_least(STEP_QUEUES);
         if std::mem::replace(&mut state.separates_steps, separates_steps) == separates_steps {
             return;
         }

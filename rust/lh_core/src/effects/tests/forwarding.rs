@@ -224,13 +224,13 @@ fn a_lost_poll_returns_to_its_position() {
     assert_eq!(clients, ["a", "b"]);
 }
 
-/// 04/E-2302: if the leader may have claimed a task for a poll, only a worker that settles its claims is told.
+/// 04/E-2302: if the leader may have claimed a task for a poll, only a worker that reconciles its claims is told.
 #[test]
-fn an_uncertain_claim_ends_the_stream_of_a_worker_that_settles() {
-    for (settles, is_uncertain) in [(true, true), (true, false), (false, true)] {
+fn an_uncertain_claim_ends_the_stream_of_a_worker_that_reconciles() {
+    for (reconciles, is_uncertain) in [(true, true), (true, false), (false, true)] {
         let mut sender = Server::new();
         let (stream, mut deliveries) = sender.open();
-        let origin = settles.then_some(lh_machine::admin::PollOrigin { worker: 7, stream: 1, ..Default::default() });
+        let origin = reconciles.then_some(lh_machine::admin::PollOrigin { worker: 7, stream: 1, ..Default::default() });
         if let Some(origin) = origin {
             sender.dispatcher.set_origin(stream, origin);
         }
@@ -245,7 +245,7 @@ fn an_uncertain_claim_ends_the_stream_of_a_worker_that_settles() {
         }
         assert_eq!(sender.handle_results(), 1);
         let is_closed = received(&mut deliveries).iter().any(|delivery| delivery.starts_with("closed"));
-        assert_eq!(is_closed, settles && is_uncertain);
+        assert_eq!(is_closed, reconciles && is_uncertain);
         assert_eq!(sender.take(LOCAL_SHARD, 9, 0).len(), usize::from(!is_closed), "otherwise the poll waits again");
     }
 }

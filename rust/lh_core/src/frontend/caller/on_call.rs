@@ -9,6 +9,7 @@ use lh_machine::{
     Read,
     admin::{self, CallerProfile},
     pb::{self, AclAction, AclResource::AclWorkflow, server_acl::ResourceFilter},
+    version::CONFINED_RESCUES,
 };
 use prost::Message;
 use tonic::Status;
@@ -93,7 +94,7 @@ pub async fn handle(
 ) -> Result<EncodedFrames, Status> {
     let (request, reservation) = reader.read_unary().await?;
     let is_confined = other_rights.is_none_or(|filter| filter.check(&request).is_err());
-    if is_confined && !frontend.parts.machine_version.get().confines_rescues() {
+    if is_confined && frontend.parts.machine_version.get().is_before(CONFINED_RESCUES) {
         return Err(Status::permission_denied("Missing permissions: the on-call role needs all servers upgraded"));
     }
     let Handler::Hot(rpc) = route.handler else {

@@ -93,7 +93,7 @@ pub async fn handle(
         HotRpc::StageRows => Box::pin(put_checkpoint::stage_rows(frontend, caller, request)).await,
         HotRpc::ReportProgress => Box::pin(run_watches::report_progress(frontend, caller, request)).await,
         HotRpc::WatchTaskAttempt => Box::pin(run_watches::watch_task_attempt(frontend, caller, request)).await,
-        HotRpc::SettleClaims => Box::pin(session::settle_claims(frontend, caller, request)).await,
+        HotRpc::SettleClaims => Box::pin(session::reconcile_claims(frontend, caller, request)).await,
         HotRpc::Whoami => Ok(whoami::handle(caller)),
     }
 }

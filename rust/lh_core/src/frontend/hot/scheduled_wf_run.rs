@@ -11,6 +11,7 @@ use lh_machine::{
     internal::{ChangeSchedule, ScheduleWf, StartRefused, ZoneRules, command},
     pb,
     value::truncate::truncate_middle,
+    version::DECLARED_SCHEDULES,
 };
 use prost::Message;
 use tonic::{
@@ -75,7 +76,9 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         leader_zone: None,
         first_date: request.first_date,
         last_date: request.last_date,
-        declared_by: request.declared_by.filter(|_| frontend.parts.machine_version.get().knows_declared_schedules()),
+        declared_by: request
+            .declared_by
+            .filter(|_| frontend.parts.machine_version.get().is_at_least(DECLARED_SCHEDULES)),
     };
     let shard = frontend.shard_of_schedule(&caller.tenant, &request.id).clone();
     frontend.propose(&shard, caller, command::Kind::ChangeSchedule(Box::new(command))).await?;

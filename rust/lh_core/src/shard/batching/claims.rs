@@ -12,9 +12,10 @@ use std::{
 };
 
 use lh_machine::{
-    Command, MachineVersion, State,
+    Command, MachineVersion, State, incompatible_tasks,
     internal::{ClaimTask, command::Kind},
-    misfits, missing_records, queued_activations, step_queues,
+    missing_records, queued_activations, step_queues,
+    version::{NAMED_CLAIMS, STEP_QUEUES},
 };
 
 use crate::ports::{ClaimSource, PollDemand};
@@ -91,8 +92,8 @@ impl ClaimPlanner {
 
     /// Sets the machine version of the next batch.
     pub fn set_machine_version(&mut self, version: MachineVersion, state: &State) {
-        self.names_entries = version.claims_named_entries();
-        if std::mem::replace(&mut self.separates_steps, version.confines_steps()) != self.separates_steps {
+        self.names_entries = version.is_at_least(NAMED_CLAIMS);
+        if std::mem::replace(&mut self.separates_steps, version.is_at_least(STEP_QUEUES)) != self.separates_steps {
             self.on_batch_applied(state);
         }
     }
@@ -101,7 +102,7 @@ impl ClaimPlanner {
     pub fn on_poll_waiting(&mut self, queue: QueueKey) {
         let following = self.short_of_polls.range::<QueueKey, _>((Bound::Excluded(&queue), Bound::Unbounded));
         let related = following.take_while(|(tenant, name)| *tenant == queue.0 && name.starts_with(&queue.1));
-        let is_side = |name: &str| misfits::parts_of(name).is_some_and(|(task_def, _)| task_def == queue.1);
+        let is_side = |name: &str| incompatible_tasks::parts_of(name).is_some_and(|(task_def, _)| task_def == queue.1);
         self.candidates.extend(related.filter(|(_, name)| is_side(name)).cloned());
         self.candidates.insert(queue);
     }
@@ -143,7 +144,7 @@ impl ClaimPlanner {
         // Side queues come first: their tasks have waited longer, and fewer polls fit them.
         let mut demand: BTreeMap<(bool, &str, &str), Vec<Option<&str>>> = candidates
             .iter()
-            .map(|(tenant, name)| ((misfits::parts_of(name).is_none(), &**tenant, &**name), Vec::new()))
+            .map(|(tenant, name)| ((incompatible_tasks::parts_of(name).is_none(), &**tenant, &**name), Vec::new()))
             .collect();
         // Candidates request polls even if other shards have taken them all, to report the age of their tasks.
         if source.has_waiting_polls() {

@@ -29,8 +29,8 @@ pub(super) fn require(view: &ThreadSpecView<'_>, node: &pb::TaskNode) -> Result<
         Some(TaskToExecute::TaskDefId(id)) => {
             let task_def = view.definitions().task_def(&id.name);
             let task_def = task_def.ok_or_else(|| format!("Refers to nonexistent TaskDef {}", id.name))?;
-            let (inputs, spelling) = calls::split(&node.variables);
-            spelling.map(|assignment| static_type::of(view, assignment)).transpose()?;
+            let (inputs, binding) = calls::split(&node.variables);
+            binding.map(|assignment| static_type::of(view, assignment)).transpose()?;
             require_inputs(view, inputs, &task_def)
         }
         // The TaskDef, and with it the expected inputs, is known only at run time.

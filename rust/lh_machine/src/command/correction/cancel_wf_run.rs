@@ -10,6 +10,7 @@ use crate::{
         control::cancellation::{self, CANCELLED, Cleanup, MESSAGE_START, REPLACED},
         failure,
     },
+    version::{REPAIR_OPTIONS, RUN_CANCELLATION},
 };
 
 /// Maximum length of a reason, in bytes. It is part of the WfRun, which every list and every poll for its end returns.
@@ -27,7 +28,7 @@ impl CommandBehavior for internal::CancelWfRun {
     /// Cancels the run. One that was cancelled or replaced before keeps its first reason.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let refused = |text: String| Rejection::new(RejectionCode::FailedPrecondition, text);
-        if !MachineVersion::from_stamp(stamp).cancels_runs() {
+        if MachineVersion::from_stamp(stamp).is_before(RUN_CANCELLATION) {
             return Err(refused("A WfRun can be cancelled once all servers of the cluster are upgraded.".to_owned()));
         }
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
@@ -46,7 +47,7 @@ impl CommandBehavior for internal::CancelWfRun {
             (true, true) => return Err(Rejection::invalid("force and cleanup exclude each other.")),
             (true, false) => Cleanup::Skipped,
             (false, false) => Cleanup::OfOpenRuns,
-            (false, true) if MachineVersion::from_stamp(stamp).has_repair_choices() => Cleanup::OfFailedRuns,
+            (false, true) if MachineVersion::from_stamp(stamp).is_at_least(REPAIR_OPTIONS) => Cleanup::OfFailedRuns,
             (false, true) => {
                 return Err(refused("A failed WfRun can clean up once all servers are upgraded.".to_owned()));
             }

@@ -8,6 +8,7 @@ use crate::{
     node::task,
     pb::{self, TaskStatus},
     run::{Run, TaskRunRef, advance},
+    version::END_BACKOFF,
 };
 
 impl CommandBehavior for internal::EndBackoff {
@@ -22,7 +23,7 @@ impl CommandBehavior for internal::EndBackoff {
     /// Does what the deadline of the retry would do, and removes that deadline. The run's timer may stay armed, but it
     /// then finds nothing due (decision 004).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).ends_backoffs() {
+        if MachineVersion::from_stamp(stamp).is_before(END_BACKOFF) {
             return Err(empty_command());
         }
         let refusal = || Rejection::new(RejectionCode::FailedPrecondition, "The TaskRun is not in a backoff.");

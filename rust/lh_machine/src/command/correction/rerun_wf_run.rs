@@ -30,6 +30,11 @@ use crate::{
         start, timestamp,
     },
     trace,
+    version::{
+        CLEANUP_CHECK, COMPENSATION_CHECK, REPAIR_OPTIONS, REPLAYED_FIXES, RERUN_KEYS, RERUN_TAKEOVER,
+        RERUNS_KEEP_OTHER_WORK, RUN_DESCRIPTIONS, SPLIT_DECISIONS, UNFINISHED_EVENTS, VARIABLE_HISTORY,
+        WITHDRAWN_ATTEMPTS,
+    },
 };
 
 impl CommandBehavior for internal::RerunWfRun {
@@ -55,7 +60,7 @@ impl CommandBehavior for internal::RerunWfRun {
     /// soon as the limits of the WfSpec allow it.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let version = MachineVersion::from_stamp(stamp);
-        if !version.keeps_history() {
+        if version.is_before(VARIABLE_HISTORY) {
             return Err(empty_command());
         }
         let id = self.wf_run_id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field wf_run_id."))?;
@@ -67,7 +72,7 @@ impl CommandBehavior for internal::RerunWfRun {
         if !state.has_tree(&new_key) {
             return Err(tree_has_moved());
         }
-        let is_dry = self.is_dry && version.guards_cleanups();
+        let is_dry = self.is_dry && version.is_at_least(CLEANUP_CHECK);
         if !is_dry {
             require_unused(state, &new_key, &new_id)?;
         }
@@ -83,7 +88,7 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         (run.reported_status, run.history.incarnation) = (None, incarnation);
         inherit_start(&mut run, old, version);
-        if self.uses_latest && version.replays_fixes() {
+        if self.uses_latest && version.is_at_least(REPLAYED_FIXES) {
             rescue_thread_run::replayed::begin_rerun(&mut run, old, !self.avoids_repeats, state, stamp)?;
         }
         if is_dry {
@@ -94,7 +99,7 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         run.history.trace = trace::of_rerun(self.trace.as_deref(), old, &new_key, stamp);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
-        if version.withdraws_attempts() {
+        if version.is_at_least(WITHDRAWN_ATTEMPTS) {
             history::rerun_start::withdraw_copied_attempts(&mut run);
         }
         run.wf_run.start_time = Some(timestamp(stamp.now_ms));
@@ -124,10 +129,10 @@ impl CommandBehavior for internal::RerunWfRun {
 /// Tells the old run and its relatives of a rerun, which takes the place of a failed run.
 fn link_to_origin(state: &mut State, run: &mut Run, origin: &pb::WfRunId, version: MachineVersion) {
     let old_key = key::run(&run.tenant, origin);
-    if version.takes_over_by_reruns() {
+    if version.is_at_least(RERUN_TAKEOVER) {
         take_over(state, &run.tenant, origin, &run.id());
     }
-    if version.passes_keys_to_reruns() && state.run(&old_key).is_some_and(has_failed) {
+    if version.is_at_least(RERUN_KEYS) && state.run(&old_key).is_some_and(has_failed) {
         key_runs::on_rerun(state, &old_key, run);
     }
     if let Some(mut old) = state.take_run(&old_key) {
@@ -141,10 +146,10 @@ fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
-    if version.passes_unfinished_events() {
+    if version.is_at_least(UNFINISHED_EVENTS) {
         activation::unfinished_events::inherit(run, &old.history);
     }
-    if version.describes_runs() {
+    if version.is_at_least(RUN_DESCRIPTIONS) {
         run.history.original_inputs.clone_from(&old.history.original_inputs);
         history::title::begin(run, version);
     }
@@ -261,7 +266,7 @@ fn restore(
         *latest.ok_or_else(|| refused(run, &format!("It has no step {name}.")))?.0
     };
     let chosen_name = nodes.get(&step).and_then(|record| Some(record.node_run.as_ref()?.node_name.clone()));
-    let spares_work = version.reruns_spare_other_work();
+    let spares_work = version.is_at_least(RERUNS_KEEP_OTHER_WORK);
     let failed = activation::rerun::failed_work(&nodes, step).filter(|_| spares_work && has_failed(run));
     let failing = failed.and_then(|failed| activation::rerun::failing_activation(run, &nodes, failed));
     let first = failing.unwrap_or_else(|| activation::rerun::first_node(&nodes, step));
@@ -274,17 +279,17 @@ fn restore(
         takes_events: spares_work && has_failed(run),
         failed_thread: failed.map(|at| at.thread),
         retries_errors: failing.is_some(),
-        marks_split_decision: version.marks_split_decisions(),
+        marks_split_decision: version.is_at_least(SPLIT_DECISIONS),
     };
     let moment = moment::restore(run, nodes.clone(), first, &state.definitions, rules);
     let mut moment = moment.map_err(|reason| refused(run, &reason))?;
     if spares_work && command.avoids_repeats {
         let repeated = has_failed(run).then(|| repeats::of_reruns(state, run)).flatten();
         let repeated = repeated.or_else(|| repeats::of_steps(state, run, &nodes, failed?, &moment));
-        let undone = || match version.guards_cleanups() {
+        let undone = || match version.is_at_least(CLEANUP_CHECK) {
             true => repeats::of_cleanup(run, &nodes, step, &moment),
             false => {
-                let failed = failed.filter(|_| version.guards_compensated_reruns())?;
+                let failed = failed.filter(|_| version.is_at_least(COMPENSATION_CHECK))?;
                 repeats::of_compensation(run, &nodes, failed, &moment)
             }
         };
@@ -296,7 +301,7 @@ fn restore(
     if moment.node_name == extensions::ACTIVATION_NODE {
         moment.node_name = chosen_name.unwrap_or_default();
     }
-    let keeping_step = failed.filter(|_| version.has_repair_choices());
+    let keeping_step = failed.filter(|_| version.is_at_least(REPAIR_OPTIONS));
     Ok((first, moment, keeping_step.map(|failed| task_rescue::keys_to_keep(&nodes, failed)).unwrap_or_default()))
 }
 

@@ -15,6 +15,7 @@ use crate::{
     },
     state::DefinitionsOf,
     value::{self, mask},
+    version::{CORRECTED_INPUTS, MASK_VALUE_CHECK, VARIABLE_HISTORY},
 };
 
 impl CommandBehavior for internal::SetVariable {
@@ -31,7 +32,7 @@ impl CommandBehavior for internal::SetVariable {
     /// Writes the value and advances the run: a node may wait for a condition on the variable. Then the tasks that read
     /// it get the new value.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).keeps_history() {
+        if MachineVersion::from_stamp(stamp).is_before(VARIABLE_HISTORY) {
             return Err(empty_command());
         }
         let run_key = self.wf_run_id.as_ref().map(|id| key::run(tenant, id)).unwrap_or_default();
@@ -52,14 +53,14 @@ impl CommandBehavior for internal::SetVariable {
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
-        if version.corrects_inputs() {
+        if version.is_at_least(CORRECTED_INPUTS) {
             corrected_inputs::correct_tree(state, stamp, (tenant, &id), (self.thread_run_number, &self.name), effects);
         }
         Ok(Reply::Done)
     }
 }
 
-/// Returns the value in its stored form.
+/// Returns the value in its stored encoding.
 fn check(
     run: &Run,
     request: &internal::SetVariable,
@@ -80,7 +81,7 @@ fn check(
     accept(run, request.thread_run_number, &request.name, value, definitions, version)
 }
 
-/// Checks a value for a variable that this thread of the run has declared, and returns it in its stored form.
+/// Checks a value for a variable that this thread of the run has declared, and returns it in its stored encoding.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if there is no such variable, which names those that exist, if the value has another type, or
@@ -110,7 +111,7 @@ pub(super) fn accept(
             .map_err(|error| Rejection::invalid(format!("Variable {name} invalid: {}", error.message)))?,
         None => value,
     };
-    if version.refuses_mask_as_value() {
+    if version.is_at_least(MASK_VALUE_CHECK) {
         mask::refuse_mask(name, &value, variable.masked).map_err(Rejection::invalid)?;
     }
     Ok(value)

@@ -51,7 +51,7 @@ fn require_own(request: &pb::RescueThreadRunRequest, run: &Run) -> Result<(), Re
 fn continued_children(request: &pb::RescueThreadRunRequest, run: &Run) -> Vec<pb::WfRunId> {
     let mut awaited = targets::failed_children(run);
     awaited.extend(targets::failed_child(run, targets::failed_thread(run)));
-    awaited.extend(failed_handlers::held_children(&run.history));
+    awaited.extend(failed_handlers::retained_children(&run.history));
     let awaited: BTreeSet<String> = awaited.into_iter().map(|id| id.id).collect();
     let continued = run.children.values().filter(|child| match child.status() {
         LhStatus::Error => request.is_forced || request.uses_latest || awaited.contains(&child.id),

@@ -7,6 +7,7 @@ use crate::{
     internal::{KeyRequest, PutEventByKey},
     key,
     run::Run,
+    version::DISTINCT_KEYS_AND_IDS,
 };
 
 impl CommandBehavior for PutEventByKey {
@@ -27,7 +28,7 @@ impl CommandBehavior for PutEventByKey {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let is_known = MachineVersion::from_stamp(stamp).tells_keys_from_ids();
+        let is_known = MachineVersion::from_stamp(stamp).is_at_least(DISTINCT_KEYS_AND_IDS);
         let request = self.request.as_ref().filter(|_| is_known).ok_or_else(empty_command)?;
         let (name, guid) = (event_name(request), request.guid());
         let has_event = |run: &Run| run.events.external(name, guid).is_some();

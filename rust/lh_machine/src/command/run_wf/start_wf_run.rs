@@ -25,6 +25,7 @@ use crate::{
         failure, history,
     },
     value::compare,
+    version::{DROPPED_EVENT_RECORDS, START_EVENT_CHECK, START_OPTIONS},
 };
 
 /// Maximum delay, in milliseconds: ten years. A longer one is most likely a time, or has another unit.
@@ -129,7 +130,7 @@ fn check<'a>(
     tenant: &str,
     version: MachineVersion,
 ) -> Result<&'a StartWfRunRequest, Rejection> {
-    if !version.knows_start_options() {
+    if version.is_before(START_OPTIONS) {
         let text = "A start can have these options once all servers of the cluster are upgraded.";
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
@@ -186,7 +187,7 @@ fn require_same_content(
     request: &StartWfRunRequest,
     version: MachineVersion,
 ) -> Result<(), Rejection> {
-    let is_comparable = version.compares_start_events() && run.wf_run.old_wf_spec_versions.is_empty();
+    let is_comparable = version.is_at_least(START_EVENT_CHECK) && run.wf_run.old_wf_spec_versions.is_empty();
     let stored = posted_event(run, request).and_then(|event| event.content.as_ref()).filter(|_| is_comparable);
     let Some((stored, event)) = stored.zip(request.event.as_ref()) else { return Ok(()) };
     let Some(definition) = state.definitions.external_event_def(&run.tenant, event_name(event)) else { return Ok(()) };
@@ -332,7 +333,7 @@ fn retire(
     effects: &mut Effects,
 ) {
     let run_key = key::run(tenant, id);
-    let is_recorded = MachineVersion::from_stamp(stamp).records_dropped_events();
+    let is_recorded = MachineVersion::from_stamp(stamp).is_at_least(DROPPED_EVENT_RECORDS);
     let earlier = state.run(&run_key).filter(|run| is_recorded && !is_over(run));
     let unread = earlier.map(unfinished_events::unread).unwrap_or_default();
     key_runs::mark_lost(state, &key::run(tenant, &root(key_of(request))), &id.id, &unread);

@@ -18,6 +18,7 @@ use crate::{
     pb,
     run::deadline,
     value::mask,
+    version::{CALENDAR_DAYS, CALENDAR_SCHEDULES, DECLARED_SCHEDULES, KEPT_WAITING_STARTS, SCHEDULE_OPTIONS},
 };
 
 /// Timers are not precise enough for shorter intervals.
@@ -47,7 +48,7 @@ impl CommandBehavior for ChangeSchedule {
         while let Some(due) = deadline::take_due(&mut record, stamp.now_ms).pop() {
             on_due(&mut record, due.due_ms, true, &mut context);
         }
-        if context.machine_version.keeps_waiting_starts() {
+        if context.machine_version.is_at_least(KEPT_WAITING_STARTS) {
             starts::keep_waiting(&mut record, new.options.unwrap_or_default().overlap());
         }
         record.deadlines.clear();
@@ -75,7 +76,7 @@ fn check(
     tenant: &str,
 ) -> Result<(Schedule, Option<i64>), Rejection> {
     let version = MachineVersion::from_stamp(stamp);
-    if !version.changes_schedules() {
+    if version.is_before(SCHEDULE_OPTIONS) {
         let text = "Schedules can change and have options once all servers of the cluster are upgraded.";
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text.to_owned()));
     }
@@ -90,13 +91,13 @@ fn check(
     let mut new = changed(change, known, stamp.now_ms);
     // A program that sets the same expression at each start keeps its times.
     if known.is_none_or(|known| cron_text(known) != cron_text(&new)) {
-        new.has_debian_dialect = version.has_calendar_schedules();
+        new.has_debian_dialect = version.is_at_least(CALENDAR_SCHEDULES);
     }
     let every_ms = |schedule: &Schedule| schedule.options.unwrap_or_default().every_ms;
     if known.map_or(0, every_ms) != every_ms(&new) {
-        new.counts_calendar_days = version.counts_calendar_days();
+        new.counts_calendar_days = version.is_at_least(CALENDAR_DAYS);
     }
-    if change.declared_by.is_some() && version.knows_declared_schedules() {
+    if change.declared_by.is_some() && version.is_at_least(DECLARED_SCHEDULES) {
         new.declared_by.clone_from(&change.declared_by);
     }
     check_dates(new.options.unwrap_or_default(), version)?;
@@ -166,7 +167,7 @@ fn check_dates(options: ScheduleOptions, version: MachineVersion) -> Result<(), 
 /// # Errors
 /// `FAILED_PRECONDITION` before that.
 pub fn require_dates(version: MachineVersion) -> Result<(), Rejection> {
-    if version.has_calendar_schedules() {
+    if version.is_at_least(CALENDAR_SCHEDULES) {
         return Ok(());
     }
     let text = "A schedule can have a first and a last date once all servers of the cluster are upgraded.";

@@ -20,6 +20,7 @@ use crate::{
     run::Run,
     state::Context,
     value::truncate::truncate_middle,
+    version::{LOW_MISSED_START_LIMIT, MISSED_START_LIMIT, SCHEDULE_OPTIONS, SCHEDULED_START_CHECK},
 };
 
 /// Maximum number of consecutive missed starts that a schedule catches up on if a server was running
@@ -105,12 +106,13 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         let next = self.timetable.next(due_ms);
         // A short interval would reach the limit during a delay of seconds.
         let missed_until_ms = if self.options.every_ms == 0 { now_ms } else { now_ms - MISSED_AFTER_MS };
-        let Some(missed_ms) = next.filter(|next| *next <= missed_until_ms && version.limits_missed_starts()) else {
+        let Some(missed_ms) = next.filter(|next| *next <= missed_until_ms && version.is_at_least(MISSED_START_LIMIT))
+        else {
             self.schedule.catch_up_starts = 0;
             return next;
         };
         let limit = match was_missed {
-            true if version.has_low_missed_start_limit() => MISSED_STARTS_WITHOUT_SERVER_MAX,
+            true if version.is_at_least(LOW_MISSED_START_LIMIT) => MISSED_STARTS_WITHOUT_SERVER_MAX,
             true => MISSED_STARTS_WITHOUT_SERVER_V0,
             false => MISSED_STARTS_MAX,
         };
@@ -196,8 +198,8 @@ impl<'a, 'b> Scheduler<'a, 'b> {
             return;
         }
         let start = self.start_at(self.context.now_ms, Some(id));
-        let must_ask =
-            self.options.overlap() == Overlap::Replace && self.context.machine_version.guards_scheduled_starts();
+        let must_ask = self.options.overlap() == Overlap::Replace
+            && self.context.machine_version.is_at_least(SCHEDULED_START_CHECK);
         match (is_used, &start.wf_run_id) {
             (None, Some(id)) if must_ask => {
                 let (schedule_id, wf_run_id) = (id_of(self.schedule).to_owned(), Some(id.clone()));
@@ -238,7 +240,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         // The parent may have changed while the start was waiting.
         id.parent_wf_run_id = request.parent_wf_run_id.clone().map(Box::new);
         let id = id.clone();
-        let is_recorded = self.context.machine_version.changes_schedules();
+        let is_recorded = self.context.machine_version.is_at_least(SCHEDULE_OPTIONS);
         let run_wf = RunWf {
             request: Some(pb::RunWfRequest {
                 wf_spec_name: request.wf_spec_name.clone(),
@@ -258,7 +260,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         if is_recorded {
             (self.schedule.latest_run, self.schedule.latest_run_ms) = (Some(id), time_ms(&start));
         }
-        if self.context.machine_version.guards_scheduled_starts() {
+        if self.context.machine_version.is_at_least(SCHEDULED_START_CHECK) {
             self.schedule.latest_start_shard = Some(self.context.shard);
         }
         self.record(ScheduleStart { reason: String::new(), ..start }, Outcome::Started);
@@ -292,7 +294,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
 
     /// Inserts a start in the order of time, and removes the oldest of its kind if there are too many.
     fn record(&mut self, start: ScheduleStart, outcome: Outcome) {
-        if !self.context.machine_version.changes_schedules() {
+        if self.context.machine_version.is_before(SCHEDULE_OPTIONS) {
             return;
         }
         let start = ScheduleStart { outcome: outcome.into(), decided_ms: self.context.now_ms, ..start };

@@ -10,6 +10,7 @@ use crate::{
     internal::{Schedule, ZoneRules, command::Kind},
     key, placement,
     run::Run,
+    version::{CALENDAR_DAYS, RANGES_TO_SUNDAY, SCHEDULE_OPTIONS},
 };
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
@@ -85,7 +86,7 @@ impl Timetable {
     pub fn adopt_calendar_days(&mut self, schedule: &mut Schedule, due_ms: i64) {
         let Recurrence::Interval { every_ms, origin_ms } = self.recurrence else { return };
         let days = every_ms / DAY_MS;
-        if self.version.counts_calendar_days()
+        if self.version.is_at_least(CALENDAR_DAYS)
             && every_ms % DAY_MS == 0
             && self.next_in_calendar(days, origin_ms, due_ms - 1) == Some(due_ms)
         {
@@ -136,7 +137,7 @@ fn parse_cron(schedule: &Schedule, version: MachineVersion) -> Result<Cron, Reje
     let text = cron_text(schedule);
     let dialect = if schedule.has_debian_dialect { Dialect::Debian } else { Dialect::Original };
     let cron = Cron::parse(text, dialect).map_err(|reason| invalid_cron(text, &reason))?;
-    if cron.ends_on_sunday && !version.accepts_ranges_to_sunday() {
+    if cron.ends_on_sunday && version.is_before(RANGES_TO_SUNDAY) {
         return Err(invalid_cron(text, "a range of its day of week does not ascend"));
     }
     Ok(cron)
@@ -195,7 +196,7 @@ pub fn add_leader_zone(state: &State, command: &mut Command) {
 pub(crate) fn adopt_zone_rules(record: &mut Run, zone: Option<&ZoneRules>, stamp: &Stamp) -> bool {
     let version = MachineVersion::from_stamp(stamp);
     let (Some(schedule), Some(zone)) = (record.kind.schedule_mut(), zone) else { return false };
-    if !version.changes_schedules() || !zone.name.eq_ignore_ascii_case(zone_name(schedule)) {
+    if version.is_before(SCHEDULE_OPTIONS) || !zone.name.eq_ignore_ascii_case(zone_name(schedule)) {
         return false;
     }
     let old = Timetable::new(schedule, version).ok().filter(|_| !schedule.zone_rules.is_empty());

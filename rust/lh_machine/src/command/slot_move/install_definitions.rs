@@ -5,6 +5,7 @@ use crate::{
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::InstallDefinitions,
     state::Definitions,
+    version::TREE_MOVES,
 };
 
 impl CommandBehavior for InstallDefinitions {
@@ -20,7 +21,7 @@ impl CommandBehavior for InstallDefinitions {
         _tenant: &str,
         _effects: &mut Effects,
     ) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).moves_trees() {
+        if MachineVersion::from_stamp(stamp).is_before(TREE_MOVES) {
             return Err(empty_command());
         }
         if self.sequence <= state.applied.definitions_sequence {

@@ -13,11 +13,12 @@ use crate::{
     limits::permit_pools,
     outbox,
     run::{Run, deadline, related_runs::Children, task_run_ref},
+    version::TREE_MOVES,
 };
 
 /// Returns how far this shard is in a move. Errors: the move has ended, or does not concern this shard.
 fn progress_of<'a>(state: &'a mut State, stamp: &Stamp, number: u64) -> Result<&'a mut TreeMove, Rejection> {
-    if !MachineVersion::from_stamp(stamp).moves_trees() {
+    if MachineVersion::from_stamp(stamp).is_before(TREE_MOVES) {
         return Err(empty_command());
     }
     let unknown = || Rejection::invalid(format!("Slot move {number} does not concern this shard."));

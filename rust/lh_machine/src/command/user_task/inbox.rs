@@ -12,6 +12,7 @@ use crate::{
     pb::{self, UserTaskRunStatus},
     run::{NodeRunRef, Run},
     state::Context,
+    version::{INBOXES, PARTIAL_REPEATED_ANSWERS},
 };
 
 impl CommandBehavior for InboxCommand {
@@ -25,7 +26,7 @@ impl CommandBehavior for InboxCommand {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).has_inboxes() {
+        if MachineVersion::from_stamp(stamp).is_before(INBOXES) {
             return Err(empty_command());
         }
         let id = self.id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field id."))?;
@@ -46,7 +47,7 @@ fn work(
 ) -> Result<(), Rejection> {
     let Some(task) = user_task::user_task(run, node_ref) else { return Ok(()) };
     let is_masked = run.nodes.get(&node_ref).is_some_and(|record| record.has_masked_answer);
-    let is_repeated = if is_masked && context.machine_version.repeats_partial_answers() {
+    let is_repeated = if is_masked && context.machine_version.is_at_least(PARTIAL_REPEATED_ANSWERS) {
         // The caller can no longer read the results that it has left unchanged.
         command.results.iter().all(|(name, value)| task.results.get(name) == Some(value))
     } else {

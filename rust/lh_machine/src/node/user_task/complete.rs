@@ -10,7 +10,7 @@ use crate::{
     internal::UserTaskState,
     mutants::{self, Mutant},
     pb::{self, UserTaskRunStatus, user_task_event::Event, variable_value::Value},
-    run::{NodeRunRef, Run, activation::held_tasks::late_answers, scope::masking},
+    run::{NodeRunRef, Run, activation::blocked_tasks::late_answers, scope::masking},
     state::Context,
     value::{self, json, types},
 };

@@ -27,6 +27,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::{Context, RECORD_BYTES_MAX},
     value::{self, VarSubError},
+    version::{HALTED_FORM_CANCELLATION, MASKED_PREFILLS, SIGNED_FORMS},
 };
 
 /// Failure name of a cancelled user task whose node defines no exception (06/U-53).
@@ -55,7 +56,7 @@ pub(super) fn arrive(
     let node_run_id = run.node_run_id(node_ref);
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let prefill = arguments::prefill(run, node_ref);
-    if let Some(rules) = prefill.signing.filter(|_| context.machine_version.has_signed_forms())
+    if let Some(rules) = prefill.signing.filter(|_| context.machine_version.is_at_least(SIGNED_FORMS))
         && let Some(record) = run.nodes.get_mut(&node_ref)
     {
         record.signing = Some(Box::new(Signing { rules: Some(rules), signature: None }));
@@ -78,8 +79,8 @@ pub(super) fn arrive(
             format!("RESOURCE_EXHAUSTED: the UserTaskRun would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");
         return Err(unresolved(VarSubError::new(text)));
     }
-    let is_masked =
-        masking::is_marked(run, node_ref) || (prefill.is_masked && context.machine_version.masks_prefills());
+    let is_masked = masking::is_marked(run, node_ref)
+        || (prefill.is_masked && context.machine_version.is_at_least(MASKED_PREFILLS));
     let Some(record) = run.nodes.get_mut(&node_ref) else { return Ok(()) };
     record.has_masked_answer = is_masked;
     if let Some(NodeType::UserTask(shown)) = record.node_run.as_mut().and_then(|node_run| node_run.node_type.as_mut()) {
@@ -220,7 +221,7 @@ pub fn cancel_orphaned(run: &mut Run, context: &Context<'_>) {
     }
     let is_halted_for_good = |thread: &pb::ThreadRun| {
         halt::stays_halted(run, thread)
-            || context.machine_version.cancels_with_the_run() && halt::is_orphan(run, thread)
+            || context.machine_version.is_at_least(HALTED_FORM_CANCELLATION) && halt::is_orphan(run, thread)
     };
     let is_orphaned = |thread: &&pb::ThreadRun| {
         user_task(run, NodeRunRef::current(thread)).is_some_and(is_open)

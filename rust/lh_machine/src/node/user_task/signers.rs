@@ -15,7 +15,7 @@ use crate::{
 /// Name of a caller without an identity.
 const ANONYMOUS: &str = "anonymous";
 
-/// A name without the differences between its spellings.
+/// A name that is normalised for a case-insensitive comparison.
 struct Person {
     account: String,
     mail_domain: Option<String>,

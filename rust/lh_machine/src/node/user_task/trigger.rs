@@ -20,6 +20,7 @@ use crate::{
     run::{NodeRunRef, Run, TaskRunRef, deadline, failure, milliseconds, scope::RunScope},
     state::Context,
     value,
+    version::{CORRECTED_INPUTS, FORM_ESCALATION},
 };
 
 /// Actions to schedule: the index in the node, and the due time in milliseconds since the epoch.
@@ -109,7 +110,7 @@ pub fn run_action(
     let is_still_held = same_epoch && task.status() == UserTaskRunStatus::Assigned;
     // `reassign_to` of a Python workflow applies to any open form, also one of a group (06/E-4708).
     let is_escalation =
-        action.hook() == UtHook::OnArrival && spec.is_resumable && context.machine_version.escalates_open_forms();
+        action.hook() == UtHook::OnArrival && spec.is_resumable && context.machine_version.is_at_least(FORM_ESCALATION);
     match &action.action {
         Some(Action::Task(reminder)) => {
             let is_running = run.node_run(node_ref).is_some_and(|node_run| node_run.status() == LhStatus::Running);
@@ -173,7 +174,7 @@ fn start_reminder(
         log(task, context.now_ms, Event::TaskExecuted(executed));
     }
     if let Some(record) = run.nodes.get_mut(&node_ref) {
-        let action = context.machine_version.corrects_inputs().then_some(action);
+        let action = context.machine_version.is_at_least(CORRECTED_INPUTS).then_some(action);
         record.reminders.push(Reminder {
             event_number,
             task_run: Some(task_run),

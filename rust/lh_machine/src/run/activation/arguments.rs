@@ -127,7 +127,7 @@ fn call(function: &[u8], argument: pb::VariableAssignment) -> pb::VariableAssign
 /// Returns the assignment that gives a TaskRun one of its inputs again.
 fn repeated(input: &pb::VarNameAndVal) -> pb::VariableAssignment {
     let given = literal(input.value.clone().unwrap_or_default(), input.masked);
-    if input.var_name == calls::SPELLING_INPUT { call(calls::SPELLING_FUNCTION, given) } else { given }
+    if input.var_name == calls::BINDING_INPUT { call(calls::BINDING_FUNCTION, given) } else { given }
 }
 
 /// Returns the node that creates a TaskRun again. The inputs with these indexes are evaluated as in the WfSpec.
@@ -136,8 +136,8 @@ pub fn with_inputs(declared: &pb::TaskNode, task_run: &pb::TaskRun, evaluated: &
         let assignment = declared.variables.get(index as usize).filter(|_| evaluated.contains(&index));
         assignment.cloned().unwrap_or_else(|| repeated(input))
     });
-    // A usual spelling is no input, but a correction may change it.
+    // A usual argument binding is no input, but a correction may change it.
     let next_index = task_run.input_variables.len() as u32;
-    let spelling = calls::split(&declared.variables).1.filter(|_| evaluated.contains(&next_index));
-    pb::TaskNode { variables: inputs.chain(spelling.cloned()).collect(), ..declared.clone() }
+    let binding = calls::split(&declared.variables).1.filter(|_| evaluated.contains(&next_index));
+    pb::TaskNode { variables: inputs.chain(binding.cloned()).collect(), ..declared.clone() }
 }

@@ -22,6 +22,7 @@ use crate::{
         related_runs::RelatedRuns,
     },
     state::Context,
+    version::{CANCELLED_CHILD_RESCUES, LATER_NODES_PER_FAILURE},
 };
 
 fn savepoint(run: &Run) -> Option<&Savepoint> {
@@ -62,7 +63,7 @@ pub(super) fn deleted(run: &Run) -> Option<&str> {
 /// Records that a step cancels the wait for a child run.
 pub(super) fn on_cancelling(run: &mut Run, child: String, node_name: &str, context: &Context<'_>) {
     match passed_savepoints::recording(activations_mut(run)) {
-        Some(it) if context.machine_version.continues_cancelled_children() => it.cancelled_children.push(child),
+        Some(it) if context.machine_version.is_at_least(CANCELLED_CHILD_RESCUES) => it.cancelled_children.push(child),
         _ => rescue::record_final_effect(run, node_name),
     }
 }
@@ -78,7 +79,7 @@ pub fn prepare(run: &mut Run, needs_cleanup: bool, context: &Context<'_>) {
     {
         return;
     }
-    if context.machine_version.separates_later_nodes() {
+    if context.machine_version.is_at_least(LATER_NODES_PER_FAILURE) {
         later_nodes::begin(activations_mut(run), std::iter::empty(), context.machine_version);
     }
     rescue::savepoint_now(run, context.machine_version).precedes_cancellation = true;

@@ -21,6 +21,11 @@ use crate::{
     spec::CompiledWfSpec,
     state::Context,
     value::{self, mask::Secrets, truncate::truncate_middle},
+    version::{
+        BLOCKED_TASKS, CLEANUP_CHECK, DROPPED_EVENT_RECORDS, FAILED_ACTIVATION_TRACES, JOINS, POSTPONED_CANCELLATION,
+        REPAIR_OPTIONS, REPLAYED_FIXES, RESCUES_KEEP_OTHER_WORK, RIVAL_TIMEOUTS, RUN_DESCRIPTIONS,
+        UNDECODABLE_RESULT_ERROR, UNFINISHED_EVENTS, UNREAD_EVENT_RELEASE,
+    },
 };
 
 /// Maximum length of the id of a state, in bytes.
@@ -32,8 +37,8 @@ const LOG_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of a call trace, in bytes, which suffices for 100,000 branches. Pages can do without a larger one.
 const CALL_TRACE_BYTES_MAX: usize = 2 << 20;
 
-/// Maximum size of a tape, in bytes. A replay notices that a larger one is missing.
-const TAPE_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of the recorded values of an activation, in bytes. A replay notices if they were dropped.
+const RECORDED_VALUES_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum number of the pending `finally` blocks that a failure names.
 const PENDING_CLEANUP_MAX: usize = 20;
@@ -52,12 +57,12 @@ pub fn accept(
 ) -> Result<(), String> {
     let Some(Value::Bytes(encoded)) = output.value else { return Err(EARLIER_RELEASE.to_owned()) };
     let mut result: ActivationResult =
-        nesting::decode(encoded.into()).map_err(|_| match version.names_undecodable_results() {
+        nesting::decode(encoded.into()).map_err(|_| match version.is_at_least(UNDECODABLE_RESULT_ERROR) {
             true => "The result of the activation cannot be decoded: it is damaged or nested too deeply.",
             false => EARLIER_RELEASE,
         })?;
     add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
-    result.joins.take_if(|_| !version.has_joins());
+    result.joins.take_if(|_| version.is_before(JOINS));
     result.steps.iter_mut().for_each(|step| step.predecessor = 0);
     let invalid = |reason| format!("The result of the activation is invalid: {reason}.");
     check(run, node_ref, &result).map_err(invalid)?;
@@ -67,32 +72,32 @@ pub fn accept(
         joins::catch_up::drop_repeated_steps(run, delivered, &mut result.steps).map_err(invalid)?;
     }
     if let Some(failure) = &mut result.failure {
-        failure.has_rivals &= version.rescues_spare_other_work(); // an older replica would not store it
-        if !version.limits_retries_with_rivals() {
+        failure.has_rivals &= version.is_at_least(RESCUES_KEEP_OTHER_WORK); // an older replica would not store it
+        if version.is_before(RIVAL_TIMEOUTS) {
             failure.timeout_ms = 0;
         }
-        failure.pending_cleanup.truncate(if version.has_repair_choices() { PENDING_CLEANUP_MAX } else { 0 });
+        failure.pending_cleanup.truncate(if version.is_at_least(REPAIR_OPTIONS) { PENDING_CLEANUP_MAX } else { 0 });
     }
-    if !version.releases_unread_events() {
+    if version.is_before(UNREAD_EVENT_RELEASE) {
         (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
     }
-    if !version.records_dropped_events() {
+    if version.is_before(DROPPED_EVENT_RECORDS) {
         result.handler_failures.clear();
     }
-    if !version.passes_unfinished_events() {
+    if version.is_before(UNFINISHED_EVENTS) {
         result.steps.iter_mut().flat_map(|step| &mut step.unread).for_each(|unread| unread.event.clear());
     }
-    if !version.postpones_cancellations() {
+    if version.is_before(POSTPONED_CANCELLATION) {
         result.steps.iter_mut().for_each(|step| (step.is_shielded, step.precedes_cancellation) = (false, false));
     }
-    if !version.guards_cleanups() {
+    if version.is_before(CLEANUP_CHECK) {
         result.steps.iter_mut().for_each(|step| step.is_cleanup = false);
     }
-    result.has_caught_children &= version.waits_for_workflows();
-    if !version.describes_runs() {
+    result.has_caught_children &= version.is_at_least(BLOCKED_TASKS);
+    if version.is_before(RUN_DESCRIPTIONS) {
         (result.log, result.call_trace) = (String::new(), None);
     }
-    if !version.replays_fixes() || result.tape.len() > TAPE_BYTES_MAX {
+    if version.is_before(REPLAYED_FIXES) || result.tape.len() > RECORDED_VALUES_BYTES_MAX {
         result.tape.clear();
     }
     result.call_trace.take_if(|trace| trace.len() > CALL_TRACE_BYTES_MAX);
@@ -251,7 +256,7 @@ fn apply(
     let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
     let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();
     if let Some(failure) = result.failure.take() {
-        if context.machine_version.traces_failed_activations()
+        if context.machine_version.is_at_least(FAILED_ACTIVATION_TRACES)
             && let Some(record) = run.nodes.get_mut(&node_ref).and_then(|record| record.activation.as_deref_mut())
         {
             record.call_trace = activation.call_trace;
@@ -260,7 +265,7 @@ fn apply(
         let activations = activations_mut(run);
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);
         write_variables(run, node_ref, result.variables, context);
-        if context.machine_version.waits_for_workflows() {
+        if context.machine_version.is_at_least(BLOCKED_TASKS) {
             result.steps.retain(|step| step.action() == Action::Cancel); // 03/E-4403
             result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
         }

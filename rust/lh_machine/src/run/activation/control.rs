@@ -1,7 +1,7 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
 
 use super::{
-    MAIN_BRANCH, abandoned_children, activations_mut, branch, has_mark, held_tasks::old_logs, is_last, is_parked,
+    MAIN_BRANCH, abandoned_children, activations_mut, blocked_tasks::old_logs, branch, has_mark, is_last, is_parked,
     node_ref_of, node_type, outcomes, shortcuts, steps,
 };
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     pb::{self, LhStatus, node_run::NodeType},
     run::{NodeRunRef, Run, is_terminal},
     state::Context,
+    version::BLOCKED_TASKS,
 };
 
 /// Returns whether a cancellation of the run would execute code of the workflow; `None` if it has no activations.
@@ -46,7 +47,7 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     if outcomes::may_continue(run, main) {
         shortcuts::cancel(run, context);
     } else {
-        let happened_ms = context.machine_version.waits_for_workflows().then_some(context.now_ms);
+        let happened_ms = context.machine_version.is_at_least(BLOCKED_TASKS).then_some(context.now_ms);
         let outcome = OperationOutcome {
             kind: Kind::RunCancelled as i32,
             branch: MAIN_BRANCH,
@@ -75,7 +76,7 @@ pub(in crate::run) fn on_cancelled_again(run: &mut Run, context: &mut Context<'_
 
 /// Returns whether the steps of activations decide what the cancellation of a run reaches (03/E-4402).
 pub(super) fn cancels_by_steps(run: &Run, version: MachineVersion) -> bool {
-    version.waits_for_workflows() && run.spec.is_resumable && !run.spec.is_standalone
+    version.is_at_least(BLOCKED_TASKS) && run.spec.is_resumable && !run.spec.is_standalone
 }
 
 /// Returns whether only a step cancels the operation of a thread. No worker knows where shortcuts have led.

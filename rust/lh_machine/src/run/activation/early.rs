@@ -19,6 +19,7 @@ use crate::{
     state::{Definitions, metric_windows::record},
     step_queues, trace,
     value::{self, ingress},
+    version::EARLY_JOINS,
 };
 
 /// Maximum number of the branches of a run with previews. With more, one activation for many outcomes costs less.
@@ -73,7 +74,7 @@ pub fn preview(
         return None;
     }
     request.key.clone_from(&run.history.key);
-    request.accepts_small_joins = MachineVersion::from_stamp(stamp).ends_joins_early();
+    request.accepts_small_joins = MachineVersion::from_stamp(stamp).is_at_least(EARLY_JOINS);
     let header = pb::VarNameAndVal { value: Some(header.clone()), ..Default::default() };
     let mut preview = pb::ScheduledTask {
         task_run_id: Some(pb::TaskRunId { wf_run_id: Some(run.id()), ..Default::default() }),
@@ -98,7 +99,7 @@ pub fn of_report(report: &pb::ReportTaskRun) -> Option<EarlyActivation> {
 /// Ends the joins of a run if a report has an early activation, whose worker has already gone on with the result.
 pub fn end_joins(run: &mut Run, report: &pb::ReportTaskRun, version: MachineVersion) {
     if !report.early_activation.is_empty()
-        && version.ends_joins_early()
+        && version.is_at_least(EARLY_JOINS)
         && let Some(activations) = run.history.activations.as_deref_mut()
     {
         activations.joins = None;
@@ -116,7 +117,7 @@ pub fn take(
 ) {
     let Some(mut early) = of_report(report) else { return };
     let Some(run) = state.run(run_key) else { return };
-    if super::held_tasks::children::holds_early_activation(run, state, stamp) {
+    if super::blocked_tasks::children::blocks_early_activation(run, state, stamp) {
         return;
     }
     let Some((node_ref, request)) = confirm(run, (report, reported), &mut early, stamp, &state.definitions) else {
@@ -175,7 +176,7 @@ fn confirm(
     let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
     let has_whole_inbox = request.outcomes.len() == activations.inbox.len();
     let (last, joined) = request.outcomes.split_last_mut().filter(|_| has_whole_inbox)?;
-    if !joined.is_empty() && !MachineVersion::from_stamp(stamp).ends_joins_early() {
+    if !joined.is_empty() && MachineVersion::from_stamp(stamp).is_before(EARLY_JOINS) {
         return None;
     }
     for (outcome, assumed) in joined.iter_mut().zip(&mut assumed.outcomes) {
@@ -188,7 +189,7 @@ fn confirm(
     (is_reported && is_assumed).then_some((node_ref, request))
 }
 
-/// Removes the value from the outcome of a task, and returns it if it is `output` or the stored form of `output`.
+/// Removes the value from the outcome of a task, and returns it if it is `output` or the stored encoding of `output`.
 fn take_value_of(
     output: &pb::VariableValue,
     outcome: &mut OperationOutcome,
@@ -197,6 +198,6 @@ fn take_value_of(
 ) -> Option<pb::VariableValue> {
     let record = run.nodes.get(&NodeRunRef::new(outcome.thread_run_number, outcome.position))?;
     let return_type = record.task_state.as_ref()?.return_type.as_ref();
-    let stored_form = || ingress::task_output(return_type, output.clone(), &definitions.of(&run.tenant));
-    outcome.value.take().filter(|value| value == output || stored_form().as_ref() == Ok(value))
+    let stored_encoding = || ingress::task_output(return_type, output.clone(), &definitions.of(&run.tenant));
+    outcome.value.take().filter(|value| value == output || stored_encoding().as_ref() == Ok(value))
 }

@@ -1,6 +1,6 @@
 //! Records the events whose handlers have failed, and retries the failed calls of those (03/E-2320 to E-2323).
 //!
-//! If the error of a task would end a handler, the worker does not give it to the workflow. The failure is *held*: it
+//! If the error of a task would end a handler, the worker does not give it to the workflow. The failure is *retained*: it
 //! stays among the postponed outcomes, and the handler waits as if the task were still being retried. For any other error,
 //! the worker *pauses* the branch before the code that would raise it. A handler that has ended is only recorded.
 
@@ -14,8 +14,8 @@ use crate::{
     value::truncate::truncate_middle,
 };
 
-/// Maximum number of the held failures of a run. Each has the inputs of its task in the record of the run.
-const HELD_MAX: usize = 200;
+/// Maximum number of the retained failures of a run. Each has the inputs of its task in the record of the run.
+const RETAINED_MAX: usize = 200;
 
 /// Maximum number of the paused branches of a run. Each has its message in the record of the run.
 const PAUSED_MAX: usize = 1_000;
@@ -30,25 +30,25 @@ fn operation_of(pending: &PendingOutcome) -> u64 {
     pending.outcome.as_ref().map_or(0, |outcome| outcome.operation)
 }
 
-fn is_held(history: &RunHistory, handler: &FailedHandler) -> bool {
+fn is_retained(history: &RunHistory, handler: &FailedHandler) -> bool {
     let mut postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
     handler.paused_branch != 0
         || handler.operation != 0 && postponed.any(|pending| operation_of(pending) == handler.operation)
 }
 
-/// Returns the operations whose failures are held.
-pub(super) fn held(history: &RunHistory) -> Vec<u64> {
+/// Returns the operations whose failures are retained.
+pub(super) fn retained(history: &RunHistory) -> Vec<u64> {
     waiting(history).map(|handler| handler.operation).filter(|operation| *operation != 0).collect()
 }
 
 /// Returns the handlers that wait for a rescue.
 pub(crate) fn waiting(history: &RunHistory) -> impl Iterator<Item = &FailedHandler> {
-    history.failed_handlers.iter().filter(|handler| is_held(history, handler))
+    history.failed_handlers.iter().filter(|handler| is_retained(history, handler))
 }
 
-/// Returns the child runs whose failures are held.
-pub(crate) fn held_children(history: &RunHistory) -> Vec<WfRunId> {
-    let operations = held(history);
+/// Returns the child runs whose failures are retained.
+pub(crate) fn retained_children(history: &RunHistory) -> Vec<WfRunId> {
+    let operations = retained(history);
     let postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
     postponed.filter(|pending| operations.contains(&operation_of(pending))).filter_map(retries::awaited_child).collect()
 }
@@ -56,7 +56,7 @@ pub(crate) fn held_children(history: &RunHistory) -> Vec<WfRunId> {
 /// Removes the records of the handlers that wait for a rescue, and returns them.
 pub(super) fn take_waiting(history: &mut RunHistory) -> Vec<FailedHandler> {
     let handlers = std::mem::take(&mut history.failed_handlers);
-    let (waiting, ended) = handlers.into_iter().partition(|handler| is_held(history, handler));
+    let (waiting, ended) = handlers.into_iter().partition(|handler| is_retained(history, handler));
     history.failed_handlers = ended;
     waiting
 }
@@ -72,8 +72,8 @@ pub(super) fn add_paused(request: &mut ActivationRequest, history: &RunHistory, 
 }
 
 /// Returns how many further failures a run can hold.
-pub(super) fn free_places(history: &RunHistory) -> u32 {
-    HELD_MAX.saturating_sub(held(history).len()) as u32
+pub(super) fn free_capacity(history: &RunHistory) -> u32 {
+    RETAINED_MAX.saturating_sub(retained(history).len()) as u32
 }
 
 /// Returns the failed handlers of a run as clients see them.
@@ -82,7 +82,7 @@ pub(crate) fn public(history: &RunHistory, status: LhStatus) -> impl Iterator<It
         event: handler.event.clone(),
         message: handler.message.clone(),
         failed_ms: handler.failed_ms,
-        is_held: !crate::run::is_terminal(status) && is_held(history, handler),
+        is_held: !crate::run::is_terminal(status) && is_retained(history, handler),
         ..Default::default()
     })
 }
@@ -93,7 +93,7 @@ pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64
     if run.history.failed_handlers.is_empty() && result.handler_failures.is_empty() {
         return;
     }
-    // A handler may have several held failures, as in `gather`.
+    // A handler may have several retained failures, as in `gather`.
     let is_outdated = |handler: &FailedHandler| {
         let is_same = |failure: &HandlerFailure| {
             [(handler.operation, handler.paused_branch), (0, 0)].contains(&(failure.operation, failure.paused_branch))
@@ -114,13 +114,13 @@ pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64
             is_outdated: false,
         });
     }
-    let ended = handlers.iter().filter(|handler| !is_held(&run.history, handler)).count();
-    let forgotten = handlers.extract_if(.., |handler| !is_held(&run.history, handler));
+    let ended = handlers.iter().filter(|handler| !is_retained(&run.history, handler)).count();
+    let forgotten = handlers.extract_if(.., |handler| !is_retained(&run.history, handler));
     forgotten.take(ended.saturating_sub(ENDED_MAX)).for_each(drop);
     run.history.failed_handlers = handlers;
 }
 
-/// Records that the arguments of these operations are outdated, as far as their failures are held (03/E-2325).
+/// Records that the arguments of these operations are outdated, as far as their failures are retained (03/E-2325).
 pub(super) fn on_migrated(run: &mut Run, outdated: &[u64]) {
     for handler in &mut run.history.failed_handlers {
         handler.is_outdated |= outdated.contains(&handler.operation);
@@ -165,9 +165,9 @@ fn resume(run: &mut Run, handlers: &[FailedHandler]) {
     }
 }
 
-/// Starts the operations of the held failures again, and continues the paused branches.
+/// Starts the operations of the retained failures again, and continues the paused branches.
 pub(crate) fn retry(run: &mut Run) {
-    let operations = held(&run.history);
+    let operations = retained(&run.history);
     let retried = take_waiting(&mut run.history);
     resume(run, &retried);
     let outdated: Vec<u64> =
@@ -181,9 +181,9 @@ pub(crate) fn retry(run: &mut Run) {
     }
 }
 
-/// Returns those of these failures to the inbox that are held. They are void there, after a late word (04/E-2812).
+/// Returns those of these failures to the inbox that are retained. They are void there, after a late report (04/E-2812).
 pub(crate) fn release(run: &mut Run, operations: &[u64]) {
-    let mut released = held(&run.history);
+    let mut released = retained(&run.history);
     released.retain(|operation| operations.contains(operation));
     if released.is_empty() || matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception) {
         return;
@@ -193,7 +193,7 @@ pub(crate) fn release(run: &mut Run, operations: &[u64]) {
     activations_mut(run).inbox.extend(failures);
 }
 
-/// Has a worker execute the statement of a held task again. The task keeps its key if its arguments stay the same.
+/// Has a worker execute the statement of a retained task again. The task keeps its key if its arguments stay the same.
 fn call_again(run: &mut Run, pending: PendingOutcome) {
     activations_mut(run).kept_steps.extend(pending.retry.as_ref().map(kept_steps::of_retry));
     if let Some(outcome) = pending.outcome {
@@ -203,7 +203,7 @@ fn call_again(run: &mut Run, pending: PendingOutcome) {
 
 /// Forgets all failed handlers. Those that wait get their failures, and so end.
 pub(crate) fn dismiss(run: &mut Run) {
-    let operations = if run.is_terminal() { Vec::new() } else { held(&run.history) };
+    let operations = if run.is_terminal() { Vec::new() } else { retained(&run.history) };
     if !run.is_terminal() && activations_mut(run).pauses_handlers {
         let dismissed = take_waiting(&mut run.history);
         resume(run, &dismissed);

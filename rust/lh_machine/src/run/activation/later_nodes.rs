@@ -6,9 +6,10 @@
 use std::mem::take;
 
 use crate::{
+    MachineVersion,
     internal::{Activations, HandledFailure},
     run::Run,
-    version::MachineVersion,
+    version::LATER_NODES_PER_FAILURE,
 };
 
 /// Maximum number of nodes in a list.
@@ -38,7 +39,7 @@ pub(super) fn begin<'a>(
     version: MachineVersion,
 ) {
     let Activations { later_nodes, failed_nodes, handled_failures, .. } = activations;
-    if !version.separates_later_nodes() {
+    if version.is_before(LATER_NODES_PER_FAILURE) {
         if !failed.any(|name| later_nodes.contains(name)) {
             later_nodes.clear();
         }

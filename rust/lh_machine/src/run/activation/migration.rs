@@ -22,6 +22,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::Context,
     value::truncate::truncate_middle,
+    version::REPAIR_OPTIONS,
 };
 
 /// Maximum length of the reason of a refusal, in bytes.
@@ -100,7 +101,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
         destination: Some(destination.id.clone()),
         header: header(destination).unwrap_or_default(),
         nodes: pairs.map(|(old, new)| (old.clone(), new.new_node_name.clone())).collect(),
-        retried: [activations.uncancelled.as_slice(), &failed_handlers::held(&run.history)].concat(),
+        retried: [activations.uncancelled.as_slice(), &failed_handlers::retained(&run.history)].concat(),
         replay: None,
         shortcut: shortcut.map(|outcome| OperationOutcome { value: None, ..outcome }),
     });
@@ -174,7 +175,7 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
     let renamed = |name: &mut String| *name = answer.nodes.get(name).cloned().unwrap_or_default();
     let adapted = |step: &mut BranchStep| {
         renamed(&mut step.node_name);
-        step.call_path = step.call_path.iter().filter_map(|place| answer.places.get(place).copied()).collect();
+        step.call_path = step.call_path.iter().filter_map(|site| answer.places.get(site).copied()).collect();
     };
     for at in whole::open_nodes(run) {
         run.nodes.get_mut(&at).and_then(|record| record.step.as_deref_mut()).into_iter().for_each(adapted);
@@ -200,14 +201,14 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
     for kept in &mut activations.kept_steps {
         if let Some(step) = &mut kept.step {
             renamed(&mut step.node_name);
-            step.call_path = step.call_path.iter().filter_map(|place| answer.places.get(place).copied()).collect();
+            step.call_path = step.call_path.iter().filter_map(|site| answer.places.get(site).copied()).collect();
         }
         if let Some(result) = &mut kept.result {
             result.outcome.iter_mut().for_each(|outcome| renamed(&mut outcome.node_name));
             result.retry.iter_mut().for_each(adapted);
         }
     }
-    let has_choices = context.machine_version.has_repair_choices();
+    let has_choices = context.machine_version.is_at_least(REPAIR_OPTIONS);
     activations.written.retain(|name, _| spec.declared(&spec.wf_spec.entrypoint_thread_name, name).is_some());
     for pending in activations.inbox.iter_mut().chain(&mut activations.postponed) {
         let Some(outcome) = &mut pending.outcome else { continue };

@@ -11,7 +11,7 @@
 //! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
 //! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
 //! `forced` rescues a run that has reacted to its failure ·
-//! `joins` waits for a whole `gather`, and feeds an `each` · `held_tasks` pauses tasks while the workflow lags ·
+//! `joins` waits for a whole `gather`, and feeds an `each` · `blocked_tasks` pauses tasks while the workflow lags ·
 //! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
 //! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
 //! `replay` has a worker execute a fix against the recorded steps ·
@@ -21,13 +21,13 @@
 pub(super) mod abandoned_children;
 pub mod affinity;
 pub mod arguments;
+pub(crate) mod blocked_tasks;
 pub mod cancelled_children;
 pub mod commit;
 pub mod control;
 pub mod early;
 pub(crate) mod failed_handlers;
 pub mod forced;
-pub(crate) mod held_tasks;
 pub(super) mod joins;
 pub(crate) mod later_nodes;
 pub mod migration;
@@ -215,8 +215,8 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
         steps::end(run, SPARE_BRANCH, context);
         return spare.is_some();
     }
-    let is_held = order::is_waiting(run, context.now_ms) || correlation::awaits_check(run, context.machine_version);
-    if is_held && !migration::is_due(run) {
+    let is_blocked = order::is_waiting(run, context.now_ms) || correlation::awaits_check(run, context.machine_version);
+    if is_blocked && !migration::is_due(run) {
         return false;
     }
     let waiting = activations.inbox.first().and_then(|pending| Some(pending.outcome.as_ref()?.thread_run_number));

@@ -8,6 +8,7 @@ use crate::{
     key,
     pb::{self, node_run::NodeType},
     run::{NodeRunRef, Run, advance, control::cancellation::has_ended_for_good, history, is_terminal},
+    version::DISTINCT_KEYS_AND_IDS,
 };
 
 /// Returns the key of the record of the run that a request concerns. It differs from its target if that is a key with
@@ -27,7 +28,7 @@ pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request
     let refused = execute(state, stamp, tenant, request, effects).err();
     let Some(id) = request.sender.as_ref().and_then(|sender| sender.wf_run_id.as_ref()) else { return };
     let later_id = match &request.target {
-        Some(Target::Start(start)) if MachineVersion::from_stamp(stamp).tells_keys_from_ids() => {
+        Some(Target::Start(start)) if MachineVersion::from_stamp(stamp).is_at_least(DISTINCT_KEYS_AND_IDS) => {
             start.request.as_ref().and_then(|start| later_id(state, tenant, start))
         }
         _ => None,

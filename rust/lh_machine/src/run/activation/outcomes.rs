@@ -1,9 +1,9 @@
 //! Handles the end of an operation: takes a shortcut, or adds the outcome to the inbox (03/E-1103 to E-1106).
 
 use super::{
-    activations_mut, arguments, branch, branch_mut, has_mark,
-    held_tasks::{children, lag},
-    is_awaited, node_type, operation_mut, order,
+    activations_mut, arguments,
+    blocked_tasks::{children, lag},
+    branch, branch_mut, has_mark, is_awaited, node_type, operation_mut, order,
     shortcuts::{self, Shortcut},
     unfinished_events,
 };
@@ -21,6 +21,7 @@ use crate::{
     },
     state::{Context, Definitions},
     value::{self, mask},
+    version::{BLOCKED_TASKS, EVENT_ARRIVAL_ORDER, REPLAYED_FIXES, STANDALONE_CHILD_FAILURES, UNREAD_EVENT_RELEASE},
 };
 
 /// Returns whether the server may continue after a NodeRun without an activation.
@@ -50,12 +51,14 @@ pub(in crate::run) fn on_finished(
         }
     }
     let mut pending = finished(run, node_ref, output, context.definitions);
-    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.releases_unread_events()) {
+    if let Some(outcome) =
+        pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(UNREAD_EVENT_RELEASE))
+    {
         outcome.event = unfinished_events::of_node(run, node_ref).unwrap_or_default();
     }
     add(run, node_ref, pending, context);
     if has_mark(run, node_ref, REPEATED) {
-        activations_mut(run).pauses_handlers |= context.machine_version.replays_fixes();
+        activations_mut(run).pauses_handlers |= context.machine_version.is_at_least(REPLAYED_FIXES);
         advance::activate(run, node_ref.thread, &node_name, context);
     } else {
         set_idle(run, node_ref.thread);
@@ -93,13 +96,14 @@ pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kin
 
 /// Adds the outcome of a NodeRun to the inbox.
 fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context: &Context<'_>) {
-    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.orders_events_by_arrival()) {
+    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(EVENT_ARRIVAL_ORDER))
+    {
         outcome.earlier_event = order::events::latest_before(run, node_ref);
         if outcome.kind() == Kind::Finished {
             outcome.wait_end_ms = order::keys::wait_end_ms(run, node_ref);
         }
     }
-    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.waits_for_workflows()) {
+    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(BLOCKED_TASKS)) {
         lag::record(run, node_ref, outcome, context.now_ms);
     }
     let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
@@ -166,7 +170,8 @@ pub(in crate::run) fn on_failed(
 /// Handles the failure of a NodeRun without an activation, if that is possible (03/E-1106, E-1190).
 fn catch(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &mut Context<'_>) -> Shortcut {
     let is_server_error = || cause::of_node(run, node_ref, failure).classes.is_empty();
-    let is_unguarded = || context.machine_version.fails_with_children() && awaits_unguarded_child(run, node_ref);
+    let is_unguarded =
+        || context.machine_version.is_at_least(STANDALONE_CHILD_FAILURES) && awaits_unguarded_child(run, node_ref);
     if !has_mark(run, node_ref, GUARDED) || run.spec.is_standalone && (is_server_error() || is_unguarded()) {
         return Shortcut::Uncaught;
     }

@@ -20,6 +20,7 @@ use crate::{
         start, timestamp,
     },
     state::Context,
+    version::UNFINISHED_EVENTS,
 };
 
 /// Number of the latest claimed events that the next generation keeps, and of the correlation keys whose latest event it
@@ -46,7 +47,7 @@ pub fn begin(
     };
     let start = Some(run_child_wf::command(run, node_ref, node, run.id(), context).map_err(explained)?);
     let mut unread = unread(run, node_ref);
-    if !context.machine_version.passes_unfinished_events() {
+    if context.machine_version.is_before(UNFINISHED_EVENTS) {
         for each in &mut unread {
             each.event.clear();
         }
@@ -98,7 +99,7 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.key = std::mem::take(&mut old.history.key);
     run.adopt(std::mem::take(&mut old.children));
     pass_events(&old, renewal.unread, &mut run, context);
-    if context.machine_version.passes_unfinished_events() {
+    if context.machine_version.is_at_least(UNFINISHED_EVENTS) {
         unfinished_events::inherit(&mut run, &old.history);
     }
     super::failed_handlers::inherit(&mut run, &old.history);
@@ -144,7 +145,7 @@ fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Con
     let kept = posted.into_iter().rev().filter_map(|posted| Some((posted.event.clone()?, posted.key.clone())));
     for (event, key) in unread.chain(kept) {
         let (name, guid) = event.id.as_ref().map(events::names).unwrap_or_default();
-        if run.events.external(&name, &guid).is_some() && context.machine_version.passes_unfinished_events() {
+        if run.events.external(&name, &guid).is_some() && context.machine_version.is_at_least(UNFINISHED_EVENTS) {
             continue;
         }
         let definition = context.definitions.external_event_def(&run.tenant, &name).filter(|_| !event.claimed);

@@ -11,6 +11,7 @@ use crate::{
     pb::{self, variable_value::Value},
     run::{NodeRunRef, Run, VariableRef},
     value::{self, mask},
+    version::{DROPPED_EVENT_RECORDS, EARLY_JOINS, JOINS},
 };
 
 /// Size of the variables and outcomes at which a request takes no further one, in bytes. The first may have the size of
@@ -28,12 +29,12 @@ pub fn add_to(task: &mut pb::ScheduledTask, run: &mut Run, node_ref: NodeRunRef,
     }
     let mut request = without_changes(run, activations, node_ref.thread, stamp.now_ms);
     let has_failure = request.outcomes.first().is_some_and(|outcome| outcome.kind() == Kind::Failed);
-    if has_failure && crate::MachineVersion::from_stamp(stamp).records_dropped_events() {
-        request.holdable = super::failed_handlers::free_places(&run.history);
+    if has_failure && crate::MachineVersion::from_stamp(stamp).is_at_least(DROPPED_EVENT_RECORDS) {
+        request.holdable = super::failed_handlers::free_capacity(&run.history);
     }
     super::migration::add_to(&mut request, run);
-    request.accepts_calls = crate::MachineVersion::from_stamp(stamp).has_joins() && joins::may_begin_calls(run);
-    request.accepts_small_joins = crate::MachineVersion::from_stamp(stamp).ends_joins_early();
+    request.accepts_calls = crate::MachineVersion::from_stamp(stamp).is_at_least(JOINS) && joins::may_begin_calls(run);
+    request.accepts_small_joins = crate::MachineVersion::from_stamp(stamp).is_at_least(EARLY_JOINS);
     request.repeats_calls = !request.is_rescued && request.outcomes.iter().any(|outcome| outcome.successor != 0);
     super::replay::add_to(&mut request, run);
     add_changes(&mut request, run, activations.state.as_ref());
@@ -72,7 +73,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
             0
         },
         assignments: activations.assignments.clone(),
-        held_operations: super::failed_handlers::held(&run.history),
+        held_operations: super::failed_handlers::retained(&run.history),
         ..Default::default()
     };
     super::failed_handlers::add_paused(&mut request, &run.history, activations);

@@ -27,6 +27,7 @@ use crate::{
         scope::ComputedValue,
     },
     state::Context,
+    version::{EARLIER_FAILURE_RETRIES, REPAIR_OPTIONS, RESCUES_KEEP_OTHER_WORK, UNREADABLE_RESULT_RETRIES},
 };
 
 /// Maximum number of outcomes in a savepoint. A handler may receive events for years after a failure was caught.
@@ -41,7 +42,7 @@ pub(super) fn savepoint_now(run: &mut Run, version: MachineVersion) -> &mut Save
     if activations_mut(run).savepoint.is_none() {
         let mut savepoint = Savepoint { greatest_thread: run.wf_run.greatest_threadrun_number, ..Default::default() };
         savepoint.state.clone_from(&activations_mut(run).state);
-        if version.has_repair_choices() {
+        if version.is_at_least(REPAIR_OPTIONS) {
             savepoint.branches = activations_mut(run).threads.len() as u32;
             savepoint.greatest_operation = passed_savepoints::greatest_operation(run);
         }
@@ -125,7 +126,9 @@ pub(super) fn keep_user_task(run: &mut Run, node_ref: NodeRunRef, context: &Cont
     let (user_id, user_group, results) = (task.user_id.clone(), task.user_group.clone(), task.results.clone());
     let operation = outcomes::outcome(run, node_ref, Kind::Cancelled).operation;
     let activations = activations_mut(run);
-    if passed_savepoints::recording(activations).is_some() && context.machine_version.rescues_spare_other_work() {
+    if passed_savepoints::recording(activations).is_some()
+        && context.machine_version.is_at_least(RESCUES_KEEP_OTHER_WORK)
+    {
         let kept = pb::UserTaskRun { user_id, user_group, results, ..Default::default() };
         activations.cancelled_user_tasks.insert(operation, kept);
     }
@@ -302,7 +305,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
         activations_mut(run).assignments.clear();
     }
-    let is_complete = !skips && context.machine_version.retries_earlier_failures();
+    let is_complete = !skips && context.machine_version.is_at_least(EARLIER_FAILURE_RETRIES);
     // Without a correction or another version, only an error that the code has caught can turn out differently.
     let retries_caught =
         is_complete && is_from_worker && !was_cancelled && failure.operations.is_empty() && is_unchanged(run);
@@ -318,7 +321,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let supplied = activations_mut(run).supplied_result.as_ref().map(|supplied| supplied.operation);
     let mut retried = Vec::new();
     for mut pending in undone {
-        if context.machine_version.retries_unreadable_results() {
+        if context.machine_version.is_at_least(UNREADABLE_RESULT_RETRIES) {
             fail_unreadable(run, &mut pending, &failure.operations);
         }
         let Some(outcome) = &pending.outcome else { continue };
@@ -331,7 +334,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
             Kind::Failed if is_cause && skips && supplied.is_none() => skip(run, pending, context),
             Kind::Failed | Kind::Skipped if is_retried => match whole::pending(run) {
                 Some(_) => retries::retry_later(run, pending),
-                None if failure.has_rivals && context.machine_version.rescues_spare_other_work() => {
+                None if failure.has_rivals && context.machine_version.is_at_least(RESCUES_KEEP_OTHER_WORK) => {
                     let place = activations_mut(run).inbox.len();
                     order::put_first(run, &pending, place, context.now_ms);
                     retried.push(pending);

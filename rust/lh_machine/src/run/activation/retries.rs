@@ -14,6 +14,7 @@ use crate::{
     spec::variables_of,
     state::Context,
     value,
+    version::{REPAIR_OPTIONS, RESCUED_TASK_LINKS},
 };
 
 /// Returns the child run for which the retry of an outcome waits.
@@ -28,7 +29,7 @@ pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
 }
 
 /// Returns whether a rescue has made an outcome *void*: it is the failure of a child run that has continued, or the end of
-/// an operation that the workflow no longer has cancelled. So is a timeout that a late word has overruled.
+/// an operation that the workflow no longer has cancelled. So is a timeout that a late report has overruled.
 pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|_| pending.retry.is_some()) else { return false };
     let wait = NodeRunPosition { thread_run_number: outcome.thread_run_number, position: outcome.position };
@@ -38,7 +39,7 @@ pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
         })
     };
     match outcome.kind() {
-        Kind::Failed if crate::claims::late_words::reopening::is_overruled(run, outcome) => true,
+        Kind::Failed if crate::claims::late_reports::reopening::is_overruled(run, outcome) => true,
         Kind::Failed => !run.children.is_empty() && awaited_child(pending).is_some_and(has_recovered),
         Kind::Cancelled => run.history.activations.iter().any(|it| it.uncancelled.contains(&outcome.operation)),
         _ => false,
@@ -145,7 +146,8 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
         let failed = run.resident_node(NodeRunRef::new(outcome.thread_run_number, outcome.position));
         replaced = failed.map(task_rescue::replaced_by_retry).unwrap_or_default();
     }
-    let is_same_call = context.machine_version.links_rescued_tasks() && arguments.as_ref() == Some(&step.arguments);
+    let is_same_call =
+        context.machine_version.is_at_least(RESCUED_TASK_LINKS) && arguments.as_ref() == Some(&step.arguments);
     steps::enter(run, step, outcome.follows_shortcuts, context);
     let thread = activations_mut(run).threads.get(&outcome.branch).copied();
     let node_ref = thread.and_then(|thread| run.current_node_ref(thread));
@@ -160,7 +162,7 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
 /// Returns the arguments of a step as [`corrected`] writes them. A migration has removed the options of a task.
 fn complete_arguments(run: &Run, step: &BranchStep, context: &Context<'_>) -> Vec<u8> {
     let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
-    let declared = declared.filter(|_| context.machine_version.has_repair_choices());
+    let declared = declared.filter(|_| context.machine_version.is_at_least(REPAIR_OPTIONS));
     match declared.and_then(|declared| arguments::combine(declared, &step.arguments)) {
         Some(task @ Node::Task(_)) => arguments::encode(task),
         _ => step.arguments.clone(),

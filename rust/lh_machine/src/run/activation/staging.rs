@@ -11,6 +11,7 @@ use crate::{
     pb::{self, TaskStatus, variable_value::Value},
     run::TaskRunRef,
     value,
+    version::ACTIVATIONS,
 };
 
 /// Maximum size of the staged rows of an activation, in bytes. With the rest of its run, they fit into one message
@@ -40,7 +41,7 @@ impl CommandBehavior for StageRowsRequest {
 
     /// Appends the part. A repetition has no effect.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, _: &mut Effects) -> Result<Reply, Rejection> {
-        if !MachineVersion::from_stamp(stamp).knows_activations() {
+        if MachineVersion::from_stamp(stamp).is_before(ACTIVATIONS) {
             return Err(command::empty_command());
         }
         let id = self.task_run_id.as_ref().ok_or_else(not_running)?;

@@ -16,6 +16,7 @@ use crate::{
     schema::entrances,
     state::{Context, Definitions},
     value,
+    version::SUPPLIED_THREAD_RESULTS,
 };
 
 /// Returns the task that has failed a run with activations, or else this thread, as a result without a value.
@@ -26,7 +27,7 @@ pub fn failed_task(run: &Run, thread: i32, version: MachineVersion) -> Option<Su
         let task_def = task_def_of(node)?;
         return Some(SuppliedResult { branch: outcome.branch, operation: outcome.operation, task_def, value: None });
     }
-    let failed = run.thread(thread).filter(|_| version.supplies_results_to_threads())?;
+    let failed = run.thread(thread).filter(|_| version.is_at_least(SUPPLIED_THREAD_RESULTS))?;
     let node = match origin(run, thread) {
         Some(origin) => run.spec_of(thread).node(&failed.thread_spec_name, &origin.node_name)?,
         None => run.node_of(NodeRunRef::current(failed))?,

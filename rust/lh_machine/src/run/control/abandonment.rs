@@ -23,6 +23,7 @@ use crate::{
     },
     state::Context,
     value::Scope,
+    version::{BLOCKED_TASKS, EXTENSIONS},
 };
 
 /// Returns whether a NodeRun was abandoned.
@@ -119,7 +120,8 @@ pub(in crate::run) fn cancel_child(run: &Run, child: Option<pb::WfRunId>, contex
     let Some(id) = child.filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref()) else { return };
     let reason = "its parent no longer waits for it".to_owned();
     let mut command = CancelWfRun { wf_run_id: Some(id), reason, ..Default::default() };
-    if let Some(own) = run.history.cancellation.as_ref().filter(|_| context.machine_version.waits_for_workflows()) {
+    if let Some(own) = run.history.cancellation.as_ref().filter(|_| context.machine_version.is_at_least(BLOCKED_TASKS))
+    {
         command.reason = format!("its parent was {}", own.failure_name);
         command.cleanup = run.history.activations.as_ref().is_some_and(|it| it.abandoned_failure.is_some());
     }
@@ -188,7 +190,7 @@ fn has_live_children(run: &Run, number: i32) -> bool {
 pub fn update_deadline(run: &mut Run, context: &Context<'_>) {
     let is_compiled = run.spec.has_python_rules && (!run.spec.is_resumable || run.spec.is_standalone);
     let until_ms = order::until_ms(run);
-    if !is_compiled && run.migration.is_none() && until_ms.is_none() || !context.machine_version.knows_extensions() {
+    if !is_compiled && run.migration.is_none() && until_ms.is_none() || context.machine_version.is_before(EXTENSIONS) {
         return;
     }
     run.deadlines.retain(|deadline| !matches!(deadline.kind, Some(Kind::Abandon(_))));

@@ -17,6 +17,7 @@ use crate::{
         advance, failure, halt, handler, history, is_terminal,
     },
     state::Context,
+    version::BLOCKED_TASKS,
 };
 
 /// Name of the failure of a cancelled run. It is no error type, so the run is EXCEPTION.
@@ -207,7 +208,7 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
     cancel(run, *failure, context);
     // As in asyncio, the caller gets the error, unless its rescue would undo the whole cancellation (03/E-4463).
     let is_child = run.wf_run.parent_trigger.is_some() && run.spec.is_resumable;
-    if is_child && context.machine_version.waits_for_workflows() && !cancelled_children::may_continue(run) {
+    if is_child && context.machine_version.is_at_least(BLOCKED_TASKS) && !cancelled_children::may_continue(run) {
         run.threads.entry(0).or_default().cause = error;
     }
 }

@@ -15,6 +15,9 @@ use crate::{
         deadline, history, is_terminal, milliseconds, related_runs,
     },
     state::Context,
+    version::{
+        FAILED_RUN_RETENTION, INHERITED_RETENTION, LATEST_RETENTION, RETAINED_FAILED_CHILDREN, RETAINED_NEEDED_CHILDREN,
+    },
 };
 
 /// Minimum time until such a run is examined again, in milliseconds. Beyond it, that time is the age of its end.
@@ -30,7 +33,7 @@ const REVIEW_MS_MAX: i64 = 30 * EXTENSION_MS_MAX;
 /// Returns the number of seconds for which a run that has just ended is kept; `None` = forever (03/E-4820).
 pub(crate) fn period_seconds(run: &Run, version: MachineVersion) -> Option<i64> {
     let usual = usual_seconds(run)?;
-    let is_kept_longer = has_failed(run) && version.retains_failed_runs_longer();
+    let is_kept_longer = has_failed(run) && version.is_at_least(FAILED_RUN_RETENTION);
     if is_kept_longer { Some(usual.max(failed_seconds(run))) } else { Some(usual) }
 }
 
@@ -62,13 +65,13 @@ pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: Mac
     }
     let end_ms = run.wf_run.end_time.as_ref().map_or(0, milliseconds);
     let age_ms = now_ms - end_ms;
-    if version.follows_latest_retention() {
+    if version.is_at_least(LATEST_RETENTION) {
         let period_ms = latest_seconds(state, run, has_failed(run)).unwrap_or(i64::MAX).saturating_mul(1000);
         if period_ms > age_ms {
             return Some(end_ms.saturating_add(period_ms).min(now_ms + age_ms.clamp(EXTENSION_MS_MAX, REVIEW_MS_MAX)));
         }
     }
-    let is_spared = version.spares_needed_children() && is_needed(state, run, version);
+    let is_spared = version.is_at_least(RETAINED_NEEDED_CHILDREN) && is_needed(state, run, version);
     is_spared.then(|| now_ms + age_ms.clamp(EXTENSION_MS_MIN, EXTENSION_MS_MAX))
 }
 
@@ -88,9 +91,9 @@ fn usual_seconds(run: &Run) -> Option<i64> {
 /// Gives a new child the period of its parent, if it is a Python workflow whose policy names no period (03/E-3221).
 pub(crate) fn inherit(child: &mut Run, parent: &Run, version: MachineVersion) {
     let has_open_policy = child.spec.wf_spec.retention_policy.is_some_and(|policy| policy.wf_gc_policy.is_none());
-    if has_open_policy && child.spec.has_python_rules && version.inherits_retention() {
+    if has_open_policy && child.spec.has_python_rules && version.is_at_least(INHERITED_RETENTION) {
         child.history.inherited_retention_seconds = usual_seconds(parent);
-        if version.retains_failed_runs_longer() {
+        if version.is_at_least(FAILED_RUN_RETENTION) {
             child.history.inherited_failed_retention_seconds = failed_seconds(parent);
         }
     }
@@ -112,7 +115,7 @@ fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {
     // A Python workflow may keep an error, and raise it much later.
     let may_be_raised = parent.spec.is_resumable && run.wf_run.status() == LhStatus::Error;
     is_unread
-        || may_be_raised && version.spares_failed_children()
+        || may_be_raised && version.is_at_least(RETAINED_FAILED_CHILDREN)
         || is_rescuable && has_failed
         || cancelled_children::is_listed(parent, &id.id)
         || parent.spec.is_resumable && !matches!(rescue::of_child(parent, &id.id, waiting), ChildRescue::TooLate)

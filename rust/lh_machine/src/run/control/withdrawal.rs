@@ -10,19 +10,20 @@ use crate::{
     mutants::{self, Mutant},
     node::task::{self, QueueEnd},
     pb::{self, LhStatus, TaskStatus},
-    run::{Run, TaskRunRef, activation::held_tasks, halt, is_terminal},
+    run::{Run, TaskRunRef, activation::blocked_tasks, halt, is_terminal},
     state::Context,
+    version::WITHDRAWN_ATTEMPTS,
 };
 
 /// Returns whether the last attempt of a TaskRun must not begin.
 pub fn is_withheld(run: &Run, at: TaskRunRef, machine_version: MachineVersion) -> bool {
     let find = |number| run.thread(number);
     let is_stopped = || stopped_thread(at.node_run.thread, &find).is_some_and(|it| !is_spared_by_mutant(run, it, at));
-    machine_version.withdraws_attempts()
+    machine_version.is_at_least(WITHDRAWN_ATTEMPTS)
         && (run.is_cancelled()
             || is_stopped()
             || is_abandoned(run, at.node_run)
-            || held_tasks::old_logs::is_held(run, at, machine_version))
+            || blocked_tasks::old_logs::is_blocked(run, at, machine_version))
 }
 
 /// Returns the thread with this number if it is stopped. In the place of one that has ended, the nearest thread above it
@@ -96,7 +97,7 @@ pub fn reinstate(run: &mut Run, at: TaskRunRef, end: QueueEnd, context: &mut Con
 /// Withdraws the reminders of stopped threads, and schedules those of resumed ones again. Reminders do not delay halting,
 /// so no step of a thread visits them.
 pub fn update_reminders(run: &mut Run, context: &mut Context<'_>) {
-    if !run.spec.uses_user_tasks && run.migration.is_none() || !context.machine_version.withdraws_attempts() {
+    if !run.spec.uses_user_tasks && run.migration.is_none() || context.machine_version.is_before(WITHDRAWN_ATTEMPTS) {
         return;
     }
     for at in open_tasks(run).into_iter().filter(|at| at.reminder.is_some()) {
@@ -113,7 +114,7 @@ pub fn update_reminders(run: &mut Run, context: &mut Context<'_>) {
 pub fn halt_below_failed_threads(run: &mut Run, machine_version: MachineVersion) -> bool {
     let threads = &run.wf_run.thread_runs;
     let has_failed = |thread: &pb::ThreadRun| matches!(thread.status(), LhStatus::Error | LhStatus::Exception);
-    if !threads.iter().any(has_failed) || !machine_version.withdraws_attempts() {
+    if !threads.iter().any(has_failed) || machine_version.is_before(WITHDRAWN_ATTEMPTS) {
         return false;
     }
     let find = |number| run.thread(number);

@@ -12,7 +12,7 @@ use prost::Message;
 use super::{
     large_values::{SharingLevel, read_whole},
     record,
-    value_places::MessageKind,
+    value_fields::MessageKind,
 };
 use crate::{
     index, internal, key, pb,

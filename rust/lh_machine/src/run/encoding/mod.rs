@@ -6,4 +6,4 @@ pub mod normalize;
 pub mod record;
 pub mod redundant_fields;
 pub mod tree_record;
-pub mod value_places;
+pub mod value_fields;

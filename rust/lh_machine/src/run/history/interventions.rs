@@ -8,6 +8,7 @@ use crate::{
     pb,
     run::Run,
     state::Context,
+    version::INTERVENTION_RECORDS,
 };
 
 /// Maximum number of interventions that a run keeps, because a script may rescue it without end. Older ones are dropped.
@@ -30,7 +31,7 @@ pub(crate) fn record_cancellation(run: &mut Run, failure: &pb::Failure, context:
 }
 
 fn record(run: &mut Run, action: Action, context: &Context<'_>) {
-    if !context.machine_version.records_interventions() {
+    if context.machine_version.is_before(INTERVENTION_RECORDS) {
         return;
     }
     let interventions = &mut run.history.interventions;

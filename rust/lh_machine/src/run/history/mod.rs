@@ -19,6 +19,7 @@ use crate::{
     internal::{ChildRun, NodeRecord, RunHistory, VariableBefore, VariableChange},
     pb,
     state::Context,
+    version::VARIABLE_HISTORY,
 };
 
 /// Maximum number of changes in the list of a run. Older ones are dropped: steps before them cannot be restored.
@@ -37,7 +38,7 @@ pub(crate) enum VariableWriter {
 
 /// Records that a NodeRun begins. Runs that began before machine version 8 have no history.
 pub(super) fn record_arrival(run: &mut Run, node_ref: NodeRunRef, record: &mut NodeRecord, context: &Context<'_>) {
-    let begins = node_ref == NodeRunRef::default() && context.machine_version.keeps_history();
+    let begins = node_ref == NodeRunRef::default() && context.machine_version.is_at_least(VARIABLE_HISTORY);
     if run.history.arrivals == 0 && !begins {
         return;
     }

@@ -11,11 +11,12 @@ use crate::{
     read::mask_error,
     run::{NodeRunRef, Run, activation::forced, cause, control::cancellation::REPLACED, failure::status_of},
     value,
+    version::{RAISE_SITES, REPAIR_OPTIONS, STORED_OUTCOMES},
 };
 
 /// Stores the outcome of a run whose thread 0 has just ended with this failure.
 pub(in crate::run) fn store(run: &mut Run, failure: &pb::Failure, version: MachineVersion) {
-    if !version.stores_outcomes() {
+    if version.is_before(STORED_OUTCOMES) {
         return;
     }
     let outcome = if run.is_cancelled() {
@@ -135,14 +136,14 @@ fn own_failure(run: &Run, thread: i32, step: &FailedStep, version: MachineVersio
         } else {
             message_of_step(&failure, &exception, &cause)
         },
-        wraps_error: version.has_repair_choices()
+        wraps_error: version.is_at_least(REPAIR_OPTIONS)
             && status_of(&failure.failure_name) == LhStatus::Exception
             && forced::wrapped_error(run).is_some(),
         name: failure.failure_name,
         exception,
         function,
         line,
-        place: raising_place(run).filter(|_| is_code && version.stores_raising_places()),
+        place: raise_site(run).filter(|_| is_code && version.is_at_least(RAISE_SITES)),
         earlier_step: earlier_step.to_owned(),
         earlier_exception: earlier_exception.to_owned(),
     }
@@ -162,7 +163,7 @@ fn message_of_step(failure: &pb::Failure, exception: &str, cause: &FailureCause)
 }
 
 /// Returns the place of the `raise` statement if a shortcut has executed it. A WfSpec has no lines.
-fn raising_place(run: &Run) -> Option<u32> {
+fn raise_site(run: &Run) -> Option<u32> {
     let failure = run.history.activations.as_ref()?.failure.as_ref().filter(|failure| failure.is_from_shortcut)?;
     failure.call_path.last().copied()
 }

@@ -8,6 +8,7 @@ use crate::{
     },
     state::Context,
     trace,
+    version::SAFE_MIGRATIONS,
 };
 
 /// Enters the first step, unless a client has stopped the run meanwhile. Returns whether it did.
@@ -32,7 +33,8 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     for at in &start.restarted {
         let node_ref = NodeRunRef::new(at.thread_run_number, at.position);
         // A migration counts a changed duration from the arrival.
-        if let Some(node_run) = run.node_run_mut(node_ref).filter(|_| context.machine_version.preserves_migrated_runs())
+        if let Some(node_run) =
+            run.node_run_mut(node_ref).filter(|_| context.machine_version.is_at_least(SAFE_MIGRATIONS))
         {
             node_run.arrival_time = Some(timestamp(context.now_ms));
         }

@@ -15,6 +15,7 @@ use crate::{
     pb::{self, variable_value::Value},
     run::{Run, VariableRef},
     value::{convert, json},
+    version::NESTED_TITLES,
 };
 
 /// Maximum number of variables and fields in a title. More do not fit into a line of a list.
@@ -30,7 +31,7 @@ const SEPARATOR: &str = " · ";
 
 /// Gives a run the title that its variables have now.
 pub fn begin(run: &mut Run, version: MachineVersion) {
-    let shows_nested_values = version.has_nested_titles();
+    let shows_nested_values = version.is_at_least(NESTED_TITLES);
     let parts = definitions(run).flat_map(|definition| parts_of(run, definition, shows_nested_values));
     let parts = parts.take(PARTS_MAX).collect();
     run.history.title = Some(RunTitle { parts, is_stored: true, shows_nested_values });

@@ -7,9 +7,9 @@ use crate::pb;
 /// Names of nodes.
 pub(super) type Nodes<'a> = BTreeSet<&'a str>;
 
-/// The place of a node relative to the position of a thread.
+/// The location of a node relative to the position of a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum NodeLocation {
     /// The thread can reach it, and has not passed it in the current round of a loop.
     Ahead,
     /// It is behind the thread, which can reach it again in a loop.
@@ -46,11 +46,11 @@ impl<'a> Graph<'a> {
         Self { thread, entrypoint, position, reachable: reach(thread, [position], |_| false), behind, preceding }
     }
 
-    pub(super) fn place(&self, node: &str) -> Place {
+    pub(super) fn location(&self, node: &str) -> NodeLocation {
         match (self.reachable.contains(node), self.behind.contains(node)) {
-            (true, false) => Place::Ahead,
-            (true, true) => Place::NextRound,
-            (false, _) => Place::Past,
+            (true, false) => NodeLocation::Ahead,
+            (true, true) => NodeLocation::NextRound,
+            (false, _) => NodeLocation::Past,
         }
     }
 

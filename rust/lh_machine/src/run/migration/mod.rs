@@ -31,6 +31,7 @@ use crate::{
     pb::{self, node::Node},
     spec::CompiledWfSpec,
     state::CorruptRecord,
+    version::SAFE_MIGRATIONS,
 };
 
 /// State of a run whose ThreadRuns may be bound to different versions.
@@ -114,7 +115,7 @@ impl Run {
 
     /// Returns the definition of the threads that a ThreadRun starts (02/M-22).
     pub fn spec_for_children(&self, thread: i32, version: MachineVersion) -> Arc<CompiledWfSpec> {
-        if version.preserves_migrated_runs() { self.spec_of(thread).clone() } else { self.spec.clone() }
+        if version.is_at_least(SAFE_MIGRATIONS) { self.spec_of(thread).clone() } else { self.spec.clone() }
     }
 
     /// Binds a new ThreadRun to a definition.

@@ -23,6 +23,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::Context,
     value,
+    version::SAFE_MIGRATIONS,
 };
 
 /// Returns the node of the new version, if a ThreadRun can migrate at this point now: the threads that its new ThreadSpec
@@ -42,7 +43,7 @@ fn target(run: &Run, number: i32, point: MigrationPoint<'_>, context: &Context<'
     if !entry.thread_spec_dependencies.iter().all(is_there) {
         return None;
     }
-    if !context.machine_version.preserves_migrated_runs() {
+    if context.machine_version.is_before(SAFE_MIGRATIONS) {
         return entry.node_migrations.get(name).map(|node| node.new_node_name.clone());
     }
     let pairs = step_pairs(run, number)?;
@@ -73,7 +74,7 @@ pub fn migrate_at_current_node(run: &mut Run, node_ref: NodeRunRef, context: &mu
     let Some(node_run) = run.node_run(node_ref) else { return false };
     let name = node_run.node_name.clone();
     let Some(node) = spec.node(&node_run.thread_spec_name, &name).and_then(|it| it.node.as_ref()) else { return false };
-    let preserves = context.machine_version.preserves_migrated_runs();
+    let preserves = context.machine_version.is_at_least(SAFE_MIGRATIONS);
     if is_wait(node) && node_run.failures.is_empty() {
         let Some(target) = target(run, node_ref.thread, MigrationPoint::At(&name), context) else { return false };
         let is_same_wait = step_pairs(run, node_ref.thread).is_some_and(|pairs| pairs.keeps_purpose(&name));
@@ -157,7 +158,7 @@ fn abandon(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
 /// Binds a ThreadRun to the version that the migration leads to, from the NodeRun `first` on.
 fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
     let number = first.thread;
-    let pairs = step_pairs(run, number).filter(|_| context.machine_version.preserves_migrated_runs());
+    let pairs = step_pairs(run, number).filter(|_| context.machine_version.is_at_least(SAFE_MIGRATIONS));
     let renamed = pairs.map(|pairs| results::rename(run, number, &pairs));
     record_left_version(run, first);
     if let Some((migration, entry)) = plan_entry(run, number) {
@@ -184,7 +185,7 @@ fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
 
 /// Records that the state at all NodeRuns so far lacks a change by the migration.
 pub(super) fn record_change(run: &mut Run, context: &Context<'_>) {
-    if let Some(state) = run.migration.as_mut().filter(|_| context.machine_version.preserves_migrated_runs()) {
+    if let Some(state) = run.migration.as_mut().filter(|_| context.machine_version.is_at_least(SAFE_MIGRATIONS)) {
         state.restorable_from = run.history.arrivals + 1;
     }
 }

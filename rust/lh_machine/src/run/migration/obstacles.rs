@@ -1,7 +1,7 @@
 //! Decides whether a thread can migrate without repeating a step, skipping one, or lacking a result (02/M-23, M-24).
 
 use super::{
-    graph::{self, Graph, Nodes, Place},
+    graph::{self, Graph, NodeLocation, Nodes},
     is_wait,
     pairs::StepPairs,
     plan_entry, results, step_pairs,
@@ -156,18 +156,21 @@ impl<'a> Comparison<'a, '_> {
 
     /// Returns whether the new version would execute a finished step sooner than the old one, if that does at all.
     fn repeats(&self, old: &str, new: &str) -> bool {
-        let places = (self.old.place(old), self.new.place(new));
-        matches!(places, (Place::Past, Place::Ahead | Place::NextRound) | (Place::NextRound, Place::Ahead))
-            && self.may_have_executed(old)
+        let locations = (self.old.location(old), self.new.location(new));
+        matches!(
+            locations,
+            (NodeLocation::Past, NodeLocation::Ahead | NodeLocation::NextRound)
+                | (NodeLocation::NextRound, NodeLocation::Ahead)
+        ) && self.may_have_executed(old)
     }
 
     /// Returns whether the new version has a step behind the thread that the thread has still to execute.
     fn skips(&self, old: &str, new: &str) -> bool {
-        match (self.old.place(old), self.new.place(new)) {
-            (_, Place::Ahead) => false,
-            (Place::Ahead, _) => true,
+        match (self.old.location(old), self.new.location(new)) {
+            (_, NodeLocation::Ahead) => false,
+            (NodeLocation::Ahead, _) => true,
             _ if self.has_executed(old) => false,
-            (Place::NextRound, Place::Past) => true,
+            (NodeLocation::NextRound, NodeLocation::Past) => true,
             // A step of a branch that the thread has not taken is now executed by every run.
             _ => self.new.must_precede(new) && !self.old.must_precede(old),
         }
@@ -212,7 +215,7 @@ impl<'a> Comparison<'a, '_> {
             let is_passed = |writer: &&'a str| {
                 *writer != self.target
                     && self.new.can_precede(writer)
-                    && self.new.place(writer) != Place::Ahead
+                    && self.new.location(writer) != NodeLocation::Ahead
                     && !self.is_in_other_branch(writer)
             };
             (is_required(name) || writers.iter().any(is_passed))

@@ -11,6 +11,7 @@ use crate::{
     pb::{self, LhStatus, node::Node, node_run::NodeType, task_attempt},
     run::{NodeRunRef, Run, VariableRef, history, is_terminal, scope::masking},
     state::Definitions,
+    version::{DERIVED_MASKS, SAFE_MIGRATIONS},
 };
 
 /// Maximum number of NodeRuns of a ThreadRun, latest first, that a migration reads: all of them are in memory at once.
@@ -50,7 +51,7 @@ pub fn recall<'a>(
             let node_ref = NodeRunRef::new(number, position);
             run.nodes.get(&node_ref).map(|record| &**record).or_else(|| spilled(&run.node_key(node_ref)))
         };
-        let visited = version.preserves_migrated_runs().then(|| visited_steps(run, number, searched.clone(), find));
+        let visited = version.is_at_least(SAFE_MIGRATIONS).then(|| visited_steps(run, number, searched.clone(), find));
         let named = |position: i32| Some((find(position)?.node_run.as_ref()?.node_name.clone(), position));
         let steps: Vec<(String, i32)> = match &visited {
             // An earlier NodeRun is the latest of its step only if all later ones are known.
@@ -67,11 +68,11 @@ pub fn recall<'a>(
         let outputs = wanted.filter_map(|(name, position)| {
             let record = find(position)?;
             let node_run = record.node_run.as_ref().filter(|node_run| node_run.status() == LhStatus::Completed)?;
-            if version.masks_all_by_source() && masking::has_masked_output(run, record, definitions) {
+            if version.is_at_least(DERIVED_MASKS) && masking::has_masked_output(run, record, definitions) {
                 masked.push(name.clone());
             }
             let is_of_child = matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_)));
-            Some((name, output_of(run, record).filter(|_| !is_of_child || version.preserves_migrated_runs())?))
+            Some((name, output_of(run, record).filter(|_| !is_of_child || version.is_at_least(SAFE_MIGRATIONS))?))
         });
         let mut outputs: BTreeMap<_, _> = outputs.collect();
         if let Some(state) = run.threads.get_mut(&number) {
@@ -107,7 +108,7 @@ fn visited_steps<'a>(
 
 /// Records that a thread that has not migrated yet has entered a node.
 pub(in crate::run) fn record_visit(run: &mut Run, node_ref: NodeRunRef, version: MachineVersion) {
-    if plan_entry(run, node_ref.thread).is_none() || !version.preserves_migrated_runs() {
+    if plan_entry(run, node_ref.thread).is_none() || version.is_before(SAFE_MIGRATIONS) {
         return;
     }
     let name = run.node_run(node_ref).map(|node_run| node_run.node_name.clone());
@@ -122,7 +123,7 @@ pub(in crate::run) fn record_visit(run: &mut Run, node_ref: NodeRunRef, version:
 pub(in crate::run) fn needs_output(run: &Run, number: i32, node_name: &str, version: MachineVersion) -> bool {
     let Some((migration, entry)) = plan_entry(run, number) else { return false };
     let Some(new) = migration.destination.threads.get(&entry.new_thread_name) else { return false };
-    let target = entry.node_migrations.get(node_name).filter(|_| version.preserves_migrated_runs());
+    let target = entry.node_migrations.get(node_name).filter(|_| version.is_at_least(SAFE_MIGRATIONS));
     new.referenced_outputs.contains(node_name)
         || target.is_some_and(|target| new.referenced_outputs.contains(&target.new_node_name))
 }

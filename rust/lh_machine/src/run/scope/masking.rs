@@ -11,11 +11,12 @@ use crate::{
     state::{Context, Definitions},
     value::json,
     value::mask::{Secrets, has_masked_fields, mask_value},
+    version::{DERIVED_MASKS, MASKED_REPORTS},
 };
 
 /// Masks variables of a thread that has just been started or queued.
 pub fn mask_inputs(run: &mut Run, thread: i32, names: &[String], context: &Context<'_>) {
-    for name in names.iter().filter(|_| context.machine_version.masks_all_by_source()) {
+    for name in names.iter().filter(|_| context.machine_version.is_at_least(DERIVED_MASKS)) {
         if let Some(queued) = run.queued_threads.get_mut(&thread) {
             if queued.inputs.contains_key(name) && !queued.masked.contains(name) {
                 queued.masked.push(name.clone());
@@ -97,7 +98,7 @@ pub fn is_masked_event(definitions: &Definitions, tenant: &str, id: Option<&pb::
 pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt, version: MachineVersion) {
     let mut output = None;
     let message = match &mut attempt.result {
-        Some(task_attempt::Result::Output(value)) if version.masks_output_in_reports() => {
+        Some(task_attempt::Result::Output(value)) if version.is_at_least(MASKED_REPORTS) => {
             output = Some(&*value);
             None
         }

@@ -10,6 +10,7 @@ use crate::{
     MachineVersion, extensions, pb,
     state::{Context, Definitions},
     value::{Scope, StructDefs, VarSubError, mask, of, type_notes::NotesKind},
+    version::{DERIVED_MASKS, JSON_CONVERSION},
 };
 
 /// The scope of one ThreadRun. `written` has the results of earlier mutations of the same edge (01/MUT-1).
@@ -147,7 +148,7 @@ impl StructDefs for RunScope<'_> {
     }
 
     fn converts_json(&self) -> bool {
-        self.machine_version.converts_json()
+        self.machine_version.is_at_least(JSON_CONVERSION)
     }
 }
 
@@ -183,13 +184,13 @@ impl Scope for RunScope<'_> {
     }
 
     fn on_masked_read(&self) {
-        if self.machine_version.masks_all_by_source() {
+        if self.machine_version.is_at_least(DERIVED_MASKS) {
             self.masked_read.set(MaskedRead::Value);
         }
     }
 
     fn on_read(&self, value: &pb::VariableValue) {
-        if mask::has_masked_fields(value) && self.machine_version.masks_all_by_source() {
+        if mask::has_masked_fields(value) && self.machine_version.is_at_least(DERIVED_MASKS) {
             self.masked_read.set(self.masked_read.get().max(MaskedRead::Fields));
         }
     }
@@ -199,7 +200,7 @@ impl Scope for RunScope<'_> {
     }
 
     fn mask_error(&self, error: VarSubError) -> VarSubError {
-        if self.masked_read.get() == MaskedRead::Nothing || !self.machine_version.masks_all_by_source() {
+        if self.masked_read.get() == MaskedRead::Nothing || self.machine_version.is_before(DERIVED_MASKS) {
             return error;
         }
         VarSubError::new(mask::mask_operands(&error.message))

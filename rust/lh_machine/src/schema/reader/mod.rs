@@ -1,4 +1,4 @@
-//! Checks JSON against rules, and writes its stored form. `scalars.rs` reads single values, and `records.rs` objects
+//! Checks JSON against rules, and writes its stored encoding. `scalars.rs` reads single values, and `records.rs` objects
 //! with fields. No refusal quotes a value, because it may be masked.
 
 mod records;
@@ -13,7 +13,7 @@ use super::{
     decimal::ExactNumber,
     rule::{LengthBounds, ListRule, MapRule, Rule, RuleKind, Schema},
 };
-use crate::MachineVersion;
+use crate::{MachineVersion, version::STRICT_SCHEMAS};
 
 /// The steps that any value may take, and those that each of its bytes adds. A step is the visit of a part or a field.
 /// Only unions whose members look the same, inside each other, need more.
@@ -92,9 +92,9 @@ pub enum Strictness {
     Bounds,
 }
 
-/// The stored form of a value.
+/// The stored encoding of a value.
 #[derive(Default)]
-pub struct StoredForm {
+pub struct StoredEncoding {
     pub text: String,
     /// Whether it differs from the value in more than space and the order of fields.
     pub is_changed: bool,
@@ -107,7 +107,7 @@ pub struct StoredForm {
 
 struct Reader<'a> {
     schema: &'a Schema,
-    reading: StoredForm,
+    reading: StoredEncoding,
     /// `None` once they are used up.
     steps: Option<usize>,
     pattern_steps: u64,
@@ -119,7 +119,7 @@ struct Reader<'a> {
     version: MachineVersion,
 }
 
-/// Returns the stored form of data under a rule of a schema.
+/// Returns the stored encoding of data under a rule of a schema.
 ///
 /// # Errors
 /// The first part that does not fit.
@@ -129,10 +129,10 @@ pub fn read(
     data: &Data<'_>,
     strictness: Strictness,
     version: MachineVersion,
-) -> Result<StoredForm, Mismatch> {
+) -> Result<StoredEncoding, Mismatch> {
     let mut reader = Reader {
         schema,
-        reading: StoredForm { text: String::with_capacity(data.raw.len()), ..StoredForm::default() },
+        reading: StoredEncoding { text: String::with_capacity(data.raw.len()), ..StoredEncoding::default() },
         steps: Some(STEPS_MIN + STEPS_PER_BYTE * data.raw.len()),
         pattern_steps: PATTERN_STEPS_MAX,
         depth: 0,
@@ -220,9 +220,9 @@ impl Reader<'_> {
 
     /// Copies a part that a validator gets as it is, unless storing it would round a decimal (03/E-1379).
     fn read_unchecked(&mut self, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<(), Mismatch> {
-        if self.version.reads_schemas_closely() && matches!(strictness, Strictness::Strict | Strictness::Lax) {
+        if self.version.is_at_least(STRICT_SCHEMAS) && matches!(strictness, Strictness::Strict | Strictness::Lax) {
             self.follows_hints = true;
-            let is_rounded = self.read_apart(rule, data, strictness).is_ok_and(|it| it.has_long_number);
+            let is_rounded = self.read_separately(rule, data, strictness).is_ok_and(|it| it.has_long_number);
             self.follows_hints = false;
             if is_rounded {
                 return Err(Mismatch::long_number());
@@ -259,14 +259,14 @@ impl Reader<'_> {
             if inner.is_some() && (strictness != Strictness::Lax || !distance.is_possible()) {
                 break;
             }
-            let outcome = self.read_apart(member, data, strictness);
+            let outcome = self.read_separately(member, data, strictness);
             is_out_of_bounds |= outcome.as_ref().is_err_and(|it| it.is_out_of_bounds);
             is_unknown_choice |= outcome.as_ref().is_err_and(|mismatch| mismatch.is_unknown_choice);
             match outcome {
-                Ok(form) => {
+                Ok(encoding) => {
                     let others = ranked.iter().enumerate().filter(|(at, it)| *at != position && it.0.is_possible());
                     let rivals = others.filter(|_| may_be_ambiguous).map(|(at, it)| (it.1, at > position));
-                    return self.write_member(&form, data, rivals, strictness);
+                    return self.write_member(&encoding, data, rivals, strictness);
                 }
                 Err(mismatch) if !mismatch.path.is_empty() => inner = inner.or(Some(mismatch)),
                 Err(mismatch) if !reasons.contains(&mismatch.allowed) => reasons.push(mismatch.allowed),
@@ -284,48 +284,53 @@ impl Reader<'_> {
         }))
     }
 
-    /// Returns the stored form of a part without writing it.
-    fn read_apart(&mut self, rule: &Rule, data: &Data<'_>, strictness: Strictness) -> Result<StoredForm, Mismatch> {
+    /// Returns the stored encoding of a part without writing it.
+    fn read_separately(
+        &mut self,
+        rule: &Rule,
+        data: &Data<'_>,
+        strictness: Strictness,
+    ) -> Result<StoredEncoding, Mismatch> {
         let outer = std::mem::take(&mut self.reading);
         let outcome = self.read(rule, data, strictness);
-        let form = std::mem::replace(&mut self.reading, outer);
-        outcome.map(|()| form)
+        let encoding = std::mem::replace(&mut self.reading, outer);
+        outcome.map(|()| encoding)
     }
 
-    /// Writes the form that a member of a union gives to data. If another member takes the data or that form, the
+    /// Writes the encoding that a member of a union gives to data. If another member takes the data or that encoding, the
     /// change could decide which one the worker reads, so the data stays as it came (03/E-1356). Each of the `rivals`
     /// says whether it has yet to be tried with the data.
     fn write_member<'r>(
         &mut self,
-        form: &StoredForm,
+        encoding: &StoredEncoding,
         data: &Data<'_>,
         rivals: impl Iterator<Item = (&'r Rule, bool)>,
         strictness: Strictness,
     ) -> Result<(), Mismatch> {
         let mut rivals = rivals.filter(|(rival, _)| !matches!(rival.kind, RuleKind::Null)).peekable();
-        if form.is_changed && strictness != Strictness::Python && !self.is_probing && rivals.peek().is_some() {
-            self.spend(form.text.len() / 64)?;
-            let stored = Data::parse(&form.text);
+        if encoding.is_changed && strictness != Strictness::Python && !self.is_probing && rivals.peek().is_some() {
+            self.spend(encoding.text.len() / 64)?;
+            let stored = Data::parse(&encoding.text);
             self.is_probing = true;
             let is_ambiguous = rivals.any(|(rival, is_untried)| {
-                (is_untried && self.read_apart(rival, data, strictness).is_ok())
-                    || stored.as_ref().is_some_and(|it| self.read_apart(rival, it, strictness).is_ok())
+                (is_untried && self.read_separately(rival, data, strictness).is_ok())
+                    || stored.as_ref().is_some_and(|it| self.read_separately(rival, it, strictness).is_ok())
             });
             self.is_probing = false;
             if is_ambiguous {
-                return if form.has_long_number { Err(Mismatch::long_number()) } else { self.copy(data) };
+                return if encoding.has_long_number { Err(Mismatch::long_number()) } else { self.copy(data) };
             }
         }
-        self.write(&form.text);
-        self.reading.is_changed |= form.is_changed;
-        self.reading.has_long_number |= form.has_long_number;
-        self.reading.unset_fields.clone_from(&form.unset_fields);
+        self.write(&encoding.text);
+        self.reading.is_changed |= encoding.is_changed;
+        self.reading.has_long_number |= encoding.has_long_number;
+        self.reading.unset_fields.clone_from(&encoding.unset_fields);
         Ok(())
     }
 
     /// Copies a single value if a rule needs no conversion for it, and returns whether it has.
     fn takes_unchanged(&mut self, rule: &Rule, data: &Data<'_>) -> bool {
-        let is_taken = self.read_apart(rule, data, Strictness::Strict).is_ok_and(|it| it.text == data.raw);
+        let is_taken = self.read_separately(rule, data, Strictness::Strict).is_ok_and(|it| it.text == data.raw);
         if is_taken {
             self.write(data.raw);
         }
@@ -358,7 +363,7 @@ impl Reader<'_> {
     fn identity(&self, rule: &Rule, stored: &str) -> String {
         let is_number = |it: &Rule| matches!(it.kind, RuleKind::Decimal(_) | RuleKind::Double(_)) && !it.is_unchecked;
         let by_value =
-            self.version.reads_schemas_closely() && !rule.is_unchecked && rule.present_members().all(is_number);
+            self.version.is_at_least(STRICT_SCHEMAS) && !rule.is_unchecked && rule.present_members().all(is_number);
         let number = by_value.then(|| ExactNumber::parse(stored.trim_matches('"'))).flatten();
         number.map_or_else(|| stored.to_owned(), |it| it.identity())
     }

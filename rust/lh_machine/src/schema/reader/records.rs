@@ -8,9 +8,12 @@ use std::{
 use serde_json::Value as Json;
 
 use super::{Mismatch, MismatchStep, Reader, Strictness};
-use crate::schema::{
-    data::{Content, Data, quoted},
-    rule::{FieldRule, RecordRule, Rule, RuleKind},
+use crate::{
+    schema::{
+        data::{Content, Data, quoted},
+        rule::{FieldRule, RecordRule, Rule, RuleKind},
+    },
+    version::STRICT_SCHEMAS,
 };
 
 pub(super) type Members<'a> = [(Cow<'a, str>, Data<'a>)];
@@ -43,7 +46,7 @@ impl Reader<'_> {
         };
         let given = self.index(record, members)?;
         distance.differences = given.len() + record.fields.len();
-        distance.unknown_fields = if self.version.reads_schemas_closely() { given.len() } else { 0 };
+        distance.unknown_fields = if self.version.is_at_least(STRICT_SCHEMAS) { given.len() } else { 0 };
         for field in &record.fields {
             let Some((_, found)) = find(field, &given) else {
                 distance.missing_fields += usize::from(field.is_required && !field.rule.is_optional());
@@ -63,7 +66,7 @@ impl Reader<'_> {
     /// Makes the refusal of a tag that no member of a union has name the tags of all.
     pub(super) fn with_all_tags(&mut self, members: &[Rule], data: &Data<'_>, mismatch: Mismatch) -> Mismatch {
         let [MismatchStep::Name(name)] = mismatch.path.as_slice() else { return mismatch };
-        let Some(tag) = data.member(name).filter(|_| self.version.reads_schemas_closely()) else { return mismatch };
+        let Some(tag) = data.member(name).filter(|_| self.version.is_at_least(STRICT_SCHEMAS)) else { return mismatch };
         let mut tags = Vec::new();
         for member in members {
             let RuleKind::Record(record) = &self.schema.resolve(member).kind else { continue };
@@ -75,7 +78,7 @@ impl Reader<'_> {
         if tags.is_empty() {
             return mismatch;
         }
-        match self.read_apart(&Rule { kind: RuleKind::Choice(tags), ..Rule::default() }, tag, Strictness::Strict) {
+        match self.read_separately(&Rule { kind: RuleKind::Choice(tags), ..Rule::default() }, tag, Strictness::Strict) {
             Ok(_) => mismatch,
             Err(all) => Mismatch { allowed: all.allowed, ..mismatch },
         }
@@ -109,7 +112,7 @@ impl Reader<'_> {
                 used.extend(field.aliases.iter().filter_map(|path| path.first()?.as_str()));
                 self.reading.is_changed |= key != field.name;
                 let name =
-                    if self.version.reads_schemas_closely() && has_alias(field, key) { key } else { &field.name };
+                    if self.version.is_at_least(STRICT_SCHEMAS) && has_alias(field, key) { key } else { &field.name };
                 self.read(&field.rule, found, strictness).map_err(|it| it.inside(name))?;
                 self.take_note(&field.name, &mut notes);
                 continue;

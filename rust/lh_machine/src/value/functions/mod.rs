@@ -20,10 +20,13 @@ use super::{
     type_notes::{self, NotesKind},
     types,
 };
-use crate::pb::{
-    VariableAssignment, VariableValue,
-    variable_assignment::{FormatString, Source},
-    variable_value::Value,
+use crate::{
+    pb::{
+        VariableAssignment, VariableValue,
+        variable_assignment::{FormatString, Source},
+        variable_value::Value,
+    },
+    version::SIGNED_FORMS,
 };
 
 type Computed = Result<VariableValue, VarSubError>;
@@ -53,9 +56,9 @@ pub(super) fn call<'s>(
     let resolve = |argument| resolve::resolve_borrowed(argument, None, scope);
     match (name, arguments) {
         (b"same", [value]) => return resolve(value),
-        (crate::calls::SPELLING_FUNCTION, [value]) if type_notes::keeps_calls() => return resolve(value),
+        (crate::calls::BINDING_FUNCTION, [value]) if type_notes::keeps_calls() => return resolve(value),
         // It encloses the notes of a signed form, so that a server that would ignore the rules fails (06/E-4706).
-        (b"ask_signed", [notes]) if scope.machine_version().has_signed_forms() => return resolve(notes),
+        (b"ask_signed", [notes]) if scope.machine_version().is_at_least(SIGNED_FORMS) => return resolve(notes),
         (b"masked", [value]) => {
             scope.on_masked_read();
             return resolve(value);

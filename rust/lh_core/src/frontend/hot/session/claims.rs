@@ -28,18 +28,18 @@ use crate::{
 
 /// Handles the RPC. Errors: `INVALID_ARGUMENT` for too many settlements or a claim without a WfRun id;
 /// `PERMISSION_DENIED` for the claim of a TaskDef that the caller may not run.
-pub async fn settle_claims(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
+pub async fn reconcile_claims(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let SettleClaimsRequest { settlements, worker } = decode("SettleClaims", request)?;
     if settlements.len() > limits::MAX_CLAIM_SETTLEMENTS {
         return Err(status::invalid(format!("A request settles {} claims at most", limits::MAX_CLAIM_SETTLEMENTS)));
     }
-    settle_all(frontend, caller, settlements).await?;
+    reconcile_all(frontend, caller, settlements).await?;
     let listed = if worker == 0 { SettleClaimsResponse::default() } else { list(frontend, caller, worker).await };
     Ok(EncodedFrames::encode(&listed))
 }
 
 /// Checks all settlements, and then proposes them at once.
-async fn settle_all(frontend: &Frontend, caller: &Caller, settlements: Vec<ClaimSettlement>) -> Result<(), Status> {
+async fn reconcile_all(frontend: &Frontend, caller: &Caller, settlements: Vec<ClaimSettlement>) -> Result<(), Status> {
     let shards = settlements.iter().map(|settlement| checked_shard(frontend, caller, settlement));
     let shards = shards.collect::<Result<Vec<_>, Status>>()?;
     let propose = |(shard, settlement)| frontend.propose(shard, caller, command::Kind::SettleClaim(settlement));
@@ -86,7 +86,7 @@ pub(super) fn on_disconnected(origin: Arc<SessionOrigin>, worker: u64, evidence:
             outcome: Outcome::Disconnected as i32,
             evidence: evidence as i32,
         };
-        if let Err(error) = settle_all(frontend, caller, unmarked.map(mark).collect()).await {
+        if let Err(error) = reconcile_all(frontend, caller, unmarked.map(mark).collect()).await {
             warn(format_args!("the attempts of a disconnected worker cannot be marked: {}", error.message()));
         }
     });

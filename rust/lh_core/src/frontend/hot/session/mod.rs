@@ -28,7 +28,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-pub use self::claims::settle_claims;
+pub use self::claims::reconcile_claims;
 use self::{attempts::HeldAttempts, calls::SessionCalls, streams::SessionStreams};
 use crate::frontend::{
     Caller, Frontend,

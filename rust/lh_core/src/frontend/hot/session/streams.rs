@@ -43,7 +43,7 @@ pub struct SessionStreams {
     quota_pause: Option<Pin<Box<Sleep>>>,
     /// Whether it has opened a stream for activations, so that its tasks get previews (03/E-1180).
     serves_workflows: bool,
-    /// The number of its worker, if that settles claims.
+    /// The number of its worker, if that reconciles claims.
     worker: Option<u64>,
     /// When its heartbeats were found to have stopped.
     silent_since: Option<Instant>,
@@ -267,7 +267,7 @@ impl SessionStream {
                     remove_forbidden_preview(&self.origin, &mut task);
                     let (id, outstanding) = (task.task_run_id.as_ref(), &frontend.outstanding_tasks);
                     outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
-                    // A worker may defer an attempt that is tried apart. It watches the attempt when it begins.
+                    // A worker may defer an attempt that is quarantined. It watches the attempt when it begins.
                     if self.heartbeat_timeout_ms > 0 && task.apart_claim.is_empty() {
                         attempts.hold(AttemptKey::new(id, task.attempt_number), number, self.heartbeat_timeout_ms);
                     }

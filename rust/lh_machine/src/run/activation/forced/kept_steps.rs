@@ -190,17 +190,17 @@ pub(in crate::run::activation) fn apply(run: &mut Run, step: &BranchStep, contex
 /// A branch that begins other work has left the way that it took after the failure. Its kept steps are dropped then, or
 /// they would swallow the alert for a later failure.
 fn take(activations: &mut Activations, call: &LaterStep) -> Option<PendingOutcome> {
-    let is_same_place = |step: &LaterStep| {
+    let is_same_call_site = |step: &LaterStep| {
         // A step that shortcuts have reached has no call path.
         step.node_name == call.node_name && (step.call_path.is_empty() || step.call_path == call.call_path)
     };
-    let is_same_call = |step: &LaterStep| is_same_place(step) && step.arguments_digest == call.arguments_digest;
+    let is_same_call = |step: &LaterStep| is_same_call_site(step) && step.arguments_digest == call.arguments_digest;
     let kept_steps = &mut activations.kept_steps;
     if let Some(index) = kept_steps.iter().position(|kept| kept.step.as_ref().is_some_and(is_same_call)) {
         return kept_steps.remove(index).result;
     }
     let is_own = |kept: &KeptStep| kept.step.as_ref().is_some_and(|step| step.branch == call.branch);
-    if !kept_steps.iter().any(|kept| is_own(kept) && kept.step.as_ref().is_some_and(is_same_place)) {
+    if !kept_steps.iter().any(|kept| is_own(kept) && kept.step.as_ref().is_some_and(is_same_call_site)) {
         let is_alone = call.branch == MAIN_BRANCH && activations.threads.len() == 1 && activations.inbox.is_empty();
         kept_steps.retain(|kept| !is_alone && !is_own(kept));
     }

@@ -1,8 +1,8 @@
 //! Finds the data of a new value that the run has stored already, without reading the store.
 //!
-//! A value is cut into *chunks* at places that depend only on the bytes before them (content-defined chunking). An
+//! A value is cut into *chunks* at locations that depend only on the bytes before them (content-defined chunking). An
 //! insertion therefore changes the chunks around it, and all others keep their digests. The index maps the digests of
-//! recently used chunks to their places in the store. It is part of the run's record, so it survives an eviction.
+//! recently used chunks to their locations in the store. It is part of the run's record, so it survives an eviction.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -25,15 +25,15 @@ const CHUNK_BYTES_MAX: usize = 4 << 10;
 /// Size of the first chunk, in bytes. A serialized value begins with its length, so this chunk differs in every version.
 const HEAD_BYTES: usize = 16;
 
-/// A place of a chunk is forgotten when the run has stored this many bytes of chunks since its last use, plus
+/// A location of a chunk is forgotten when the run has stored this many bytes of chunks since its last use, plus
 /// [`LIFETIME_PER_VALUE_BYTE`] times the size of the value that has used it. A value that returns later is stored again,
 /// which then costs little in comparison with that other data.
 const LIFETIME_BYTES: u64 = 256 << 10;
 const LIFETIME_PER_VALUE_BYTE: u64 = 2;
 
-/// Maximum number of places of one chunk. A chunk that was stored again has several, and each growing value must find the
+/// Maximum number of locations of one chunk. A chunk that was stored again has several, and each growing value must find the
 /// one among its own neighbours. A list often grows in two forms, as JSON and as a typed array, with some equal chunks.
-const PLACES_MAX: usize = 4;
+const LOCATIONS_MAX: usize = 4;
 
 /// Estimated size of an entry of the index in memory, in bytes.
 const ENTRY_BYTES: usize = 160;
@@ -52,7 +52,7 @@ pub(super) struct Chunk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ChunkId {
     digest: ChunkDigest,
-    /// Number of equal chunks before it in its value. They keep separate places, so that repetitive data remains one
+    /// Number of equal chunks before it in its value. They keep separate locations, so that repetitive data remains one
     /// slice instead of many references to the same chunk.
     occurrence: u32,
 }
@@ -74,16 +74,16 @@ pub(super) fn split(value: &[u8]) -> Vec<Chunk> {
     parts.map(to_chunk).collect()
 }
 
-/// The places of the chunks that the permanent values of a run have used recently.
+/// The locations of the chunks that the permanent values of a run have used recently.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChunkIndex {
-    entries: BTreeMap<ChunkId, Vec<ChunkPlace>>,
-    /// Size of the chunks that were added since the index was loaded, in bytes. It is the clock by which places expire.
+    entries: BTreeMap<ChunkId, Vec<ChunkLocation>>,
+    /// Size of the chunks that were added since the index was loaded, in bytes. It is the clock by which locations expire.
     added_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ChunkPlace {
+struct ChunkLocation {
     slice: ValueSlice,
     /// The value of `added_bytes` at which it expires.
     expiry: u64,
@@ -98,19 +98,20 @@ impl ChunkIndex {
         for chunk in chunks {
             let (Ok(digest), Some(slice)) = (chunk.digest.try_into(), chunk.slice) else { continue };
             let id = ChunkId { digest, occurrence: chunk.occurrence };
-            index.entries.entry(id).or_default().push(ChunkPlace { slice, expiry: chunk.lifetime_bytes });
+            index.entries.entry(id).or_default().push(ChunkLocation { slice, expiry: chunk.lifetime_bytes });
         }
         index
     }
 
     /// Returns the index as a value, so that a large index gets a record of its own and is written only if it changes.
     pub(super) fn to_value(&self) -> pb::VariableValue {
-        let places = self.entries.iter().flat_map(|(id, places)| places.iter().map(move |place| (id, place)));
-        let chunks = places.map(|(id, place)| internal::ValueChunk {
+        let locations =
+            self.entries.iter().flat_map(|(id, locations)| locations.iter().map(move |location| (id, location)));
+        let chunks = locations.map(|(id, location)| internal::ValueChunk {
             digest: id.digest.to_vec(),
             occurrence: id.occurrence,
-            slice: Some(place.slice),
-            lifetime_bytes: place.expiry.saturating_sub(self.added_bytes),
+            slice: Some(location.slice),
+            lifetime_bytes: location.expiry.saturating_sub(self.added_bytes),
         });
         value::of(Value::Bytes(internal::ValueChunks { chunks: chunks.collect() }.encode_to_vec()))
     }
@@ -124,9 +125,9 @@ impl ChunkIndex {
         self.entries.len() * ENTRY_BYTES
     }
 
-    /// Returns the places at which the data of a chunk is stored.
+    /// Returns the locations at which the data of a chunk is stored.
     pub(super) fn find(&self, chunk: &Chunk) -> Vec<ValueSlice> {
-        let slices = self.entries.get(&chunk.id).into_iter().flatten().map(|place| place.slice);
+        let slices = self.entries.get(&chunk.id).into_iter().flatten().map(|location| location.slice);
         slices.filter(|slice| slice.length == chunk.length).collect()
     }
 
@@ -142,30 +143,30 @@ impl ChunkIndex {
             }
             // Slices end where chunks do, unless a release that cuts values differently has chosen them.
             let Some(length_after) = rest.length.checked_sub(chunk.length) else { return };
-            self.add_place(chunk.id, ValueSlice { length: chunk.length, ..rest }, lifetime_bytes);
+            self.add_location(chunk.id, ValueSlice { length: chunk.length, ..rest }, lifetime_bytes);
             rest = ValueSlice { offset: rest.offset.saturating_add(chunk.length), length: length_after, ..rest };
         }
     }
 
-    /// Adds a place of a chunk, or prolongs the life of a known one.
-    fn add_place(&mut self, id: ChunkId, slice: ValueSlice, lifetime_bytes: u64) {
+    /// Adds a location of a chunk, or prolongs the life of a known one.
+    fn add_location(&mut self, id: ChunkId, slice: ValueSlice, lifetime_bytes: u64) {
         let expiry = self.added_bytes + lifetime_bytes;
-        let places = self.entries.entry(id).or_insert_with(|| Vec::with_capacity(1));
-        if let Some(known) = places.iter_mut().find(|place| place.slice == slice) {
+        let locations = self.entries.entry(id).or_insert_with(|| Vec::with_capacity(1));
+        if let Some(known) = locations.iter_mut().find(|location| location.slice == slice) {
             known.expiry = known.expiry.max(expiry);
             return;
         }
         self.added_bytes += u64::from(slice.length);
-        places.sort_unstable_by_key(|place| Reverse(place.expiry));
-        places.truncate(PLACES_MAX - 1);
-        places.push(ChunkPlace { slice, expiry });
+        locations.sort_unstable_by_key(|location| Reverse(location.expiry));
+        locations.truncate(LOCATIONS_MAX - 1);
+        locations.push(ChunkLocation { slice, expiry });
     }
 
-    /// Forgets the places that were not used for long.
+    /// Forgets the locations that were not used for long.
     pub(super) fn remove_expired(&mut self) {
-        self.entries.retain(|_, places| {
-            places.retain(|place| place.expiry > self.added_bytes);
-            !places.is_empty()
+        self.entries.retain(|_, locations| {
+            locations.retain(|location| location.expiry > self.added_bytes);
+            !locations.is_empty()
         });
     }
 }

@@ -28,15 +28,15 @@ pub(super) fn whole_record(number: u32, bytes: usize) -> ValueSlice {
 pub(super) struct FoundChunk {
     /// Its size in bytes.
     pub(super) length: u32,
-    /// The places at which its data is stored already.
-    pub(super) places: Vec<ValueSlice>,
+    /// The locations at which its data is stored already.
+    pub(super) locations: Vec<ValueSlice>,
 }
 
 /// Returns the slices of a new value whose own record has the number `own`; none if it borrows nothing.
 pub(super) fn choose_slices(mut chunks: Vec<FoundChunk>, own: u32) -> Vec<ValueSlice> {
-    let usable = RecordUse::of(chunks.iter().flat_map(|chunk| &chunk.places));
+    let usable = RecordUse::of(chunks.iter().flat_map(|chunk| &chunk.locations));
     for chunk in &mut chunks {
-        chunk.places.retain(|place| usable.is_worth_reading(place));
+        chunk.locations.retain(|location| usable.is_worth_reading(location));
     }
     let mut slices = join_own_slices(longest_slices(&chunks, &usable, own).into_iter(), own);
     limit_slices(&mut slices, own);
@@ -44,7 +44,7 @@ pub(super) fn choose_slices(mut chunks: Vec<FoundChunk>, own: u32) -> Vec<ValueS
     if slices.iter().all(|slice| slice.number == own) {
         return Vec::new();
     }
-    place_own_slices(&mut slices, own);
+    locate_own_slices(&mut slices, own);
     slices
 }
 
@@ -88,11 +88,11 @@ impl RecordUse {
     }
 }
 
-/// Covers the chunks with few slices: each begins at the place from which the most chunks follow one another.
+/// Covers the chunks with few slices: each begins at the location from which the most chunks follow one another.
 fn longest_slices(mut chunks: &[FoundChunk], usable: &RecordUse, own: u32) -> Vec<ValueSlice> {
     let mut slices = Vec::new();
     while let Some((first, later)) = chunks.split_first() {
-        let candidates = first.places.iter().map(|place| extend(*place, later));
+        let candidates = first.locations.iter().map(|location| extend(*location, later));
         let longest = candidates.max_by_key(|(slice, _)| (slice.length, usable.percent(slice)));
         let (slice, rest) = longest.unwrap_or((own_slice(own, first.length), later));
         slices.push(slice);
@@ -104,7 +104,7 @@ fn longest_slices(mut chunks: &[FoundChunk], usable: &RecordUse, own: u32) -> Ve
 /// Extends a slice by the chunks that follow it in its record. Returns it with the remaining chunks.
 fn extend(mut slice: ValueSlice, mut chunks: &[FoundChunk]) -> (ValueSlice, &[FoundChunk]) {
     while let Some((next, later)) = chunks.split_first()
-        && next.places.iter().any(|place| is_continued_by(&slice, place))
+        && next.locations.iter().any(|location| is_continued_by(&slice, location))
     {
         slice.length += next.length;
         chunks = later;
@@ -116,7 +116,7 @@ fn is_continued_by(slice: &ValueSlice, next: &ValueSlice) -> bool {
     slice.number == next.number && slice.offset.checked_add(slice.length) == Some(next.offset)
 }
 
-/// Returns a slice of the value's own record. It gets its place in that record last.
+/// Returns a slice of the value's own record. It gets its location in that record last.
 fn own_slice(own: u32, length: u32) -> ValueSlice {
     ValueSlice { number: own, length, ..Default::default() }
 }
@@ -157,7 +157,7 @@ fn without_little_used_records(slices: Vec<ValueSlice>, own: u32) -> Vec<ValueSl
 }
 
 /// Puts the slices of the value's own record one after the other.
-fn place_own_slices(slices: &mut [ValueSlice], own: u32) {
+fn locate_own_slices(slices: &mut [ValueSlice], own: u32) {
     let record_bytes = slices.iter().filter(|slice| slice.number == own).map(|slice| slice.length).sum();
     let mut offset = 0;
     for slice in slices.iter_mut().filter(|slice| slice.number == own) {

@@ -32,12 +32,13 @@ use prost::Message;
 use ring::digest;
 
 use self::{chunks::ChunkIndex, layout::FoundChunk, references::Reference};
-use super::value_places::MessageKind;
+use super::value_fields::MessageKind;
 use crate::{
     MachineVersion,
     internal::{self, ValueSlice},
     key,
     state::Writes,
+    version::{BORROWED_DATA, LARGE_VALUES},
 };
 pub use references::{insert_values, is_referring, read_whole, value_keys, whole_entry};
 
@@ -67,9 +68,9 @@ pub enum SharingLevel {
 impl SharingLevel {
     /// Returns what servers with this machine version can read.
     pub fn of_version(version: MachineVersion) -> Self {
-        if version.shares_common_data() {
+        if version.is_at_least(BORROWED_DATA) {
             Self::CommonData
-        } else if version.shares_values() {
+        } else if version.is_at_least(LARGE_VALUES) {
             Self::EqualValues
         } else {
             Self::None
@@ -217,15 +218,15 @@ impl LargeValues {
             return record;
         }
         let header = super::archived_parts::format_bytes(&record);
-        let places = kind.large_values(&record[header..], value_bytes_min);
-        if places.is_empty() {
+        let locations = kind.large_values(&record[header..], value_bytes_min);
+        if locations.is_empty() {
             return record;
         }
-        let mut references = Vec::with_capacity(places.len());
-        for place in places {
-            let place = header + place.start..header + place.end;
-            let LargeValue { number, slices, .. } = self.find_or_store(&record[place.clone()], extraction);
-            references.push(Reference { place, number: *number, slices: slices.clone() });
+        let mut references = Vec::with_capacity(locations.len());
+        for location in locations {
+            let location = header + location.start..header + location.end;
+            let LargeValue { number, slices, .. } = self.find_or_store(&record[location.clone()], extraction);
+            references.push(Reference { location, number: *number, slices: slices.clone() });
         }
         references::replace_values(&record, &references)
     }
@@ -255,7 +256,7 @@ impl LargeValues {
     fn store(&mut self, value: &[u8], chunks: &[chunks::Chunk], extraction: &mut Extraction<'_>) -> LargeValue {
         let number = self.count;
         self.count += 1;
-        let found = chunks.iter().map(|chunk| FoundChunk { length: chunk.length, places: self.chunks.find(chunk) });
+        let found = chunks.iter().map(|chunk| FoundChunk { length: chunk.length, locations: self.chunks.find(chunk) });
         let slices = layout::choose_slices(found.collect(), number);
         let own_parts = layout::own_parts(value, &slices, number);
         let own_bytes: usize = own_parts.iter().map(|part| part.len()).sum();

@@ -1,4 +1,4 @@
-//! Writes the stored form of a record that refers to large values, and restores the record from it.
+//! Writes the stored encoding of a record that refers to large values, and restores the record from it.
 //!
 //! A reference names the slices of its value directly, so one further read of the store gets all that a record needs.
 
@@ -23,23 +23,23 @@ const FORMAT_SLICED: u8 = 6;
 
 /// A large value of a record that is being written.
 pub(super) struct Reference {
-    /// Its place in the record.
-    pub(super) place: Range<usize>,
+    /// Its location in the record.
+    pub(super) location: Range<usize>,
     /// Number of its own record.
     pub(super) number: u32,
     /// Its parts in order; empty if its own record is the whole value.
     pub(super) slices: Vec<ValueSlice>,
 }
 
-/// Returns the stored form of a record, which has these references in place of its large values.
+/// Returns the stored encoding of a record, which has these references in place of its large values.
 pub(super) fn replace_values(record: &[u8], references: &[Reference]) -> Vec<u8> {
     let mut positions = Vec::with_capacity(references.len());
     let mut rest = Vec::new();
     let mut end = 0;
-    for Reference { place, .. } in references {
-        rest.extend_from_slice(&record[end..place.start]);
+    for Reference { location, .. } in references {
+        rest.extend_from_slice(&record[end..location.start]);
         positions.push(rest.len() as u32);
-        end = place.end;
+        end = location.end;
     }
     let is_sliced = references.iter().any(|reference| !reference.slices.is_empty());
     let placed = positions.into_iter().zip(references);
@@ -59,7 +59,7 @@ fn referring_header<'a>(references: impl ExactSizeIterator<Item = (u32, &'a Refe
 
 fn sliced_header<'a>(references: impl Iterator<Item = (u32, &'a Reference)>) -> Vec<u8> {
     let values = references.map(|(position, reference)| {
-        let whole = [whole_record(reference.number, reference.place.len())];
+        let whole = [whole_record(reference.number, reference.location.len())];
         let slices = if reference.slices.is_empty() { whole.as_slice() } else { &reference.slices };
         let slices = slices.iter().flat_map(|slice| [slice.number, slice.offset, slice.length]).collect();
         ValueReference { position, slices }
@@ -78,7 +78,7 @@ struct Insertion {
     position: usize,
     /// Number of the record that has it.
     number: u32,
-    /// Its place in the data of that record; `None` = all of it.
+    /// Its location in the data of that record; `None` = all of it.
     range: Option<Range<usize>>,
 }
 

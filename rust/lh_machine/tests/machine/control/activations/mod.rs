@@ -17,7 +17,7 @@ use lh_machine::{
 use lh_scripted::{RowCache, definitions, random_script};
 use prost::Message;
 
-use self::{rules::RunFacts, workers::HeldTask};
+use self::{rules::RunFacts, workers::ClaimedTask};
 use super::{
     client::Client,
     model::{Checked, require},
@@ -56,7 +56,7 @@ struct ScriptScenario {
     random: Random,
     runs: Vec<RunFacts>,
     /// Attempts that workers have received and not reported.
-    held: Vec<HeldTask>,
+    held: Vec<ClaimedTask>,
     cache: RowCache,
     /// Whether many tasks fail, so that there are runs to rescue.
     is_fragile: bool,

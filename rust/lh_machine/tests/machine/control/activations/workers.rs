@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// An attempt that a worker has, with the index of its run.
-pub struct HeldTask {
+pub struct ClaimedTask {
     task: pb::ScheduledTask,
     run: usize,
 }
@@ -57,7 +57,7 @@ impl ScriptScenario {
         self.trace(|| format!("claim {task_def} {}", brief(&task.task_run_id)));
         let run = self.index_of(task.task_run_id.as_ref().unwrap().wf_run_id.as_ref().unwrap());
         self.check_delivery(run, &task)?;
-        self.held.push(HeldTask { task, run });
+        self.held.push(ClaimedTask { task, run });
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl ScriptScenario {
         RowStyle { is_whole: self.random.one_in(6), padding_bytes: if self.random.one_in(8) { 9_000 } else { 0 } }
     }
 
-    fn complete(&mut self, HeldTask { task, run }: HeldTask) -> Checked {
+    fn complete(&mut self, ClaimedTask { task, run }: ClaimedTask) -> Checked {
         let id = self.runs[run].id.clone();
         if let Some(activation) = Activation::of_task(&task)? {
             return self.activate(&id, activation);

@@ -8,7 +8,7 @@ use crate::control::{client::Client, compile::TASK_TIMEOUT_SECONDS, program::Act
 
 /// An attempt that a worker has.
 #[derive(Clone, Debug)]
-pub struct HeldAttempt {
+pub struct ClaimedAttempt {
     pub task: pb::ScheduledTask,
     pub run: usize,
     /// Thread and position of its NodeRun; `None` = it is the reminder of a user task.
@@ -19,7 +19,7 @@ pub struct HeldAttempt {
     pub limit_changes: usize,
 }
 
-impl HeldAttempt {
+impl ClaimedAttempt {
     pub fn task_def(&self) -> &str {
         &self.task.task_def_id.as_ref().unwrap().name
     }
@@ -48,7 +48,7 @@ impl Model<'_> {
         let place = (!is_reminder).then_some((thread, node_run_id.position));
         let timeout_ms = client.now_ms() + 1000 * if is_reminder { 60 } else { TASK_TIMEOUT_SECONDS };
         let (customer, limit_changes) = (run.inputs.customer, self.limit_changes);
-        let attempt = HeldAttempt { task, run: at, place, customer, timeout_ms, limit_changes };
+        let attempt = ClaimedAttempt { task, run: at, place, customer, timeout_ms, limit_changes };
         if let Some(place) = place {
             self.check_inputs(&attempt, place, client)?;
             self.check_task_limits(&attempt, client)?;
@@ -57,7 +57,7 @@ impl Model<'_> {
         Ok(())
     }
 
-    fn check_inputs(&self, attempt: &HeldAttempt, (thread, position): (i32, i32), client: Client<'_>) -> Checked {
+    fn check_inputs(&self, attempt: &ClaimedAttempt, (thread, position): (i32, i32), client: Client<'_>) -> Checked {
         let (run, inputs) = (&self.runs[attempt.run], &attempt.task.variables);
         let step = || format!("the task at {thread}/{position} of {}", run.name());
         let Some(Action::Task { retries, earlier, .. }) = run.visits[&thread][position as usize].action() else {
@@ -79,7 +79,7 @@ impl Model<'_> {
     }
 
     /// Records the end of an attempt: its result, or `None` for a failure that uses up a retry.
-    pub fn on_attempt_ended(&mut self, attempt: &HeldAttempt, result: Option<i64>) {
+    pub fn on_attempt_ended(&mut self, attempt: &ClaimedAttempt, result: Option<i64>) {
         let (run, Some(place)) = (&mut self.runs[attempt.run], attempt.place) else { return };
         match result {
             Some(number) => drop(run.results.insert(place, number)),
@@ -90,7 +90,7 @@ impl Model<'_> {
 
     /// Records the timeouts until now.
     pub(super) fn expire_attempts(&mut self, now_ms: i64) {
-        let expired: Vec<HeldAttempt> = self.held.extract_if(.., |attempt| attempt.timeout_ms <= now_ms).collect();
+        let expired: Vec<ClaimedAttempt> = self.held.extract_if(.., |attempt| attempt.timeout_ms <= now_ms).collect();
         expired.iter().for_each(|attempt| self.on_attempt_ended(attempt, None));
     }
 

@@ -2,7 +2,7 @@
 
 use lh_machine::pb::LhStatus;
 
-use super::{Checked, HeldAttempt, Model, RunModel, require};
+use super::{Checked, ClaimedAttempt, Model, RunModel, require};
 use crate::control::{client::Client, compile::TASK_TIMEOUT_SECONDS};
 
 /// A limit.
@@ -88,7 +88,7 @@ impl Model<'_> {
         active.filter(|other| limit.counts_together(customer, other.inputs.customer)).count()
     }
 
-    fn held_attempts(&self, customer: Option<usize>, limit: &LimitRule) -> impl Iterator<Item = &HeldAttempt> {
+    fn held_attempts(&self, customer: Option<usize>, limit: &LimitRule) -> impl Iterator<Item = &ClaimedAttempt> {
         self.held.iter().filter(move |held| held.task_def() == "work" && limit.counts_together(customer, held.customer))
     }
 
@@ -115,12 +115,12 @@ impl Model<'_> {
         })
     }
 
-    pub(super) fn check_task_limits(&mut self, attempt: &HeldAttempt, client: Client<'_>) -> Checked {
+    pub(super) fn check_task_limits(&mut self, attempt: &ClaimedAttempt, client: Client<'_>) -> Checked {
         let name = format!("a task of {}", self.runs[attempt.run].name());
         for index in self.limits_of(attempt.task_def()) {
             // A new limit cannot find the attempts of deleted runs.
             let is_known =
-                |held: &&HeldAttempt| !self.runs[held.run].is_deleted || held.limit_changes == self.limit_changes;
+                |held: &&ClaimedAttempt| !self.runs[held.run].is_deleted || held.limit_changes == self.limit_changes;
             let running = self.held_attempts(attempt.customer, &self.limits[index]).filter(is_known).count();
             self.limits[index].admit(attempt.customer, running, Some(client.now_ms()), &name)?;
         }
@@ -135,7 +135,7 @@ impl Model<'_> {
     }
 
     /// Takes back the start of an attempt that has not reached its worker.
-    pub fn on_undelivered(&mut self, attempt: &HeldAttempt) {
+    pub fn on_undelivered(&mut self, attempt: &ClaimedAttempt) {
         let start = (attempt.timeout_ms - TASK_TIMEOUT_SECONDS * 1000, attempt.customer);
         for index in self.limits_of(attempt.task_def()) {
             let started = &mut self.limits[index].started;

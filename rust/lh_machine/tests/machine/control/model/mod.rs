@@ -15,7 +15,7 @@ mod limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use attempts::HeldAttempt;
+pub use attempts::ClaimedAttempt;
 pub use history::{Form, Visit};
 use lh_machine::pb::{self, node_run::NodeType};
 pub use limits::LimitRule;
@@ -145,7 +145,7 @@ pub struct Model<'a> {
     pub workflows: &'a Workflows,
     pub runs: Vec<RunModel<'a>>,
     /// Attempts that workers have received and not reported, until their timeout.
-    pub held: Vec<HeldAttempt>,
+    pub held: Vec<ClaimedAttempt>,
     /// All limits that were ever put, in order.
     pub limits: Vec<LimitRule>,
     pub limit_changes: usize,

@@ -1,6 +1,6 @@
 //! Tracks the time of the oldest outcome to which a workflow has not reacted (03/E-4400, E-4401).
 //!
-//! A run lags only while an activation or a timer is on its way. Timers are never held, and neither are the activations
+//! A run lags only while an activation or a timer is on its way. Timers are never blocked, and neither are the activations
 //! of the topmost lagging run or of a cancelled run. So nothing that delays an activation until a task has ended, such
 //! as a join or the retries of a rescue, can cause a deadlock.
 

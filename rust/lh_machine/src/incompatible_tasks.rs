@@ -26,7 +26,7 @@ const SEPARATOR: char = '@';
 /// The key of the tasks with values that depend on their type notes. No version has it, since it has no `/`.
 const TYPE_NOTES_KEY: &str = "type-notes";
 
-/// The key of the tasks with a spelling or an omitted argument.
+/// The key of the tasks with an argument binding or an omitted argument.
 const CALLS_KEY: &str = "calls";
 
 /// Returns the name of a side queue.
@@ -47,14 +47,14 @@ pub(crate) fn decode(fit: &[u8]) -> WorkerFit {
 /// Returns whether a poll lists a key, or cannot take the tasks that have it.
 pub fn declines(fit: &[u8], key: &str) -> bool {
     let fit = decode(fit);
-    fit.declined.iter().any(|misfit| misfit.key == key)
+    fit.declined.iter().any(|incompatibility| incompatibility.key == key)
         || key == TYPE_NOTES_KEY && !fit.reads_type_notes
         || key == CALLS_KEY && !fit.reads_calls
 }
 
 /// Returns why a worker must not get a task, if it would make another call than the one that was written (04/E-3303).
 pub(crate) fn unread_call(run: &Run, at: TaskRunRef, fit: &WorkerFit) -> Option<Misfit> {
-    let would_misread = !fit.reads_calls && calls::has_spelling(run.task(at)?);
+    let would_misread = !fit.reads_calls && calls::has_binding(run.task(at)?);
     would_misread.then(|| Misfit {
         key: CALLS_KEY.to_owned(),
         reason: "A worker of an earlier release would misread the arguments of this call: upgrade the worker"
@@ -89,10 +89,10 @@ pub(crate) fn key_of(task_run: &pb::TaskRun) -> String {
 }
 
 /// Assigns the last attempt, which is in no queue, to a side queue. It shows the reason until it is claimed.
-pub(crate) fn set_aside(task_run: &mut pb::TaskRun, state: &mut TaskState, misfit: &Misfit) {
-    state.misfit_key.clone_from(&misfit.key);
-    let message = match misfit.reason.as_str() {
-        "" => format!("A worker does not fit {}, and its log says why", misfit.key),
+pub(crate) fn set_aside(task_run: &mut pb::TaskRun, state: &mut TaskState, incompatibility: &Misfit) {
+    state.misfit_key.clone_from(&incompatibility.key);
+    let message = match incompatibility.reason.as_str() {
+        "" => format!("A worker does not fit {}, and its log says why", incompatibility.key),
         reason => truncate_message(reason),
     };
     if let Some(attempt) = task_run.attempts.last_mut() {

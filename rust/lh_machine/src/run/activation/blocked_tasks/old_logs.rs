@@ -1,5 +1,5 @@
 //! Replays logs of machine version 19, in which a cancellation withdrew the attempts of all branches at once, and
-//! nothing else held any. Steps with `is_shielded` were spared.
+//! nothing else blocked any. Steps with `is_shielded` were spared.
 
 use crate::{
     MachineVersion,
@@ -11,13 +11,14 @@ use crate::{
         control::withdrawal,
     },
     state::Context,
+    version::{BLOCKED_TASKS, POSTPONED_CANCELLATION},
 };
 
 fn is_being_cancelled(run: &Run, version: MachineVersion) -> bool {
     run.history.cancellation.is_some()
         && run.spec.is_resumable
-        && version.postpones_cancellations()
-        && !version.waits_for_workflows()
+        && version.is_at_least(POSTPONED_CANCELLATION)
+        && version.is_before(BLOCKED_TASKS)
 }
 
 /// Returns whether a worker has asked the server not to cancel the operation of a thread.
@@ -25,8 +26,8 @@ pub fn is_shielded(run: &Run, thread: i32) -> bool {
     branch(run, thread).and_then(|it| it.step.as_ref()).is_some_and(|step| step.is_shielded)
 }
 
-/// Returns whether an upgrade may have come while this rule held attempts, so that the present rule must release them.
-pub(super) fn has_unmarked_holds(run: &Run) -> bool {
+/// Returns whether an upgrade may have come while this rule blocked attempts, so that the present rule must release them.
+pub(super) fn has_unmarked_blocks(run: &Run) -> bool {
     run.history.cancellation.is_some() && run.spec.is_resumable
 }
 
@@ -42,23 +43,23 @@ fn awaits_decision(run: &Run) -> bool {
 }
 
 /// Returns whether no attempt of a task may begin before the next activation.
-pub fn is_held(run: &Run, at: TaskRunRef, version: MachineVersion) -> bool {
+pub fn is_blocked(run: &Run, at: TaskRunRef, version: MachineVersion) -> bool {
     is_being_cancelled(run, version)
         && is_operation_of_branch(run, at.node_run)
         && !is_shielded(run, at.node_run.thread)
         && awaits_decision(run)
 }
 
-/// Withdraws the held attempts. After the activation, it schedules the attempts that the workflow has not cancelled.
+/// Withdraws the blocked attempts. After the activation, it schedules the attempts that the workflow has not cancelled.
 pub fn update(run: &mut Run, context: &mut Context<'_>) {
     if !is_being_cancelled(run, context.machine_version) {
         return;
     }
-    let is_holding = awaits_decision(run);
+    let is_blocking = awaits_decision(run);
     let running = run.wf_run.thread_runs.iter().filter(|thread| thread.status() == LhStatus::Running);
     let operations = running.map(NodeRunRef::current).filter(|node_ref| is_operation_of_branch(run, *node_ref));
     for at in operations.map(TaskRunRef::node).collect::<Vec<_>>() {
-        if is_holding {
+        if is_blocking {
             withdrawal::enforce(run, at, context);
         } else if task::is_suspended(run, at) && !withdrawal::is_withheld(run, at, context.machine_version) {
             withdrawal::reinstate(run, at, QueueEnd::Back, context);

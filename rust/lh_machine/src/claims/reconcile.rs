@@ -1,6 +1,6 @@
 //! Executes ClaimSettlement, which says what has become of a claim (04/E-2301, E-2310, E-2311).
 
-use super::late_words;
+use super::late_reports;
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     admin::{
@@ -9,7 +9,7 @@ use crate::{
     },
     command::{
         self, AdmissionClass, CommandBehavior, CommandProperties,
-        unclaim_task::{self, QueuePlace},
+        unclaim_task::{self, QueuePosition},
     },
     internal::{UnclaimTask, deadline::ClaimState},
     key,
@@ -17,6 +17,7 @@ use crate::{
     mutants::{self, Mutant},
     node::task_heartbeats,
     run::{Run, TaskRunRef},
+    version::{CLAIM_RECONCILIATION, OUTAGE_TOLERANCE},
 };
 
 impl CommandBehavior for ClaimSettlement {
@@ -31,7 +32,7 @@ impl CommandBehavior for ClaimSettlement {
 
     /// Changes nothing unless the claim is the present one of its attempt, so that the command may be late or repeated.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        let is_known = MachineVersion::from_stamp(stamp).settles_claims();
+        let is_known = MachineVersion::from_stamp(stamp).is_at_least(CLAIM_RECONCILIATION);
         let claim = self.claim.as_ref().filter(|_| is_known).ok_or_else(command::empty_command)?;
         let outcome = Outcome::try_from(self.outcome).map_err(|_| command::empty_command())?;
         let Some(id) = &claim.task_run_id else { return Ok(Reply::Done) };
@@ -40,20 +41,20 @@ impl CommandBehavior for ClaimSettlement {
         };
         let run_key = key::run(tenant, wf_run_id);
         let Some(before) = state.run(&run_key).and_then(|run| state_if_present(run, at, claim)) else {
-            let awaited = state.run(&run_key).and_then(|run| late_words::find(run, id, claim.attempt_number));
+            let awaited = state.run(&run_key).and_then(|run| late_reports::find(run, id, claim.attempt_number));
             if let Some((index, _)) = awaited.filter(|(_, it)| outcome == Outcome::Missing && super::is_same(it, claim))
             {
-                late_words::take_word((state, stamp, effects), &run_key, |run, context| {
-                    late_words::store_never_began(run, index, context);
+                late_reports::take_late_report((state, stamp, effects), &run_key, |run, context| {
+                    late_reports::store_never_began(run, index, context);
                 });
             }
             return Ok(Reply::Done);
         };
-        let is_weighed = MachineVersion::from_stamp(stamp).outlasts_outages();
+        let is_weighed = MachineVersion::from_stamp(stamp).is_at_least(OUTAGE_TOLERANCE);
         let evidence = if is_weighed { self.evidence() } else { Evidence::Silence };
         let after = match outcome {
             Outcome::Missing | Outcome::Deferred => {
-                let place = if outcome == Outcome::Missing { QueuePlace::Front } else { QueuePlace::End };
+                let place = if outcome == Outcome::Missing { QueuePosition::Front } else { QueuePosition::End };
                 let unclaim = UnclaimTask { task_run_id: Some(id.clone()), attempt_number: claim.attempt_number };
                 unclaim_task::revert(&unclaim, place, state, stamp, tenant, effects);
                 return Ok(Reply::Done);
@@ -88,5 +89,5 @@ impl CommandBehavior for ClaimSettlement {
 fn state_if_present(run: &Run, at: TaskRunRef, claim: &TaskClaim) -> Option<ClaimState> {
     let state = super::state_of(run, at)?;
     let present = super::describe(run, at, state)?;
-    (super::is_same(&present, claim) || mutants::is_on(Mutant::LaterClaimSettled)).then_some(state)
+    (super::is_same(&present, claim) || mutants::is_on(Mutant::LaterClaimReconciled)).then_some(state)
 }

@@ -2,7 +2,7 @@
 //!
 //! Only the workflow knows what a timeout, a failure or an event cancels, so the server waits for its answer. The claim
 //! is the only gate: an attempt stays in its queue, in its backoff or behind its limit, and is withdrawn only when a
-//! worker would get it. The cost thus depends on the number of the held attempts, and not on the size of their run.
+//! worker would get it. The cost thus depends on the number of the blocked attempts, and not on the size of their run.
 //!
 //! `lag` says since when a workflow lags · `late_answers` does the same job for forms · `children` does it for the
 //! workflows of child runs · `old_logs` has the earlier rule.
@@ -18,6 +18,7 @@ use crate::{
     pb::{self, LhStatus},
     run::{NodeRunRef, Run, TaskRunRef, control::withdrawal, inherited_variables},
     state::Context,
+    version::BLOCKED_TASKS,
 };
 
 /// Yields the keys of the runs above a run, nearest first.
@@ -27,7 +28,7 @@ fn ancestor_keys(run: &Run) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// Returns whether a thread with this status waits for a task that is no activation.
-fn may_hold(run: &Run, at: TaskRunRef, status: LhStatus) -> bool {
+fn may_block(run: &Run, at: TaskRunRef, status: LhStatus) -> bool {
     let is_waiting = |thread: &pb::ThreadRun| thread.status() == status && NodeRunRef::current(thread) == at.node_run;
     at.reminder.is_none()
         && run.thread(at.node_run.thread).is_some_and(is_waiting)
@@ -41,21 +42,23 @@ fn due_activation(run: &Run) -> Option<TaskRunRef> {
 }
 
 /// Withdraws the attempt whose queue entry has this `sequence` if its run or an ancestor lags. Returns whether it did.
-pub(crate) fn hold(
+pub(crate) fn block(
     run: &mut Run,
     (sequence, at): (u64, TaskRunRef),
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
 ) -> bool {
-    if !MachineVersion::from_stamp(stamp).waits_for_workflows() {
+    if MachineVersion::from_stamp(stamp).is_before(BLOCKED_TASKS) {
         return false;
     }
     let ancestor_key = children::lagging_ancestor(run, stamp.now_ms, |key| state.run(key));
     let waits_for_worker = match due_activation(run) == Some(at) {
         true => ancestor_key.is_some() && children::follows_ancestors(run),
-        false => (ancestor_key.is_some() || lag::is_lagging(run, stamp.now_ms)) && may_hold(run, at, LhStatus::Running),
+        false => {
+            (ancestor_key.is_some() || lag::is_lagging(run, stamp.now_ms)) && may_block(run, at, LhStatus::Running)
+        }
     };
     let waits_for_rescue =
-        lag::has_failed_with_expired_timer(run, stamp.now_ms) && may_hold(run, at, LhStatus::Halting);
+        lag::has_failed_with_expired_timer(run, stamp.now_ms) && may_block(run, at, LhStatus::Halting);
     if !waits_for_worker && !waits_for_rescue {
         return false;
     }
@@ -70,23 +73,23 @@ pub(crate) fn hold(
     }
     run.history.has_held_tasks = true;
     if let Some(mut ancestor) = ancestor_key.and_then(|key| state.take_run(&key)) {
-        add_held_run(&mut ancestor, run.id());
+        add_blocked_run(&mut ancestor, run.id());
         state.put_run(ancestor);
     }
     true
 }
 
-fn add_held_run(ancestor: &mut Run, id: pb::WfRunId) {
+fn add_blocked_run(ancestor: &mut Run, id: pb::WfRunId) {
     ancestor.history.held_runs.insert(key::path(&id).join("/"), id);
 }
 
-/// Schedules the held attempts of a run that has come to rest, unless a lag remains. Returns whether it did.
+/// Schedules the blocked attempts of a run that has come to rest, unless a lag remains. Returns whether it did.
 pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool {
     let (now_ms, version) = (context.now_ms, context.machine_version);
-    if !version.waits_for_workflows() {
+    if version.is_before(BLOCKED_TASKS) {
         return false;
     }
-    run.history.has_held_tasks |= old_logs::has_unmarked_holds(run);
+    run.history.has_held_tasks |= old_logs::has_unmarked_blocks(run);
     lag::update(run, context);
     if !run.history.has_held_tasks {
         return false;
@@ -94,24 +97,24 @@ pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool 
     let ancestor_key = children::lagging_ancestor(run, now_ms, |key| context.related_runs.get(key));
     let waits_for_ancestor = ancestor_key.is_some();
     if let Some(ancestor) = ancestor_key.and_then(|key| context.related_runs.get_mut(key)) {
-        add_held_run(ancestor, run.id());
+        add_blocked_run(ancestor, run.id());
     }
     run.history.has_held_tasks = waits_for_ancestor || lag::is_lagging(run, now_ms);
     let activation = due_activation(run).filter(|_| !(waits_for_ancestor && children::follows_ancestors(run)));
-    let mut held = Vec::from_iter(activation);
+    let mut blocked = Vec::from_iter(activation);
     if !run.history.has_held_tasks {
         let tasks = run.wf_run.thread_runs.iter().map(NodeRunRef::current).map(TaskRunRef::node);
-        held.extend(tasks.filter(|at| may_hold(run, *at, LhStatus::Running)));
+        blocked.extend(tasks.filter(|at| may_block(run, *at, LhStatus::Running)));
     }
-    held.retain(|at| task::is_suspended(run, *at) && !withdrawal::is_withheld(run, *at, version));
+    blocked.retain(|at| task::is_suspended(run, *at) && !withdrawal::is_withheld(run, *at, version));
     // They have had their turn. From the back of a long queue, they could meet the next lag again and again.
-    held.iter().rev().for_each(|at| withdrawal::reinstate(run, *at, QueueEnd::Front, context));
-    !held.is_empty()
+    blocked.iter().rev().for_each(|at| withdrawal::reinstate(run, *at, QueueEnd::Front, context));
+    !blocked.is_empty()
 }
 
 /// Tells the relatives of a run that has been advanced if its workflow has caught up.
 pub(in crate::run) fn notify_relatives(run: &mut Run, context: &mut Context<'_>) {
-    if !context.machine_version.waits_for_workflows() {
+    if context.machine_version.is_before(BLOCKED_TASKS) {
         return;
     }
     if !run.history.held_runs.is_empty() && !lag::is_lagging(run, context.now_ms) {
@@ -120,7 +123,7 @@ pub(in crate::run) fn notify_relatives(run: &mut Run, context: &mut Context<'_>)
     lag::report_cancellation(run, &mut context.related_runs);
 }
 
-/// Has later commands advance the runs whose attempts are held for this run.
+/// Has later commands advance the runs whose attempts are blocked for this run.
 pub(crate) fn release_descendants(run: &mut Run, context: &mut Context<'_>) {
     for id in std::mem::take(&mut run.history.held_runs).into_values() {
         inherited_variables::send_recheck(&run.tenant, id, context);

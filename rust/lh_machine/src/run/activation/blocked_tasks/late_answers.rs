@@ -11,6 +11,7 @@ use crate::{
         is_terminal, milliseconds,
     },
     state::Context,
+    version::BLOCKED_TASKS,
 };
 
 /// Checks that the workflow would still take the answer to the form at a NodeRun.
@@ -18,7 +19,7 @@ use crate::{
 /// # Errors
 /// `FAILED_PRECONDITION` after the deadline, or while a cancellation waits for a worker.
 pub(crate) fn require_in_time(run: &Run, form: NodeRunRef, context: &Context<'_>) -> Result<(), Rejection> {
-    if !context.machine_version.waits_for_workflows() {
+    if context.machine_version.is_before(BLOCKED_TASKS) {
         return Ok(());
     }
     let text = if deadline_ms(run, form).is_some_and(|due_ms| due_ms <= context.now_ms) {

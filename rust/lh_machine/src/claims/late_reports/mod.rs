@@ -1,7 +1,7 @@
-//! Lets a worker settle an attempt that has timed out (04/E-2810 to E-2813, decision 080).
+//! Lets a worker reconcile an attempt that has timed out (04/E-2810 to E-2813, decision 080).
 //!
-//! A timeout says only that the server has heard nothing. The worker's *late word* says that the function has finished,
-//! or that it never began. This file stores the word with its attempt, whose status stays. Two rules give it effect:
+//! A timeout says only that the server has heard nothing. The worker's *late report* says that the function has finished,
+//! or that it never began. This file stores the report with its attempt, whose status stays. Two rules give it effect:
 //!
 //! * `reopening` gives the call another attempt, unless the workflow has reacted to the timeout.
 //! * `adoption` ends the next attempt of the call with the late result, before any worker gets it. That attempt may
@@ -20,12 +20,13 @@ use crate::{
     pb::{self, LhStatus, TaskStatus, task_attempt},
     run::{NodeRunRef, Run, TaskRunRef, advance, milliseconds, scope::masking, task_run_ref::is_open},
     state::Context,
+    version::OUTAGE_TOLERANCE,
 };
 
-/// Maximum number of the attempts of a run whose words can count. Each keeps a NodeRun in the record of the run.
+/// Maximum number of the attempts of a run whose reports can count. Each keeps a NodeRun in the record of the run.
 const ATTEMPTS_MAX: usize = 256;
 
-/// Age from which a further timeout makes a run forget an attempt without a word, in ms.
+/// Age from which a further timeout makes a run forget an attempt without a report, in ms.
 const AWAITED_MAX_MS: i64 = 24 * 3_600_000;
 
 fn task_of(entry: &TimedOutAttempt) -> TaskRunRef {
@@ -48,13 +49,13 @@ fn error_result(kind: pb::LhErrorType, message: &str) -> task_attempt::Result {
     task_attempt::Result::Error(pb::LhTaskError { r#type: kind as i32, message: message.to_owned() })
 }
 
-/// Begins to wait for the word about an attempt that has just timed out.
+/// Begins to wait for the late report about an attempt that has just timed out.
 ///
 /// Published workers keep the contract's rules. An activation has no effects, and nothing waits for a reminder.
-pub(crate) fn await_word(run: &mut Run, at: TaskRunRef, claim: TaskClaim, context: &Context<'_>) {
+pub(crate) fn await_late_report(run: &mut Run, at: TaskRunRef, claim: TaskClaim, context: &Context<'_>) {
     let is_task = at.reminder.is_none() && run.nodes.get(&at.node_run).is_some_and(|it| it.activation.is_none());
     let is_ours = claim.origin.is_some_and(|origin| origin.worker != 0);
-    if !(is_task && is_ours && context.machine_version.outlasts_outages()) {
+    if !(is_task && is_ours && context.machine_version.is_at_least(OUTAGE_TOLERANCE)) {
         return;
     }
     let mut entries = std::mem::take(&mut run.history.timed_out_attempts);
@@ -63,7 +64,7 @@ pub(crate) fn await_word(run: &mut Run, at: TaskRunRef, claim: TaskClaim, contex
         entry.word() == Word::Finished || context.now_ms - ended_ms < AWAITED_MAX_MS
     });
     if entries.len() >= ATTEMPTS_MAX {
-        // A rescue that waits for a permit may depend on a word that has arrived.
+        // A rescue that waits for a permit may depend on a late report that has arrived.
         entries.remove(entries.iter().position(|entry| entry.word() == Word::Awaited).unwrap_or(0));
     }
     let was_silent = claim.is_disconnected;
@@ -94,7 +95,7 @@ pub(super) fn listed_claims(run: &Run) -> impl Iterator<Item = &TaskClaim> {
     awaited.filter(move |claim| claim.has_ended && may_continue)
 }
 
-/// Returns the index and the claim of an attempt whose word is awaited.
+/// Returns the index and the claim of an attempt whose late report is awaited.
 pub(crate) fn find<'a>(run: &'a Run, id: &pb::TaskRunId, attempt_number: i32) -> Option<(usize, &'a TaskClaim)> {
     let entries = run.history.timed_out_attempts.iter().enumerate();
     let mut awaited = entries.filter_map(|(index, entry)| Some((index, awaited_claim(entry)?)));
@@ -102,8 +103,8 @@ pub(crate) fn find<'a>(run: &'a Run, id: &pb::TaskRunId, attempt_number: i32) ->
     found.filter(|_| !run.is_being_deleted())
 }
 
-/// Returns whether a run has a word that has not taken effect.
-pub(crate) fn has_word(run: &Run) -> bool {
+/// Returns whether a run has a late report that has not taken effect.
+pub(crate) fn has_late_report(run: &Run) -> bool {
     run.history.timed_out_attempts.iter().any(|entry| entry.word() != Word::Awaited)
 }
 
@@ -116,8 +117,8 @@ pub(crate) fn describe_failure(run: &mut Run, index: usize, mut cause: FailureCa
     run.history.timed_out_attempts[index].cause = Some(cause);
 }
 
-/// Has `store` add a word to a run, and continues the run as far as the word allows.
-pub(crate) fn take_word(
+/// Has `store` add a late report to a run, and continues the run as far as the report allows.
+pub(crate) fn take_late_report(
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
     run_key: &[u8],
     store: impl FnOnce(&mut Run, &mut Context<'_>),
@@ -131,7 +132,7 @@ pub(crate) fn take_word(
     reopening::continue_failed_run(state, stamp, run_key, effects);
 }
 
-/// Stores the word that an attempt never began. Like one that was handed back, it then uses no retry (04/TW-55a).
+/// Stores the report that an attempt never began. Like one that was handed back, it then uses no retry (04/TW-55a).
 pub(crate) fn store_never_began(run: &mut Run, index: usize, context: &mut Context<'_>) {
     let entry = &mut run.history.timed_out_attempts[index];
     entry.set_word(Word::NeverBegan);

@@ -1,4 +1,4 @@
-//! Checks late words: an adopted result was reported for the same step and is used once, and only an operator makes a
+//! Checks late reports: an adopted result was reported for the same step and is used once, and only an operator makes a
 //! step run again that may have had its effect (I28).
 
 use std::collections::{BTreeMap, BTreeSet};

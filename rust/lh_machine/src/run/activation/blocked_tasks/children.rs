@@ -8,6 +8,7 @@ use crate::{
     pb::node_run::NodeType,
     run::{NodeRunRef, Run, activation::node_type},
     state::Context,
+    version::BLOCKED_TASKS,
 };
 
 /// Returns whether the workflow of a run waits while an ancestor lags. The lag may in turn wait for a cancelled run.
@@ -21,14 +22,14 @@ pub(super) fn lagging_ancestor<'a>(run: &Run, now_ms: i64, find: impl Fn(&[u8]) 
 }
 
 /// Returns whether the activation that a report carries must be dropped.
-pub(in crate::run) fn holds_early_activation(run: &Run, state: &State, stamp: &Stamp) -> bool {
-    MachineVersion::from_stamp(stamp).waits_for_workflows()
+pub(in crate::run) fn blocks_early_activation(run: &Run, state: &State, stamp: &Stamp) -> bool {
+    MachineVersion::from_stamp(stamp).is_at_least(BLOCKED_TASKS)
         && lagging_ancestor(run, stamp.now_ms, |key| state.run(key)).is_some()
 }
 
 /// Returns whether the outcome of a NodeRun must wait for an activation. A standalone run may have no worker.
 pub(in crate::run) fn holds_shortcut(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> bool {
-    context.machine_version.waits_for_workflows()
+    context.machine_version.is_at_least(BLOCKED_TASKS)
         && !run.spec.is_standalone
         && lagging_ancestor(run, context.now_ms, |key| context.related_runs.get(key)).is_some()
         && !matches!(node_type(run, node_ref), Some(NodeType::Entrypoint(_)))

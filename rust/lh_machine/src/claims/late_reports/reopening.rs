@@ -1,4 +1,4 @@
-//! Takes a timeout back after a late word, as long as the workflow has not reacted to it (04/E-2812).
+//! Takes a timeout back after a late report, as long as the workflow has not reacted to it (04/E-2812).
 //!
 //! | How far the timeout has come | What happens |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | the failure waits for an activation | it is void, and its step begins again |
 //! | the run has failed | it is rescued, together with the runs that have failed because of it |
 
-use super::{has_word, number_of, task_of};
+use super::{has_late_report, number_of, task_of};
 use crate::{
     Effects, Stamp, State,
     admin::{OperationOutcome, operation_outcome::Kind},
@@ -24,7 +24,7 @@ use crate::{
     state::Context,
 };
 
-/// Returns whether a word overrules its timeout: silence has caused that, and no other attempt has begun since.
+/// Returns whether a late report overrules its timeout: silence has caused that, and no other attempt has begun since.
 pub(super) fn counts(run: &Run, entry: &TimedOutAttempt) -> bool {
     let Some(task_run) = run.task(task_of(entry)) else { return false };
     let has_other = task_run.attempts.iter().skip(number_of(entry) + 1).any(|attempt| attempt.start_time.is_some());
@@ -40,9 +40,9 @@ fn is_cancelled(run: &Run) -> bool {
 ///
 /// After a correction or a move to another version, that might be another call, which a worker would execute.
 fn is_overruled_at(run: &Run, node_ref: NodeRunRef) -> bool {
-    let mut words = run.history.timed_out_attempts.iter().filter(|entry| task_of(entry).node_run == node_ref);
+    let mut reports = run.history.timed_out_attempts.iter().filter(|entry| task_of(entry).node_run == node_ref);
     let mut written = run.history.activations.iter().flat_map(|activations| activations.written.values());
-    words.any(|entry| counts(run, entry))
+    reports.any(|entry| counts(run, entry))
         && !written.any(|is_corrected| *is_corrected)
         && whole::pending(run).is_none()
         && run.node_run(node_ref).is_some_and(|it| it.wf_spec_id.as_ref() == Some(&run.spec_of(node_ref.thread).id))
@@ -53,7 +53,7 @@ pub(crate) fn is_overruled(run: &Run, outcome: &OperationOutcome) -> bool {
     outcome.kind() == Kind::Failed && is_overruled_at(run, NodeRunRef::new(outcome.thread_run_number, outcome.position))
 }
 
-/// Lets the call of a word continue if its timeout has stopped at a halted thread, or at the handler of an event.
+/// Lets the call of a late report continue if its timeout has stopped at a halted thread, or at the handler of an event.
 pub(super) fn reopen_call(run: &mut Run, entry: &TimedOutAttempt, context: &mut Context<'_>) {
     let at = task_of(entry);
     if !counts(run, entry) || run.task(at).is_none_or(|task_run| task_run.status() != TaskStatus::TaskTimeout) {
@@ -83,7 +83,7 @@ pub(super) fn reopen_call(run: &mut Run, entry: &TimedOutAttempt, context: &mut 
 
 /// Rescues a run that has failed by a timeout that is overruled. If that is impossible, the run stays as it is.
 pub(crate) fn continue_failed_run(state: &mut State, stamp: &Stamp, run_key: &[u8], effects: &mut Effects) {
-    if !state.run(run_key).is_some_and(|run| run.wf_run.status() == LhStatus::Error && has_word(run)) {
+    if !state.run(run_key).is_some_and(|run| run.wf_run.status() == LhStatus::Error && has_late_report(run)) {
         return;
     }
     let Some(run) = state.take_run(run_key) else { return };

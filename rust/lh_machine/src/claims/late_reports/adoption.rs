@@ -1,6 +1,6 @@
 //! Ends the next attempt of a call with a late result, so that finished work is not done again (04/E-2811).
 
-use super::{attempt_mut, error_result, has_word, task_of};
+use super::{attempt_mut, error_result, has_late_report, task_of};
 use crate::{
     internal::{DescribeFailure, TimedOutAttempt, timed_out_attempt::Word},
     mutants::{self, Mutant},
@@ -16,9 +16,9 @@ use crate::{
 /// Stands for the worker in an attempt that has the result of an earlier one.
 const ADOPTING_WORKER: &str = "late report";
 
-/// Applies the words whose calls have an attempt that no worker has yet. Returns whether a task has ended by that.
+/// Applies the reports whose calls have an attempt that no worker has yet. Returns whether a task has ended by that.
 pub(crate) fn adopt_results(run: &mut Run, context: &mut Context<'_>) -> bool {
-    if !has_word(run) {
+    if !has_late_report(run) {
         return false;
     }
     let current = run.wf_run.thread_runs.iter().map(|thread| TaskRunRef::node(NodeRunRef::current(thread)));
@@ -26,11 +26,11 @@ pub(crate) fn adopt_results(run: &mut Run, context: &mut Context<'_>) -> bool {
     let mut has_adopted = false;
     for at in repetitions {
         let entries = std::mem::take(&mut run.history.timed_out_attempts);
-        let is_its_word =
+        let is_report_of_call =
             |entry: &TimedOutAttempt| entry.word() != Word::Awaited && call_of(run, task_of(entry)) == call_of(run, at);
-        let (words, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_its_word);
+        let (reports, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_report_of_call);
         run.history.timed_out_attempts = others;
-        let results = words.into_iter().filter(|entry| entry.word() == Word::Finished);
+        let results = reports.into_iter().filter(|entry| entry.word() == Word::Finished);
         if let Some(entry) = results.max_by_key(|entry| entry.status() == TaskStatus::TaskSuccess) {
             adopt(run, at, entry, context);
             has_adopted = true;

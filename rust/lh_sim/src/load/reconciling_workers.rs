@@ -1,7 +1,7 @@
-//! Simulates workers that never die, lose deliveries on broken connections, and settle their claims (04/E-2300).
+//! Simulates workers that never die, lose deliveries on broken connections, and reconcile their claims (04/E-2300).
 //!
 //! The server notices a broken connection late. Until then it delivers to the old stream, even after the worker has
-//! opened a new one and settled its claims.
+//! opened a new one and reconciled its claims.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,7 +53,7 @@ type ClaimKey = (String, i32, u64);
 struct WorkerState {
     /// The stream that is open; 0 = none.
     open_stream: u64,
-    /// Streams that have ended without an error. A real worker would not settle because of them.
+    /// Streams that have ended without an error. A real worker would not reconcile because of them.
     finished_streams: BTreeSet<u64>,
     /// Attempts that have arrived, and whose reports are not acknowledged.
     held: BTreeMap<ClaimKey, pb::TaskRunId>,
@@ -61,7 +61,7 @@ struct WorkerState {
     lost: BTreeMap<ClaimKey, pb::TaskRunId>,
 }
 
-struct SettlingWorker {
+struct ReconcilingWorker {
     simulation: Arc<Simulation>,
     number: u64,
     state: Mutex<WorkerState>,
@@ -69,24 +69,24 @@ struct SettlingWorker {
 
 /// Runs tasks until it is aborted. `number` is not 0.
 pub async fn work(simulation: Arc<Simulation>, number: u64, mut random: Random) {
-    let worker = Arc::new(SettlingWorker { simulation, number, state: Mutex::default() });
-    let mut settling_random = random.fork();
+    let worker = Arc::new(ReconcilingWorker { simulation, number, state: Mutex::default() });
+    let mut reconciling_random = random.fork();
     let polling = async {
         for stream in 1.. {
             worker.serve_stream(stream, &mut random).await;
             sleep(Duration::from_millis(random.within(1..200))).await;
         }
     };
-    let settling = async {
+    let reconciling = async {
         loop {
-            sleep(Duration::from_millis(settling_random.within(100..900))).await;
-            worker.settle(&mut settling_random).await;
+            sleep(Duration::from_millis(reconciling_random.within(100..900))).await;
+            worker.reconcile(&mut reconciling_random).await;
         }
     };
     tokio::select! {
         biased;
         () = polling => {}
-        () = settling => {}
+        () = reconciling => {}
     }
 }
 
@@ -116,7 +116,7 @@ impl Drop for ServedStream {
     }
 }
 
-impl SettlingWorker {
+impl ReconcilingWorker {
     fn state(&self) -> MutexGuard<'_, WorkerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -197,7 +197,7 @@ impl SettlingWorker {
     }
 
     /// Has the attempts offered again that have not arrived, and then checks that the servers have listed all claims.
-    async fn settle(self: &Arc<Self>, random: &mut Random) {
+    async fn reconcile(self: &Arc<Self>, random: &mut Random) {
         let server = self.simulation.wait_for_server().await;
         let before = self.state().clone();
         let (claims, mut is_complete) = self.list_claims(&server).await;
@@ -217,8 +217,8 @@ impl SettlingWorker {
         let unlisted = before.held.into_iter().filter(|(key, _)| !claims.contains_key(key));
         for (key, id) in before.lost.into_iter().chain(unlisted) {
             self.state().lost.remove(&key);
-            let settled_ms = claims.get(&key).map(|claim| claim.claimed_ms);
-            self.check_ended(&server, &key, id, settled_ms).await;
+            let reconciled_ms = claims.get(&key).map(|claim| claim.claimed_ms);
+            self.check_ended(&server, &key, id, reconciled_ms).await;
         }
     }
 
@@ -251,7 +251,7 @@ impl SettlingWorker {
         });
         let is_acknowledged = outcome(server.propose(&run, kind.clone()), READ_TIMEOUT).await == CallOutcome::Ok;
         if is_acknowledged {
-            self.simulation.fault_counters.count(FaultKind::ClaimSettled);
+            self.simulation.fault_counters.count(FaultKind::ClaimReconciled);
         }
         let (simulation, delay) = (self.simulation.clone(), Duration::from_millis(random.within(1..1_500)));
         tokio::spawn(async move {
@@ -263,14 +263,14 @@ impl SettlingWorker {
 
     /// Records a claim that must not exist, if it does.
     ///
-    /// `settled_ms` is the time of the claim that has just been settled. Its attempt may have a later claim for the same
-    /// stream, because the server has not noticed that the stream is broken. The next round settles that claim.
+    /// `reconciled_ms` is the time of the claim that has just been reconciled. Its attempt may have a later claim for the same
+    /// stream, because the server has not noticed that the stream is broken. The next round reconciles that claim.
     async fn check_ended(
         &self,
         server: &ServerProcess,
         (task, attempt, stream): &ClaimKey,
         id: pb::TaskRunId,
-        settled_ms: Option<i64>,
+        reconciled_ms: Option<i64>,
     ) {
         let Ok(Ok(Ok(found))) = timeout(READ_TIMEOUT, server.read(run_of(task), Read::TaskRun(id))).await else {
             return;
@@ -280,7 +280,7 @@ impl SettlingWorker {
         let is_claimed =
             |found: &pb::TaskAttempt| found.status() == pb::TaskStatus::TaskRunning && found.task_worker_id == worker;
         let Some(claimed) = task_run.attempts.get(attempt).filter(|found| is_claimed(found)) else { return };
-        if settled_ms.is_none() || settled_ms == claimed.start_time.as_ref().map(milliseconds) {
+        if reconciled_ms.is_none() || reconciled_ms == claimed.start_time.as_ref().map(milliseconds) {
             self.simulation.record(HistoryEvent::Unsettled { worker, task: task.clone(), attempt });
         }
     }
