@@ -85,6 +85,22 @@ def test_a_caller_follows_renamed_fields(company: Company, client: Client, type:
     assert client.start("checkout").result(timeout=DEADLINE_SECONDS) == "embargo Asia/Tokyo"
 
 
+@pytest.mark.parametrize(("declared", "read"), [("Parcel", "result.carrier"), ("dict", "result.get('carrier', '')")])
+def test_a_child_is_rescued_with_renamed_fields(company: Company, client: Client, declared: str, read: str) -> None:
+    """03/E-1393: unless its parent reads a plain dict, whose keys the server does not rename."""
+    company.release(shipping=program(SHIPPING, value="[parcel][1]")).roll_out()
+    company.release(orders=program(ORDERS, declared, read=read)).roll_out()
+    run = client.start("checkout")
+    run.wait(DEADLINE_SECONDS)
+    (child,) = client.runs("ship")
+    company.release(shipping=renamed(program(SHIPPING))).deploy()
+    if declared == "dict":
+        assert "Its parent expects the old result" in company.lh(f"runs rescue {child.id} --migrate", 1)
+    else:
+        company.lh(f"runs rescue {child.id} --migrate")
+        assert run.result(timeout=DEADLINE_SECONDS) == "embargo"
+
+
 @pytest.mark.parametrize(
     ("type", "declared"), [("tuple[Parcel, int]",) * 2, ("list[Parcel | int]",) * 2, ("Parcel", "dict")]
 )

@@ -40,14 +40,12 @@ def _pairs(old: Program, new: Program, plan: frozenset[tuple[str, str]]) -> Pair
     return Pairs(old.bundle, new.bundle, dict(plan))
 
 
-def migrate(state: RunState, request: ActivationRequest, program: Program, has_parent: bool) -> ActivationResult:
+def migrate(state: RunState, request: ActivationRequest, program: Program) -> ActivationResult:
     """Returns the answer to a request for a migration. The state must be discarded."""
     pairs = _pairs(state.program, program, frozenset(request.migration.nodes.items()))
     result = ActivationResult()
     try:
         catch_up(state, request)
-        if has_parent:
-            require_same_result(state.program, program)
         if not request.migration.HasField("replay"):  # which gives recorded results to the new code in any case
             _require_readable_outcomes(state, program, request.migration.retried)
         outdated = [number for number in request.migration.retried if _is_outdated(state, request, number, pairs)]
@@ -128,14 +126,6 @@ def inputs_for(old: Program, new: Program, inputs: Sequence[ActivationVariable])
                 value = VariableValue.FromString(converter_for(annotation).write_parameter_variable(default[0]))
             moved.append(ActivationVariable(name=input_name, value=value, is_masked=name in new.facts["masked"]))
     return moved
-
-
-def require_same_result(old: Program, new: Program) -> None:
-    """Raises CannotMove if the parent of a run would misread the result of the new version."""
-    for change in _changes(new.signature.result, old.signature.result):
-        raise CannotMove(
-            f"Its parent expects the old result: {change.sentence('result', 'the new code', 'the parent')}"
-        )
 
 
 def _require_readable_outcomes(state: RunState, new: Program, retried: Collection[int]) -> None:

@@ -19,7 +19,6 @@ from littlehorse.durable.activation.steps import call_path
 from littlehorse.durable.machine import clock
 from littlehorse.durable.machine.scope import Fault, scope
 from littlehorse.durable.migration.objects import CannotMove
-from littlehorse.durable.migration.rows import require_same_result
 from littlehorse.durable.replay.decision import decide
 from littlehorse.durable.replay.matching import PlayedCall
 from littlehorse.durable.replay.play import Play, Script, can_adopt, key_of
@@ -34,14 +33,10 @@ _RECORDED_BYTES_MAX = 1 << 20
 """Size up to which the server keeps the recorded values of an activation."""
 
 
-def replay(
-    script: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]], has_parent: bool
-) -> ActivationResult:
+def replay(script: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> ActivationResult:
     """Returns the result of a replay. `read_state` returns the changes that lead to the state of an activation."""
     choices = script.request.migration.replay
     try:
-        if has_parent:
-            require_same_result(script.old, script.new)
         with clock.stopped(), _without_logs():
             verdict = decide(script, read_state)
         result = _continuation(verdict.play)

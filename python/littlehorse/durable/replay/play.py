@@ -238,7 +238,7 @@ class Play(MemoryRun):
         if script.new is not script.old:
             if self.has_ended:
                 raise CannotMove("Its old code has ended")
-            result = migrate(self.state, request, script.new, has_parent=False)
+            result = migrate(self.state, request, script.new)
             if result.migration.refusal:
                 raise CannotMove(result.migration.refusal.removesuffix("."))
             self.program = script.new

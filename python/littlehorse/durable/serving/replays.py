@@ -15,6 +15,7 @@ from littlehorse.connection.admin.workflow_activation_pb2 import (
     StateChange,
     StateCursor,
 )
+from littlehorse.durable.migration.parent_result import parent_refusal
 from littlehorse.durable.replay.answer import refusal, replay
 from littlehorse.durable.replay.play import Script
 from littlehorse.durable.replay.record import Record, step_key_of
@@ -33,12 +34,11 @@ def serve_replay(
     """Returns the result of a replay. What this worker cannot do is a refusal, because an operator is waiting."""
     try:
         new = versions.get(call, request.migration.destination, request.migration.header)
-        if new.refusal:
-            raise CannotExecute(new.refusal)
+        if reason := new.refusal or parent_refusal(call.task, request.migration.destination, old.program, new.program):
+            raise CannotExecute(reason)
         record = Record(_read_steps(call), request.migration.replay)
         script = Script(record, request, old.program, new.program, validated if new.has_own_code else (), None, ())
-        has_parent = call.task.task_run_id.wf_run_id.HasField("parent_wf_run_id")
-        result: ActivationResult = call.in_hooks(replay, script, partial(_read_state, call, old), has_parent)
+        result: ActivationResult = call.in_hooks(replay, script, partial(_read_state, call, old))
     except CannotExecute as error:
         return refusal(str(error))
     for version in (old, new):

@@ -16,6 +16,7 @@ from littlehorse.durable.activation.log import WorkflowLogger
 from littlehorse.durable.activation.outcomes import MustReorder
 from littlehorse.durable.activation.run_state import RunState
 from littlehorse.durable.format.own_code import OwnCode
+from littlehorse.durable.migration.parent_result import parent_refusal
 from littlehorse.durable.migration.rows import migrate, refusal
 from littlehorse.durable.serving.comparison import require_same_shortcuts
 from littlehorse.durable.serving.early import EarlyActivation, Previews
@@ -134,8 +135,9 @@ class Activations:
             return refusal(str(error))
         if version.refusal:
             return refusal(version.refusal)
-        has_parent = call.task.task_run_id.wf_run_id.HasField("parent_wf_run_id")
-        result = call.in_hooks(migrate, state, request, version.program, has_parent)
+        if reason := parent_refusal(call.task, request.migration.destination, state.program, version.program):
+            return refusal(reason)
+        result = call.in_hooks(migrate, state, request, version.program)
         if result.HasField("change"):
             version.trust.sign_rows(version.program.bundle.code_digest, result.change)
         return result
