@@ -124,3 +124,41 @@ def test_a_refused_worker_does_not_block_deployments(company: Company) -> None:
     stray = company.start(f"work {first.source}", first.folder, {"LHC_CODE_KEY": OLD})
     eventually(lambda: "closed: a worker of pay-python-step" in stray.text, "the worker is refused")
     company.release(payments=PAYMENTS.replace("first", "second")).deploy("--check", LHC_CODE_KEY=NEW)
+
+
+@pytest.mark.parametrize("key", ["", OLD], ids=["no key", "another key"])
+def test_a_stray_worker_does_not_block_deployments(
+    company: Company, client: Client, lh_server: Server, key: str
+) -> None:
+    """03/E-5463: the application is open, so the stray worker even begins a run."""
+    company.reuses_processes = True
+    first, second = (company.release(payments=PAYMENTS.replace("first", it)) for it in ("first", "second"))
+    first.roll_out(LHC_CODE_KEY=NEW).stop()
+    stray = first.work(LHC_CODE_KEY=key)
+    run = client.start("pay")
+    lh_server.skip(seconds=1)
+    stray.stop()
+    assert "has no LHC_CODE_KEY" in second.refusal("--check")
+    second.deploy("--check", LHC_CODE_KEY=NEW)
+    assert "accept them with `lh workflows sign`" in second.deploy(LHC_CODE_KEY=NEW)
+    company.lh("workflows sign --yes", LHC_CODE_KEY=NEW)
+    second.work(LHC_CODE_KEY=NEW)
+    run.send_event("go", True)
+    assert run.result(timeout=DEADLINE_SECONDS) == "fIRSTbank"
+
+
+@pytest.mark.parametrize("signs_first", [True, False])
+def test_workers_with_the_successor_of_a_lost_key_count(company: Company, client: Client, signs_first: bool) -> None:
+    """03/E-5463: they start before any deployment has their key."""
+    company.reuses_processes = True
+    first, second = (company.release(payments=PAYMENTS.replace("first", it)) for it in ("first", "second"))
+    first.roll_out(LHC_CODE_KEY=OLD).stop()
+    client.start("pay")
+    if not signs_first:
+        first.work(LHC_CODE_KEY=NEW).stop()
+        assert "it is not signed with their LHC_CODE_KEY" in second.refusal(LHC_CODE_KEY=NEW)
+    company.lh("workflows sign --yes", LHC_CODE_KEY=NEW)
+    if signs_first:
+        first.work(LHC_CODE_KEY=NEW).stop()
+    second.deploy("--check", LHC_CODE_KEY=NEW)
+    assert "WARNING" not in second.deploy(LHC_CODE_KEY=NEW)

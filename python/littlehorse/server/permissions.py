@@ -11,6 +11,7 @@ from littlehorse.model import (
     ACL_TASK,
     ACL_WORKFLOW,
     ALL_ACTIONS,
+    RUN,
     WRITE_METADATA,
     Principal,
     ServerACL,
@@ -52,11 +53,21 @@ def may_deploy_code(services: DataServices, call: Call, workflow: str) -> bool:
 
 def may_deploy_application(services: DataServices, call: Call, application: str) -> bool:
     """Returns whether an ACL of the caller names an application, and lets it define tasks and workflows (E-4220)."""
+    return _has_application_acl(services, call, application, {ACL_TASK, ACL_WORKFLOW}, WRITE_METADATA)
 
+
+def may_serve_application(services: DataServices, call: Call, application: str) -> bool:
+    """Returns whether an ACL of the caller names an application, and lets it execute tasks (E-4220)."""
+    return _has_application_acl(services, call, application, {ACL_TASK}, RUN)
+
+
+def _has_application_acl(
+    services: DataServices, call: Call, application: str, resources: set[int], action: int
+) -> bool:
     def grants(acl: ServerACL) -> bool:
-        has_resources = ACL_ALL_RESOURCES in acl.resources or {ACL_TASK, ACL_WORKFLOW} <= set(acl.resources)
-        may_write = not {WRITE_METADATA, ALL_ACTIONS}.isdisjoint(acl.allowed_actions)
-        return acl.name == APPLICATION_PREFIX + application and has_resources and may_write
+        has_resources = ACL_ALL_RESOURCES in acl.resources or resources <= set(acl.resources)
+        has_action = not {action, ALL_ACTIONS}.isdisjoint(acl.allowed_actions)
+        return acl.name == APPLICATION_PREFIX + application and has_resources and has_action
 
     principals = (Principal.FromString(stored.value) for stored in principals_of(services, call))
     lists = (principal.per_tenant_acls.get(call.tenant, principal.global_acls) for principal in principals)

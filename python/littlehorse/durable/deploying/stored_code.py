@@ -77,9 +77,19 @@ class ExpectedWorkers:
         self.have_reported = bool(reports)
         self._workers = reports[-1] if reports and not have_own_settings else self._trust.report()
 
-    @staticmethod
-    def _reports(versions: list[ListedVersion]) -> list[WorkerTrust]:
-        return [version.code.workers for version in versions if version.code.HasField("workers")]
+    def _reports(self, versions: list[ListedVersion]) -> list[WorkerTrust]:
+        """A worker that the server took for a stray counts if it alone has this deployment's key (03/E-5463)."""
+        reports: list[WorkerTrust] = []
+        for code in (version.code for version in versions):
+            if code.HasField("workers"):
+                reports.append(code.workers)
+            has_own_key = code.stray_worker.has_code_key and self._accepts_own_key(code.stray_worker)
+            if has_own_key and not self._accepts_own_key(code.workers):
+                reports.append(code.stray_worker)
+        return reports
+
+    def _accepts_own_key(self, workers: WorkerTrust) -> bool:
+        return any(key_id in workers.key_ids for key_id in self._trust.report().key_ids[:1])
 
     @property
     def have_code_key(self) -> bool:
@@ -97,7 +107,7 @@ class ExpectedWorkers:
     @property
     def accept_own_signature(self) -> bool:
         """Whether they accept the key with which this process signs."""
-        return any(key_id in self._workers.key_ids for key_id in self._trust.report().key_ids[:1])
+        return self._accepts_own_key(self._workers)
 
     def find(self, id: WfSpecId) -> ListedVersion | None:
         """Returns a version that has code."""
@@ -124,6 +134,12 @@ class ExpectedWorkers:
         if version.code.deployer and not is_former_child:
             return None
         return f"they have no {CODE_KEY}, and no key of theirs has signed it"
+
+    def may_have_stray_rows(self, version: ListedVersion) -> bool:
+        """Returns whether a stray worker may have written states of a version's runs, which nobody has accepted yet."""
+        if not self.have_code_key or any(signature.adopts_runs for signature in self._trusted_signatures(version)):
+            return False
+        return any(later.code.HasField("stray_worker") for later in self.versions[self.versions.index(version) :])
 
     def rows_refusal(self, version: ListedVersion) -> str | None:
         """Returns why workers with other code may not load the states of a version's runs."""

@@ -175,7 +175,9 @@ def _unsigned_versions(connection: Connection, config: LHConfig, versions: list[
         header = activation_header(version.spec)
         workers = ExpectedWorkers(config, version.workflow, _CALL_SECONDS, have_own_settings=True)
         listed = workers.find(version.spec.id)
-        if listed is not None and (workers.code_refusal(listed) or workers.rows_refusal(listed)):
+        if listed is None:
+            continue
+        if workers.code_refusal(listed) or workers.rows_refusal(listed) or workers.may_have_stray_rows(listed):
             try:
                 yield _Unsigned(version, trust, code, verified(header, code.bundle))
             except ValueError as error:

@@ -111,5 +111,10 @@ class CodeCheck:
         reason = workers.code_refusal(listed, is_former_child=own is None)
         if reason is None and not has_own_code and (version.open_runs or version.failed_runs):
             reason = workers.rows_refusal(listed)
+            if reason is None and workers.may_have_stray_rows(listed):
+                self._findings.notes.append(
+                    f"A worker without the application's key has served {version.workflow}. If it has continued runs "
+                    f"of version {version.number}, they will wait until you accept them with `lh workflows sign`"
+                )
         if reason is not None:
             yield Problem("its code", f"the new workers would not execute it, because {reason}", workers.advice)

@@ -48,6 +48,11 @@ def _digests(key_proofs: Sequence[str]) -> list[bytes]:
     return [hashlib.sha256(proof.encode()).digest() for proof in key_proofs]
 
 
+def has_keys(services: Services, call: Call, name: str) -> bool:
+    """Returns whether an application was ever deployed with a code key."""
+    return bool(_read(services, call, name, MetadataChange(None)).key_digests)
+
+
 def require_admission(services: Services, call: Call, name: str, key_proofs: Sequence[str]) -> None:
     """Raises FAILED_PRECONDITION if an application is closed to a deployment. Being an admin does not count."""
     application = _read(services, call, name, MetadataChange(None)) if name else Application()

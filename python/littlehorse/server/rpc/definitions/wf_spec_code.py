@@ -28,6 +28,7 @@ from littlehorse.server.rpc.definitions import wf_spec
 from littlehorse.server.rpc.definitions.applications import require_admission
 from littlehorse.server.rpc.definitions.ownership import owner_of
 from littlehorse.server.rpc.definitions.store_definition import require_upgraded_members
+from littlehorse.server.rpc.definitions.stray_reports import is_stray_report
 from littlehorse.server.services import Services
 
 BUNDLE_BYTES_MAX = 2 << 20
@@ -145,9 +146,10 @@ def put_worker_trust(services: Services, call: Call, request: PutWorkerTrustRequ
             return change
         code = WfSpecCode.FromString(stored.value)
         were_keyless = code.HasField("workers") and (code.workers.were_keyless or not code.workers.has_code_key)
-        code.workers.CopyFrom(request.trust)
-        code.workers.difference = request.trust.difference[:DIFFERENCE_CHARACTERS_MAX]
-        code.workers.were_keyless = were_keyless and request.trust.has_code_key
+        report = code.stray_worker if is_stray_report(services, call, request, code) else code.workers
+        report.CopyFrom(request.trust)
+        report.difference = request.trust.difference[:DIFFERENCE_CHARACTERS_MAX]
+        report.were_keyless = were_keyless and request.trust.has_code_key
         _put_if_changed(change, code, stored)
         if needs_worker(spec):
             code.ClearField("bundle")
