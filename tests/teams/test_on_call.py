@@ -276,6 +276,28 @@ def test_a_failed_child_is_rescued_by_its_own_team(scene: Scene) -> None:
     scene.await_status(parent.id, COMPLETED)
 
 
+def test_a_cancelled_order_is_not_shipped(scene: Scene) -> None:
+    """08/E-5423: the child ends with the call of its parent, although Ann can neither read nor cancel it directly."""
+    child = scene.child_of(scene.failed_run("shipped-unwanted").id)
+    assert "you are" in scene.lh(f"runs cancel {run_name(child)}", 1)
+    assert SECRET not in scene.lh("runs cancel shipped-unwanted")
+    eventually(lambda: scene.of("bob")("GetWfRun", child).status == EXCEPTION, "the child is cancelled")
+
+
+def test_the_runs_of_a_pruned_workflow_stay_with_their_team(scene: Scene) -> None:
+    """02/E-4207."""
+    source = 'application("returns")\n@workflow\nasync def refund() -> None: ...'
+    scene.company.lh("applications grant returns --on-call cem --deployer returns-ci")
+    scene.company.release(returns=source).deploy()
+    scene.of(ADMIN)("RunWf", RunWfRequest(wf_spec_name="refund", id="refunded"))
+    scene.await_status("refunded", COMPLETED)
+    successor = scene.company.release(returns=source.replace("refund", "credit"))
+    assert "refund was deleted" in successor.deploy("--prune", LHC_OAUTH_CLIENT_ID="returns-ci")
+    for words in ("describe refunded", "list", "list refund", "list --application returns"):
+        assert "refunded" in scene.lh(f"runs {words}", person="cem")
+    assert "you are" in scene.lh("runs describe refunded", 1)
+
+
 def test_a_rescue_can_use_a_fix(scene: Scene) -> None:
     scene.failed_run("fixed")
     scene.company.release(orders=ORDERS + "    await asyncio.sleep(0.01)\n").deploy()

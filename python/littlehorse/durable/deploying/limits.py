@@ -45,7 +45,8 @@ def _names(subjects: Iterable[Subject]) -> str:
     return ", ".join(f"the {kind} {name}" for kind, name in subjects)
 
 
-def _exists(call: Call, kind: str, name: str) -> bool:
+def exists(call: Call, kind: str, name: str) -> bool:
+    """Returns whether a task or a workflow is stored."""
     if kind == "task":
         return find(call, "GetTaskDef", TaskDefId(name=name)) is not None
     return find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name)) is not None
@@ -120,7 +121,7 @@ class DeclaredLimits:
         for stored in stored_limits(call).values() if self.by_name else ():
             if stored.name in self.by_name:
                 left = set(self._outside(stored)) - set(self._sharing(stored, owners))
-                if losers := sorted(subject for subject in left if _exists(call, *subject)):
+                if losers := sorted(subject for subject in left if exists(call, *subject)):
                     text = f"it would be taken from {_names(losers)}, which this deployment does not contain"
                     advice = f"Give yours another name, or run `lh limits delete {stored.name}` first"
                     yield Problem(f"limit {stored.name}", text, advice)
@@ -129,7 +130,7 @@ class DeclaredLimits:
         """Returns a declared limit with the other functions that stay in its pool."""
         request = copy(self.by_name[name])
         if stored is not None:
-            others = [subject for subject in self._sharing(stored, owners) if _exists(call, *subject)]
+            others = [subject for subject in self._sharing(stored, owners) if exists(call, *subject)]
             set_subjects(request, subjects_of(request) + others)
         return request
 
@@ -181,7 +182,7 @@ class DeclaredLimits:
 
 def remove_subjects(call: Call, stored: admin.Limit, subjects: Iterable[Subject], owner: str) -> bool:
     """Takes a limit from some of its functions. Returns True if it has none left, and was therefore deleted."""
-    remaining = [subject for subject in set(subjects_of(stored)).difference(subjects) if _exists(call, *subject)]
+    remaining = [subject for subject in set(subjects_of(stored)).difference(subjects) if exists(call, *subject)]
     if not remaining:
         find(call, "DeleteLimit", admin.DeleteLimitRequest(name=stored.name))
         return True

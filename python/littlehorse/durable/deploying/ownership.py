@@ -6,11 +6,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import grpc
 
+from littlehorse.connection.admin.admin_pb2 import CountWfRunsRequest
 from littlehorse.connection.admin.definition_owners_pb2 import ClaimDefinitionsRequest, Ownership
 from littlehorse.connection.admin.owners import Owners, companions, taken_text
 from littlehorse.connection.reads import Call, all_results, find, ignoring
 from littlehorse.definitions.limit_numbers import subjects_of
-from littlehorse.durable.deploying.limits import remove_subjects, stored_limits
+from littlehorse.durable.deploying.limits import exists, remove_subjects, stored_limits
 from littlehorse.model import (
     DeleteScheduledWfRunRequest,
     DeleteTaskDefRequest,
@@ -73,7 +74,7 @@ class Claims:
         return list(self._call("ClaimDefinitions", request).adopted)
 
     def left_over(self) -> list[Ownership]:
-        """Returns what the applications own beyond the deployment."""
+        """Returns what the applications own beyond the deployment, except the names that only remain for runs."""
         deployed = {(definition.kind, definition.name) for definition in self._definitions}
         return [
             Ownership(kind=kind, name=name, application=application)
@@ -81,7 +82,22 @@ class Claims:
             for application in self._applications
             for name in self._owners.names(kind, application)
             if (kind, name) not in deployed
+            if not _has_runs(self._call, kind, name) or _is_defined(self._call, kind, name)
         ]
+
+
+def _has_runs(call: Call, kind: str, name: str) -> bool:
+    """Returns whether any runs of a workflow, or any jobs of a task, are stored."""
+    for own_kind, own_name in ((kind, name), *companions(kind, name)[:1]):
+        if own_kind == "workflow":
+            counts = call("CountWfRuns", CountWfRunsRequest(wf_spec=own_name, all_days=True)).counts
+            return any(any(count.runs.values()) for count in counts)
+    return False
+
+
+def _is_defined(call: Call, kind: str, name: str) -> bool:
+    """Includes the generated definition, which an interrupted deletion may have left."""
+    return any(exists(call, *subject) for subject in ((kind, name), *companions(kind, name)[:1]))
 
 
 def release(call: Call, owners: Owners, kind: str, name: str) -> None:
@@ -91,7 +107,10 @@ def release(call: Call, owners: Owners, kind: str, name: str) -> None:
 
 
 def delete_definitions(call: Call, owners: Owners, definitions: Iterable[Ownership]) -> None:
-    """Deletes definitions with all their versions, and with what was generated for them (02/E-4207)."""
+    """Deletes definitions with all their versions, and with what was generated for them (02/E-4207).
+
+    A name keeps its owner while it has runs, because the owner decides who may read them and how long they are kept.
+    """
     for definition in definitions:
         subject = definition.kind, definition.name
         for limit in stored_limits(call).values() if definition.kind != "schedule" else ():
@@ -103,7 +122,8 @@ def delete_definitions(call: Call, owners: Owners, definitions: Iterable[Ownersh
         for generated in companions(*subject)[:1]:
             if generated not in owners.by_definition:  # otherwise a function of the program has this name
                 _delete(call, *generated)
-        release(call, owners, *subject)
+        if not _has_runs(call, *subject):
+            release(call, owners, *subject)
 
 
 def _delete(call: Call, kind: str, name: str) -> None:

@@ -232,7 +232,10 @@ class Plan:
         self.releases.compare()
         pruned = self._claims.left_over() if self.is_current else []
         delete_definitions(self._call, self.owners, pruned)
-        self.changes += [f"The {owned.kind} {owned.name} was deleted." for owned in pruned]
+        for owned in pruned:
+            self.changes.append(f"The {owned.kind} {owned.name} was deleted.")
+            if (owned.kind, owned.name) in self.owners.by_definition:
+                self.changes.append(f"Its name belongs to {owned.application} while its runs are stored.")
 
 
 def _adoption(owned: Ownership, verb: str) -> str:
