@@ -16,6 +16,7 @@ from typing import NamedTuple
 from unittest import mock
 
 from littlehorse.cli.main import main
+from littlehorse.values.notes.program_source import program_modules
 
 PRELOADED = (
     "cli.commands.tasks.work",
@@ -95,6 +96,7 @@ def start(request: Request, forks: list[Connection]) -> int:
 if __name__ == "__main__":
     for module in PRELOADED:
         importlib.import_module(f"littlehorse.{module}")
+    list(program_modules())  # reads the file lists of all installed packages, which each fork would otherwise repeat
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     reusable: list[Connection] = []
