@@ -132,3 +132,4 @@ def test_workflows_and_their_runs_are_listed(api: httpx.Client) -> None:
     for query in (f"bookmark={bookmark}", "workflow=parcel&status=RUNNING"):
         assert ok(api.get(f"/runs?{query}"))["runs"][0]["run"] == older
     assert "none" in problem(api.get("/runs?workflow=none"), 404)
+    assert "ERROR" in problem(api.get("/runs?status=failed"), 400), "the refusal lists the statuses"
