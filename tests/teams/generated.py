@@ -35,6 +35,11 @@ class Program:
     has_spare_task: bool = False
     is_mock: bool = False
 
+    @property
+    def outline(self) -> "Program":
+        """The same without its callees. Programs with different outlines certainly deploy different definitions."""
+        return replace(self, copies=(), declares=False)
+
     def edited(self, edit: str, new_name: str, random: Random) -> "Program":
         side = random.choice(["inputs", "outputs"])
         fields = list(getattr(self, side))

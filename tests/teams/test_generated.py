@@ -49,6 +49,10 @@ class History:
         self._workers: dict[str, list[Command]] = {name: [] for name in CALLEES}
         self._open_runs: list[Run] = []
         self._highest = dict.fromkeys(CALLEES, 0)
+        self._jobs: dict[str, list[Program]] = {}
+        """The programs that were deployed with the highest number."""
+        self._replaced: dict[str, list[Program]] = {}
+        """The jobs that a hotfix has followed."""
         self._retention_days: dict[str, int] = {}
         """That of its own version, for each run."""
         self._ages: dict[str, int] = {}
@@ -100,6 +104,9 @@ class History:
     def _finish_late_job(self, program: Program) -> None:
         """Deploys an earlier release, which may never have been seen, because only even numbers are in time."""
         number = str(self._highest[program.name] - self._random.choice([1, 2]))
+        self._require_no_effect(program, number)
+
+    def _require_no_effect(self, program: Program, number: str) -> None:
         release = self._company.release(**program.modules())
         before = self._stored(), Owners(self._call).by_definition
         assert "stays in force" in release.deploy(
@@ -146,14 +153,33 @@ class History:
                 return
             release.deploy("--force --prune", **settings)
             self._has_forced = True
+        elif "stays in force" in command.text:
+            assert number == highest
+            assert program.outline in [job.outline for job in self._replaced[program.name]]
+            assert self._stored() == before
+            return
         assert self._stored() | {program.name: None} == before | {program.name: None}
         self._in_force[program.name] = program
-        self._highest[program.name] = number or highest
+        self._record_job(program, number)
         assert bool(Owners(self._call).of("task", f"spare-{program.name}")) == program.has_spare_task
         workers = self._workers[program.name]
         while workers and self._random.random() < 0.5:
             workers.pop(0).stop()
         workers.append(release.work(**settings))
+
+    def _record_job(self, program: Program, number: int | None) -> None:
+        """After a hotfix, it repeats the last numbered job."""
+        name = program.name
+        if number is None:
+            self._replaced[name] = [job for job in self._jobs[name] if job != program]
+            if self._jobs[name][-1].outline != program.outline:
+                self._require_no_effect(self._jobs[name][-1], str(self._highest[name]))
+        elif number == self._highest[name]:
+            self._jobs[name].append(program)
+        else:
+            self._highest[name] = number
+            self._jobs[name] = [program]
+            self._replaced[name] = []
 
     def finish(self, count: int) -> None:
         """Lets some runs continue. Each ends with all its values right, or waits because of a forced deployment."""
@@ -177,7 +203,7 @@ class History:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_values_arrive_as_meant(company: Company, client: Client, call: Call, lh_server: Server, seed: int) -> None:
-    """02/E-4204, E-4205, E-4208, E-5400, E-5401, E-5440, 03/E-5430, 04/E-5450, 08/E-5411."""
+    """02/E-4204, E-4205, E-4208, E-5400, E-5401, E-5404, E-5440, 03/E-5430, 04/E-5450, 08/E-5411."""
     company.reuses_processes = True
     history = History(seed, company, client, call, lh_server)
     for number in range(STEPS):

@@ -52,6 +52,34 @@ def test_a_late_job_changes_nothing(company: Company, call: Call, source: str) -
     assert '"retries": 6' in call("GetTaskDefSchema", TaskDefId(name="mail")).json
 
 
+@pytest.mark.parametrize("source", [NAME + SHOP, SHOP], ids=["named", "unnamed"])
+def test_a_repeated_job_does_not_undo_a_hotfix(company: Company, call: Call, source: str) -> None:
+    """02/E-5404: unchanged code is no hotfix, and new code under the same number is no repetition."""
+    company.reuses_processes = True
+    for number, release in ((1, 7), (1, ""), (1, 7), (2, "")):
+        assert "stays in force" not in deploy(company, source, number, release)
+    hotfix = stored(call)
+    for flags in ("--check", "--force"):
+        assert "a later deployment without a number stays in force" in deploy(company, source, 1, 7, flags)
+    assert stored(call) == hotfix
+    for number, release, flags in ((3, 7, ""), (1, 7, "--reset-release"), (1, 7, ""), (2, "", ""), (1, 8, "")):
+        assert "stays in force" not in deploy(company, source, number, release, flags)
+        assert f'"retries": {number}' in call("GetTaskDefSchema", TaskDefId(name="mail")).json
+
+
+@pytest.mark.parametrize(
+    "options",
+    ["retention=NUMBER", 'limits=Limit("few", running=NUMBER)', 'schedules=Schedule("daily", "0 NUMBER * * *")'],
+)
+def test_a_hotfix_may_change_only_an_option(company: Company, options: str) -> None:
+    """02/E-5404."""
+    company.reuses_processes = True
+    source = f"{NAME}\n@workflow({options})\nasync def price() -> None: ..."
+    deploy(company, source, 1, release=7)
+    deploy(company, source, 2, release="")
+    assert "Nothing was deployed" in deploy(company, source, 1, release=7)
+
+
 def test_a_late_job_restores_nothing_that_was_pruned(company: Company, call: Call) -> None:
     """02/E-5401."""
     larger = f'{NAME}{SHOP}\n@task(schedules=Schedule("nightly", "0 2 * * *"))\nasync def dun() -> None: ...'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from littlehorse.config import LHConfig
@@ -18,6 +19,7 @@ from littlehorse.definitions.workflow_release import (
     release_of_task,
 )
 from littlehorse.durable.deploying import CALL_SECONDS
+from littlehorse.durable.deploying.digest import digest_of
 from littlehorse.durable.deploying.registration import DeploymentError
 from littlehorse.durable.deploying.task_schemas import stored_schemas
 from littlehorse.model import GetLatestWfSpecRequest
@@ -33,12 +35,17 @@ class Releases:
         self._config = config
         self._call = calls_on(config.channel(), CALL_SECONDS)
         self._resets = deployment.resets_release
-        self._own = {(release.kind, release.name): release for release in _numbered(deployment)}
+        self._deployment = deployment
+        self._own = {(release.kind, release.name): release for release in _releases_of(deployment) if release.number}
         self.higher: dict[tuple[str, str], int] = {}
-        """The higher releases that are in force, by kind and name."""
+        """The higher releases that are in force, by kind and name. A hotfix has the number of this deployment."""
         if self._resets and not self._own:
             raise DeploymentError(f"--reset-release needs the new number in {RELEASE_SETTING}")
         self.compare()
+
+    @cached_property
+    def _digest(self) -> bytes:
+        return digest_of(self._deployment)
 
     def compare(self) -> None:
         """Updates `higher`, because another deployment may overtake this one at any moment."""
@@ -68,10 +75,25 @@ class Releases:
         elif applications := [release for release in self._own.values() if release.kind == "application"]:
             with ignoring(UNIMPLEMENTED):
                 self._claim(applications, is_dry=False)
+        if not (self.is_superseded or self._deployment.is_local):
+            self._record_digest()
 
-    def _claim(self, releases: Iterable[Release], is_dry: bool) -> None:
-        proofs = key_proofs(self._config.code_keys)
-        request = ClaimReleasesRequest(releases=releases, is_dry=is_dry, resets=self._resets, key_proofs=proofs)
+    def _record_digest(self) -> None:
+        """Lets the server tell a later repetition of this deployment, or that this is a hotfix (02/E-5404)."""
+        releases = _releases_of(self._deployment)
+        in_force = [release for release in releases if (release.kind, release.name) not in self.higher]
+        with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):
+            self._claim(in_force, is_dry=False, records_digest=True)
+
+    def _claim(self, releases: Iterable[Release], is_dry: bool, records_digest: bool = False) -> None:
+        request = ClaimReleasesRequest(
+            releases=releases,
+            is_dry=is_dry,
+            resets=self._resets,
+            key_proofs=key_proofs(self._config.code_keys),
+            digest=self._digest,
+            records_digest=records_digest,
+        )
         for release in self._call("ClaimReleases", request).higher:
             self.higher[release.kind, release.name] = int(release.number)
 
@@ -83,18 +105,26 @@ class Releases:
     def describe(self) -> Iterator[str]:
         """Says what stays in force."""
         for (kind, name), number in self.higher.items():
-            older = f"release {number} stays in force, because release {self._own[kind, name].number} is older"
-            if kind == "application":
+            if self.is_superseded and kind != "application":
+                continue
+            own = int(self._own[kind, name].number)
+            older = f"release {number} stays in force, because release {own} is older"
+            if number == own:
+                yield (
+                    f"{kind.capitalize()} {name}: a later deployment without a number stays in force, because release "
+                    f"{own} was already deployed. To replace it, use a higher release or --reset-release"
+                )
+            elif kind == "application":
                 yield (
                     f"Application {name}: {older}, so nothing is deployed. To roll back, deploy the old code with a "
                     "higher release. If your numbering has started again, add --reset-release"
                 )
-            elif not self.is_superseded:
+            else:
                 yield f"{kind.capitalize()} {name}: the definition of {older}"
 
 
-def _numbered(deployment: Deployment) -> Iterator[Release]:
-    """Yields what has a release. The option of a workflow says nothing about the rest of its application."""
+def _releases_of(deployment: Deployment) -> Iterator[Release]:
+    """Yields what can have a release. The option of a workflow says nothing about the rest of its application."""
     source = deployment.source
     subjects = [("application", name, name, release_of_environment()) for name in sorted(deployment.applications)]
     for task in (task for task in deployment.tasks.values() if not task.is_external):
@@ -104,5 +134,4 @@ def _numbered(deployment: Deployment) -> Iterator[Release]:
     for request in source.requests if deployment.resets_release else ():  # the builder compares its own releases
         subjects.append(("workflow", request.name, source.application, release_of(request)))
     for kind, name, application, number in subjects:
-        if number is not None:
-            yield Release(kind=kind, name=name, application=application, number=str(number))
+        yield Release(kind=kind, name=name, application=application, number="" if number is None else str(number))

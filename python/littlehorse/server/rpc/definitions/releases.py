@@ -24,6 +24,7 @@ from littlehorse.server.definitions import Kind, MetadataChange, check_name
 from littlehorse.server.errors import Code, RpcError, invalid
 from littlehorse.server.permissions import may_deploy_application
 from littlehorse.server.rpc.definitions.applications import RELEASES_SINCE, require_admission
+from littlehorse.server.rpc.definitions.hotfixes import DeploymentHistory
 from littlehorse.server.rpc.definitions.ownership import CLAIMS_MAX, DefinitionNames, owner_of, require_owner
 from littlehorse.server.rpc.definitions.store_definition import earlier_members, require_upgraded_members
 from littlehorse.server.services import Services
@@ -32,6 +33,8 @@ Response = TypeVar("Response")
 
 DIGITS_MAX = 100
 """Length of a release number. A time in nanoseconds has 19 digits."""
+
+DIGEST_BYTES = 32
 
 
 class ReleaseEntry:
@@ -108,9 +111,13 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
     _require_rights(services, call, request)
     require_upgraded_members(services, RELEASES_SINCE, "Releases cannot be recorded", Code.UNIMPLEMENTED)
     for release in request.releases:
-        _check(release)
+        _check(release, needs_number=not request.records_digest)
+    if (request.digest or request.records_digest) and len(request.digest) != DIGEST_BYTES:
+        raise invalid(f"The digest of a deployment has {DIGEST_BYTES} bytes.")
     for application in () if request.is_dry else {release.application for release in request.releases}:
         require_admission(services, call, application, request.key_proofs)
+    if request.records_digest:
+        return services.definitions.change_unread(lambda: _record_digest(services, call, request))
 
     def evaluate() -> MetadataChange[ClaimReleasesResponse]:
         change = MetadataChange(ClaimReleasesResponse())
@@ -123,7 +130,10 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
                 entry = TaskRelease(services, call, name, application)
             else:
                 entry = ReleaseEntry(services, call, kind, name, application)
-            if (entry.highest or 0) > int(release.number) and not request.resets:
+            is_outdated = (entry.highest or 0) > int(release.number)
+            if entry.highest == int(release.number):
+                is_outdated = DeploymentHistory(services, call, release).is_replaced(request.digest)
+            if is_outdated and not request.resets:
                 change.response.higher.add(kind=kind, name=name, application=application, number=str(entry.highest))
             entry.record(int(release.number), change)
         return MetadataChange(change.response) if request.is_dry or change.response.higher else change
@@ -131,10 +141,21 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
     return services.definitions.change_unread(evaluate)
 
 
-def _check(release: Release) -> None:
+def _record_digest(
+    services: Services, call: Call, request: ClaimReleasesRequest
+) -> MetadataChange[ClaimReleasesResponse]:
+    change = MetadataChange(ClaimReleasesResponse())
+    for release in () if request.is_dry else request.releases:
+        if not owner_of(services, call, release.kind, release.name):  # otherwise its application has the history
+            DeploymentHistory(services, call, release).record(request.digest, change)
+    return change
+
+
+def _check(release: Release, needs_number: bool) -> None:
     if release.kind not in ("application", "task", "workflow"):
         raise invalid(f"{release.kind[:100]!r} is not one of the kinds application, task, workflow.")
-    if not (release.number.isascii() and release.number.isdecimal() and len(release.number) <= DIGITS_MAX):
+    is_number = release.number.isascii() and release.number.isdecimal() and len(release.number) <= DIGITS_MAX
+    if not is_number and (release.number or needs_number):
         raise invalid(f"A release is a whole number of at most {DIGITS_MAX} digits.")
     if release.kind == "application":
         check_name(release.name, "new application")
