@@ -80,6 +80,17 @@ def test_a_hotfix_may_change_only_an_option(company: Company, options: str) -> N
     assert "Nothing was deployed" in deploy(company, source, 1, release=7)
 
 
+@pytest.mark.parametrize("source", [NAME + SHOP, SHOP], ids=["named", "unnamed"])
+def test_a_hotfix_is_forgotten_with_its_definitions(company: Company, lh_server: Server, source: str) -> None:
+    """02/E-5404."""
+    company.reuses_processes = True
+    deploy(company, source, 1, release=7)
+    deploy(company, source, 2, release="")
+    lh_server.forget_everything()
+    for number in (3, 1):
+        assert "stays in force" not in deploy(company, source, number, release=7)
+
+
 def test_a_late_job_restores_nothing_that_was_pruned(company: Company, call: Call) -> None:
     """02/E-5401."""
     larger = f'{NAME}{SHOP}\n@task(schedules=Schedule("nightly", "0 2 * * *"))\nasync def dun() -> None: ...'

@@ -70,16 +70,16 @@ class Releases:
 
     def record(self) -> None:
         """Records the release of the applications. That of a definition is recorded when it is stored."""
+        if not self._deployment.is_local:
+            self._record_digest()  # first, so that the server still sees whether the number is new
         if self._resets:
             self._claim(self._own.values(), is_dry=False)
         elif applications := [release for release in self._own.values() if release.kind == "application"]:
             with ignoring(UNIMPLEMENTED):
                 self._claim(applications, is_dry=False)
-        if not (self.is_superseded or self._deployment.is_local):
-            self._record_digest()
 
     def _record_digest(self) -> None:
-        """Lets the server tell a later repetition of this deployment, or that this is a hotfix (02/E-5404)."""
+        """Lets the server recognise a hotfix, and a later repetition of this deployment (02/E-5404)."""
         releases = _releases_of(self._deployment)
         in_force = [release for release in releases if (release.kind, release.name) not in self.higher]
         with ignoring(UNIMPLEMENTED, PERMISSION_DENIED):

@@ -23,13 +23,14 @@ DEPLOYMENTS_MAX = 100
 class DeploymentHistory:
     """The deployments of the highest release of an application or a definition, as a `claimed` release sees them."""
 
-    def __init__(self, services: Services, call: Call, claimed: Release) -> None:
+    def __init__(self, services: Services, call: Call, claimed: Release, highest: int | None) -> None:
         name = f"history/{claimed.kind}/{sha256(claimed.name.encode()).hexdigest()}"  # names have a maximum length
         self._number = claimed.number
         self._key = services.definitions.key(Kind.RELEASE, call.tenant, name)
         self._stored = services.definitions.get(Kind.RELEASE, call.tenant, name)
         self._history = Release.FromString(self._stored.value if self._stored else b"")
-        if claimed.number not in ("", self._history.number):
+        is_obsolete = self._history.number != str(highest)  # for example, because the definition was deleted
+        if is_obsolete or claimed.number not in ("", self._history.number):
             self._history = Release(number=claimed.number)
 
     def is_replaced(self, digest: bytes) -> bool:
@@ -48,5 +49,5 @@ class DeploymentHistory:
             deployments.add(digest=digest)
             del deployments[:-DEPLOYMENTS_MAX]
         value = self._history.SerializeToString()
-        if value != (self._stored.value if self._stored else b""):
+        if deployments and value != (self._stored.value if self._stored else b""):
             change.put(self._key, value, self._stored)

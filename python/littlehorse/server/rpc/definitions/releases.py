@@ -125,14 +125,10 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
             kind, name, application = release.kind, release.name, release.application
             if kind != "application" and not request.is_dry:
                 require_owner(services, call, Ownership(kind=kind, name=name, application=application), change)
-            entry: TaskRelease | ReleaseEntry
-            if kind == "task":
-                entry = TaskRelease(services, call, name, application)
-            else:
-                entry = ReleaseEntry(services, call, kind, name, application)
+            entry = _entry_of(services, call, release)
             is_outdated = (entry.highest or 0) > int(release.number)
             if entry.highest == int(release.number):
-                is_outdated = DeploymentHistory(services, call, release).is_replaced(request.digest)
+                is_outdated = DeploymentHistory(services, call, release, entry.highest).is_replaced(request.digest)
             if is_outdated and not request.resets:
                 change.response.higher.add(kind=kind, name=name, application=application, number=str(entry.highest))
             entry.record(int(release.number), change)
@@ -141,13 +137,22 @@ def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> Clai
     return services.definitions.change_unread(evaluate)
 
 
+def _entry_of(services: Services, call: Call, release: Release) -> TaskRelease | ReleaseEntry:
+    if release.kind == "task":
+        return TaskRelease(services, call, release.name, release.application)
+    return ReleaseEntry(services, call, release.kind, release.name, release.application)
+
+
 def _record_digest(
     services: Services, call: Call, request: ClaimReleasesRequest
 ) -> MetadataChange[ClaimReleasesResponse]:
     change = MetadataChange(ClaimReleasesResponse())
     for release in () if request.is_dry else request.releases:
-        if not owner_of(services, call, release.kind, release.name):  # otherwise its application has the history
-            DeploymentHistory(services, call, release).record(request.digest, change)
+        if owner_of(services, call, release.kind, release.name):  # its application has the history
+            continue
+        highest = _entry_of(services, call, release).highest
+        if not release.number or request.resets or int(release.number) >= (highest or 0):
+            DeploymentHistory(services, call, release, highest).record(request.digest, change)
     return change
 
 
