@@ -1,21 +1,26 @@
 """Executes frozen workflows: frames, asyncio tasks and operations, all as objects that a run can store.
 
+CPython cannot store a suspended coroutine, an asyncio task or an event loop. This package implements them again as
+plain objects, which `state/` can write as rows at any `await`. It is unrelated to the server's machine in
+`rust/lh_machine`. Read `frames.py` first, then `futures.py`, `loop.py` and `operations.py`.
+
 | File | Contents |
 |---|---|
-| `scope.py` | what one activation knows, and `Fault` |
+| `scope.py` | the state of the current activation, which is not stored, and `Fault` |
 | `tracking.py`, `recorder.py` | record which stored objects the workflow may have changed |
 | `frames.py`, `async_generators.py` | execute the blocks of lowered functions |
-| `statements.py`, `cursors.py` | what lowered `with`, `except*` and `for` statements call |
+| `statements.py`, `cursors.py` | the functions that lowered `with`, `except*` and `for` statements call |
 | `futures.py`, `loop.py` | asyncio's futures, tasks and event loop |
 | `catchers.py`, `shields.py` | decide where a postponed cancellation is raised |
 | `operations.py` | calls that the server executes |
 | `failures.py` | describes an exception as the failure that ends a run |
 | `starts.py` | notes where branches start, for the tree of calls |
-| `copies.py` | what stands for an object of a task in the attributes of its exception |
+| `copies.py` | the stand-in for an attribute of a task's exception that the workflow cannot rebuild |
 | `recorded_values.py` | records the times and random values that a run draws, for a replay |
 | `clock.py` | the time and the random numbers of a run |
-| `runtime.py` | the names by which frozen code and stored rows refer to all this |
+| `corrections.py` | the functions that are called by code which a worker patches while loading it |
+| `runtime.py` | the names by which frozen code and stored rows refer to this package |
 
-Stored runs have these objects by the names of their slots, and frozen code calls them. So a name in `runtime.py`, a
-slot and a signature never change.
+The rows of open runs contain these objects with the names of their slots, and frozen code calls their methods. So the
+names in `runtime.py`, the slots and the signatures must never change.
 """

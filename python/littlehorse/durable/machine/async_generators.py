@@ -35,7 +35,11 @@ class AsyncGenerator(Frame):
 
 
 class Advance(Resumable):
-    """Awaits the next item of an asynchronous generator."""
+    """The awaitable that `__anext__`, `asend`, `athrow` and `aclose` return. It runs the generator to its next `yield`.
+
+    `first` has the value or the exception that the generator gets when this object is first resumed, and is None
+    afterwards.
+    """
 
     __slots__ = ("first", "generator", "is_closing")
 

@@ -6,8 +6,12 @@
         await refund()
         raise
 
-The cancellation must be raised before this `try` ends. Any statement that would only pass it on is left normally,
-because the code behind it may have to record the result for a later cleanup.
+A task may finish before its cancellation reaches it. The workflow then gets the result, and the cancellation is
+*postponed* to the next `await`. Here that would be too late: the code would leave the `try` statement, and never refund
+the charge. So a frame raises a postponed cancellation before it leaves a statement that could handle it.
+
+A statement that would only pass the cancellation on is left normally, because the code after it may have to record the
+result for a later cleanup.
 """
 
 from __future__ import annotations
@@ -23,7 +27,8 @@ if TYPE_CHECKING:
     from littlehorse.durable.machine.frames import Frame
 
 QUESTION = object()
-"""Given this value, the block of a handler only returns what it catches: see `format/corrections.py`."""
+"""Sent to the block of a handler to ask what it catches. The block then returns its exception classes or its exit
+function, and does not run its body. `format/corrections.py` adds that code."""
 
 _LIBRARY = "<littlehorse"
 
@@ -44,7 +49,7 @@ def could_handle_cancellation(frame: Frame, handler: int) -> bool:
 
 
 def _catches(catcher: object) -> bool:
-    """Answers for a class, for the exit function of a context manager, or for a tuple of them."""
+    """Returns whether an exception class, the exit function of a `with`, or a tuple of these handles CancelledError."""
     if isinstance(catcher, tuple):
         return any(map(_catches, catcher))
     if isinstance(catcher, type):

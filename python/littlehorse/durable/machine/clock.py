@@ -39,7 +39,7 @@ def unrecorded_time() -> float:
 
 
 def time() -> float:
-    """Returns the same time to the workflow's own code, which gets it again in a replay."""
+    """Returns the seconds since the epoch to the workflow's own code, and records the value for a replay."""
     return drawn(TIME, unrecorded_time())
 
 

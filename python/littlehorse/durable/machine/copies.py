@@ -1,4 +1,8 @@
-"""Stands for an object in the exception of a task, if the workflow lacks its class or the task could not send it."""
+"""Defines the stand-in for an attribute of a task's exception that the workflow cannot rebuild.
+
+A task's exception reaches the workflow as JSON. If `error.card` is an instance of a class that the version lacks, it
+becomes a `Copy` with the same fields. If the task could not send the attribute at all, the `Copy` has no fields.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +12,10 @@ from littlehorse.durable.machine.scope import Fault
 
 
 class Copy:
-    """Has the attributes that have arrived. Any other use ends the run, so that no default replaces a value.
+    """An object with only the attributes that have arrived.
 
-    `_lh_what` names the object. A member of an enumeration also has its `_lh_text`.
+    Any other use raises a Fault, so that the workflow never computes with a default in place of a missing value.
+    `_lh_what` names the object in that error. For a member of an enum, `_lh_text` is the result of `str`.
     """
 
     _lh_what: str

@@ -1,4 +1,7 @@
-"""Provides what `format/corrections.py` has frozen code call. Nothing that is stored names these functions."""
+"""Provides the functions that frozen code calls after `format/corrections.py` has patched it.
+
+A worker patches the code whenever it loads a bundle, so no stored bundle or row names these functions.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,11 @@ _REFERENCES_OF_ARGUMENT = _count_references(object())
 
 
 def next_item(method: Callable[[], Any]) -> Any:
-    """Calls an `__anext__`. If that is no coroutine function, it may end the loop before anything is awaited."""
+    """Calls an `__anext__` method, and returns its awaitable.
+
+    A method without `async` may raise StopAsyncIteration before anything is awaited. That exception is returned inside
+    a future, so that it is raised at the `await`, where the lowered `async for` expects it.
+    """
     try:
         return method()
     except StopAsyncIteration as end:
@@ -33,7 +40,11 @@ def next_item(method: Callable[[], Any]) -> Any:
 
 
 def unawaited(result: Any) -> Any:
-    """Returns the result of a call that nothing can await. Raises Fault if it would have to be."""
+    """Checks a call that the code does not await, and returns its result.
+
+    If the result is a coroutine or an operation that has not begun, and nothing else refers to it, the `await` was
+    forgotten, and the work would silently never happen. The function then raises a Fault with the line of the call.
+    """
     if isinstance(result, Call) and result.args is not None:
         name = getattr(result.target, "__name__", result.kind)
     elif (type(result) is Coroutine and result.pc == 0) or type(result) is CoroutineType:

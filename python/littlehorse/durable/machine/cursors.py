@@ -21,7 +21,7 @@ VIEWS = {type(getattr(cls(), name)()): name for cls in (dict, OrderedDict) for n
 
 
 class END:
-    """Stands for the end of an iteration."""
+    """The sentinel that marks the end of an iteration."""
 
 
 class _Iterator(Tracked):
@@ -48,7 +48,10 @@ class Cursor(_Iterator):
 
 
 class KeyCursor(_Iterator):
-    """Iterates over a set or a dict by the keys that it had at first. `view` is a value of `VIEWS`."""
+    """Iterates over a set or a dict, using a list of the keys that it had at the start.
+
+    `view` is "keys", "values" or "items".
+    """
 
     __slots__ = ("keys", "owner", "view")
 

@@ -15,10 +15,11 @@ from littlehorse.values.passing.sending import send_for_display
 from littlehorse.values.raised.writer import classes_of, text_of
 
 UNREADABLE = "_lh_unreadable"
-"""Attribute of an exception from reading an event or a result: the number of its operation (03/E-1352, E-1373)."""
+"""Attribute of an exception that was raised while reading an event or a result. It has the number of that operation,
+which a rescue executes again (03/E-1352, E-1373)."""
 
 SOURCE = "_lh_failure"
-"""Attribute of an exception that an operation has raised: its number, and its failure as JSON text."""
+"""Attribute of an exception that an operation has raised: the operation's number, and the failure as JSON text."""
 
 _ERROR_NAMES = (
     "CHILD_FAILURE", "VAR_SUB_ERROR", "VAR_MUTATION_ERROR", "USER_TASK_CANCELLED", "TIMEOUT", "TASK_FAILURE",

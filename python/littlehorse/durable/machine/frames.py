@@ -34,8 +34,12 @@ Action = tuple[Any, ...]
 class Frame(Tracked):
     """One call of a lowered function.
 
-    `blocks` has its open `try` statements, outermost first: `("except", pc)` and `("finally", pc)` name their handlers,
-    and `("interrupted", action)` is a handler that runs before the action continues. `inner` is what it waits for.
+    `pc` is the number of the next block, and None once the call has ended. `inner` is the awaitable or the iterator
+    that the frame waits for. `blocks` is the stack of its open `try` statements, outermost first:
+
+    * `("except", pc)` and `("finally", pc)` mean that the frame is in the body of a `try` whose handler begins at `pc`.
+    * `("interrupted", action)` means that a handler is running. `action` is the jump, return or exception that has led
+      into the handler, and that may continue after it.
     """
 
     __slots__ = ("blocks", "inner", "is_awaiting", "is_running", "pc", "step")
@@ -61,11 +65,16 @@ class Frame(Tracked):
         return self.step.__code__.co_name
 
     def cells(self) -> dict[str, CellType]:
-        """Returns its variables."""
+        """Returns the cells of the local variables by their names."""
         return dict(zip(self.step.__code__.co_freevars, self.step.__closure__ or (), strict=True))
 
     def pin(self, name: str) -> None:
-        """Counts an assignment. In a repeated activation, the last one gives a corrected variable its new value."""
+        """Counts an assignment to a variable, and restores the variable's correction if this assignment overwrote it.
+
+        A rescue repeats the activation that has failed. If an operator has corrected `total`, the statement
+        `total = ...` would compute the wrong value again. So the request says how often the failed activation assigned
+        `total`, and the last of these assignments is replaced by the corrected value.
+        """
         current = scope.current
         assignments = current.assignments
         count = assignments[name] = assignments.get(name, 0) + 1
@@ -80,7 +89,11 @@ class Frame(Tracked):
         return action
 
     def resume(self, value: Any, error: BaseException | None) -> tuple[str, Any]:
-        """Runs until the next suspension, and returns its kind ("await", "yield" or "return") and its value."""
+        """Runs until the next suspension, and returns its kind ("await", "yield" or "return") and its value.
+
+        The frame continues with `value`, or with `error` raised where it waits. If it awaits other frames, they are
+        collected in a stack, and the innermost frame runs first.
+        """
         current = scope.current
         if self.is_running:
             raise ValueError(f"{self.noun} already executing")
@@ -118,9 +131,11 @@ class Frame(Tracked):
         return self
 
     def _advance(self, current: ScopeState, value: Any, error: BaseException | None, is_in_handler: bool) -> Action:
-        """Gives a value to what it waits for, and executes blocks unless that is suspended again.
+        """Resumes `inner` with a value or an error, executes the blocks that follow, and returns the next action.
 
-        It follows the jumps that leave no `try` statement, except in a handler, which any block may end.
+        The action is `("suspended", value)` if `inner` is still waiting. A jump that leaves no `try` statement is
+        followed here, which saves a return to `_run`. That is not done inside a handler, because any block may end the
+        handler, and `_run` must then change the exception that is being handled.
         """
         if (inner := self.inner) is not None:
             self.inner = None
@@ -155,7 +170,11 @@ class Frame(Tracked):
         return action
 
     def _unwind(self, current: ScopeState, action: Action) -> bool:
-        """Leaves `try` statements for a jump, a return or an exception. Returns whether the frame continues."""
+        """Leaves `try` statements for a jump, a return or an exception. Returns False if that ends the frame.
+
+        It stops at the first statement whose handler must run, sets `pc` to that handler, and keeps the action in
+        `blocks` until the handler ends.
+        """
         while len(self.blocks) > (action[2] if action[0] == "jump" else 0):
             kind, label = self.blocks[-1]
             self.blocks = self.blocks[:-1]
@@ -172,7 +191,11 @@ class Frame(Tracked):
         return self.pc is not None
 
     def _cancellation_for(self, current: ScopeState, handler: int) -> Action | None:
-        """Returns the action that raises a postponed cancellation, if a handler would otherwise miss it (03/E-2901)."""
+        """Returns an action that raises the task's postponed cancellation, if the handler could catch it; else None.
+
+        The frame is about to leave the `try` statement of that handler, which would then miss the cancellation.
+        `catchers.py` has an example (03/E-2901).
+        """
         task = current.task
         if task is None or task.deferral != 0 or not could_handle_cancellation(self, handler):
             return None
@@ -180,7 +203,10 @@ class Frame(Tracked):
         return "raise", task.cancelled_error()
 
     def _as_in_cpython(self, error: BaseException) -> BaseException:
-        """Returns the error for a variable without a value, which is a free variable of `step`."""
+        """Converts the NameError for an unassigned local variable to the UnboundLocalError that CPython would raise.
+
+        Lowering has made the locals free variables of `step`, for which CPython raises NameError instead.
+        """
         frames = error.__traceback__
         if type(error) is not NameError or error.name not in self.cells() or frames is None or frames.tb_next:
             return error
@@ -203,12 +229,16 @@ def _count_handlers(current: ScopeState, change: int) -> None:
 
 
 def _count_open_handlers(current: ScopeState, stack: list[Frame], sign: int) -> None:
-    """Does the same for the handlers around a `yield`, which the task leaves until it resumes the generator."""
+    """Records that the current task enters (`sign` is 1) or leaves (-1) all running handlers of some frames.
+
+    A generator may `yield` inside a handler. The task is outside that handler until it resumes the generator.
+    """
     if (task := current.task) is not None and (task.deferral is not None or current.new_handlers is not None):
         _count_handlers(current, sign * sum(kind == "interrupted" for frame in stack for kind, _ in frame.blocks))
 
 
 def _without_machine(error: BaseException) -> Any:
+    """Returns the traceback of an exception without its leading entries from this package."""
     frames = error.__traceback__
     while frames is not None and frames.tb_frame.f_globals.get("__package__") == __package__:
         frames = frames.tb_next
@@ -236,7 +266,11 @@ def _handled(stack: list[Frame]) -> BaseException | None:
 
 
 def _advance_in_handler(frame: Frame, handled: BaseException, value: Any, error: BaseException | None) -> Action:
-    """Advances with the exception that is being handled as the current one, for `raise` and `__context__`."""
+    """Advances a frame inside a real `except` block for `handled`.
+
+    CPython then treats `handled` as the current exception, so a bare `raise`, `sys.exception()` and `__context__` work
+    as in the original function.
+    """
     before = handled.__traceback__, handled.__context__
     try:
         raise handled
@@ -246,7 +280,11 @@ def _advance_in_handler(frame: Frame, handled: BaseException, value: Any, error:
 
 
 def _run(current: ScopeState, stack: list[Frame], value: Any, error: BaseException | None) -> tuple[str, Any]:
-    """Executes frames that await each other, without recursion."""
+    """Executes a stack of frames, each of which awaits the next, until it is suspended or its first frame ends.
+
+    An awaited frame is pushed onto the stack instead of being called, so deep chains of `await` need no recursion. The
+    result is that of `Frame.resume`.
+    """
     while True:
         frame = stack[-1]
         handled = _handled(stack) if frame.blocks or len(stack) > 1 else None
@@ -283,7 +321,11 @@ def _run(current: ScopeState, stack: list[Frame], value: Any, error: BaseExcepti
 
 
 def _delegate(stack: list[Frame], action: Action) -> BaseException | None:
-    """Has the innermost frame wait for the operand of `await` or `yield from`. Returns the error if it cannot."""
+    """Makes the innermost frame wait for the operand of `await` or `yield from`.
+
+    If the operand is a frame too, it is pushed onto the stack. Returns the exception to raise in the waiting frame if
+    the operand cannot be awaited or iterated, and otherwise None.
+    """
     kind, operand, pc = action
     frame = stack[-1]
     frame.pc = pc
@@ -302,7 +344,7 @@ def _delegate(stack: list[Frame], action: Action) -> BaseException | None:
 
 
 def _leaving(frame: Frame, error: BaseException) -> BaseException:
-    """Returns the exception with which a frame ends. One that ends iterations is replaced, as by PEP 479."""
+    """Returns the exception with which a frame ends. As PEP 479 demands, a StopIteration becomes a RuntimeError."""
     ends = (StopIteration, StopAsyncIteration) if frame.noun == "async generator" else StopIteration
     if not isinstance(error, ends):
         return error
@@ -312,7 +354,7 @@ def _leaving(frame: Frame, error: BaseException) -> BaseException:
 
 
 def throw(error: BaseException) -> NoReturn:
-    """Raises an exception that is on its way, and keeps its context."""
+    """Raises an existing exception again, without letting Python replace its `__context__`."""
     context = error.__context__
     try:
         raise error
@@ -321,7 +363,7 @@ def throw(error: BaseException) -> NoReturn:
 
 
 def _is_call_of_mock(coroutine: CoroutineType[Any, Any, Any]) -> bool:
-    """Returns whether an `AsyncMock` has made a coroutine, or the function that `autospec` puts around one."""
+    """Returns whether a coroutine comes from an `AsyncMock`, or from the wrapper that `autospec` puts around it."""
     variables = getattr(coroutine.cr_frame, "f_globals", {})
     return variables.get("__name__") == "unittest.mock" or "_checksig_" in variables
 
@@ -338,7 +380,10 @@ def _await_mock(coroutine: CoroutineType[Any, Any, Any]) -> abc.Generator[None, 
 
 
 def _advice_for_undeployed(coroutine: CoroutineType[Any, Any, Any]) -> str:
-    """Says how to await it. A version has only the classes that its code and its annotations name."""
+    """Returns the advice for a workflow that awaits a coroutine whose code is not frozen in its version.
+
+    A common cause is a method of a subclass: a version has only the classes that its code and its annotations name.
+    """
     as_task = f"make it a task, as in `{task_line(f'client.{coroutine.__name__}')}`"
     cls = type(getattr(coroutine.cr_frame, "f_locals", {}).get("self"))
     if is_installed(cls):
@@ -425,7 +470,7 @@ class Resumable(Tracked):
 
 
 class _Delegate(Frame):
-    """A frame that another one can wait for directly."""
+    """A frame that `_run` can push onto its stack when another frame awaits it or yields from it."""
 
     __slots__ = ()
     _next, send, throw, close = Resumable._next, Resumable.send, Resumable.throw, Resumable.close
@@ -460,7 +505,7 @@ class Generator(_Delegate):
 
 
 class Awaiting(Resumable):
-    """Awaits something, and returns `default` instead of raising one of the exceptions `ends`."""
+    """Awaits `inner`. If that raises one of the exception classes in `ends`, the result is `default` instead."""
 
     __slots__ = ("default", "ends", "inner")
 

@@ -1,4 +1,11 @@
-"""Provides asyncio's `Future` and `Task` in a form that a run can store."""
+"""Implements asyncio's `Future` and `Task` as objects that a run can store.
+
+They behave like those of CPython, except that a cancellation can be *postponed*. A workflow may cancel `await charge()`
+when another worker is about to finish the charge. Dropping that result would hide a payment from the workflow. So the
+`await` returns the result, and the cancellation is raised at the next `await` that is not part of a cleanup
+(03/E-2901). `Task.deferral` holds that state, and `catchers.py` raises the cancellation earlier where a `try` statement
+would miss it.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +24,13 @@ from littlehorse.durable.machine.tracking import Tracked, touch
 PENDING, CANCELLED, FINISHED = "pending", "cancelled", "finished"
 
 _OWN_COROUTINES = (Coroutine, Resumable)
-"""The coroutines that have `resume`, which ends without the cost of a StopIteration."""
+"""The classes of coroutines that have `resume`, which returns a result without the cost of a StopIteration."""
 
 _HANDLER = "Handler of "
-"""Precedes the event in the stored name of a handler's task."""
+"""Prefix of the stored name of a task that handles an event. The name and the GUID of the event follow it."""
 
 _GIVEN_NAME = "\0"
-"""Separates that from a name which the workflow has given the task."""
+"""Separates the event in such a stored name from the name that the workflow has given the task."""
 
 
 def _stored_name(event: str, name: str) -> str:
@@ -31,7 +38,7 @@ def _stored_name(event: str, name: str) -> str:
 
 
 class Future(Tracked):
-    """A result that is not there yet. `value` is the message of a cancelled one."""
+    """A result that is not available yet. After a cancellation, `value` holds the message that `cancel` was given."""
 
     __slots__ = ("callbacks", "error", "state", "value")
     __class_getitem__: Any = classmethod(GenericAlias)
@@ -63,7 +70,7 @@ class Future(Tracked):
         return self.state == CANCELLED
 
     def cancelled_error(self) -> BaseException:
-        """Returns the exception for those that wait for a cancelled future."""
+        """Returns the exception that is raised in the code that awaits this future after its cancellation."""
         return touch(self.error) or (CancelledError() if self.value is None else CancelledError(self.value))
 
     def exception(self) -> BaseException | None:
@@ -84,7 +91,7 @@ class Future(Tracked):
         return touch(self.value) if error is None else throw(error)
 
     def settle(self, state: str, value: Any, error: BaseException | None) -> None:
-        """Ends it, and schedules its callbacks."""
+        """Gives the future its final state with a result or an exception, and schedules its callbacks."""
         if self.state != PENDING:
             raise InvalidStateError("invalid state")
         touch(self).state = state
@@ -109,7 +116,7 @@ class Future(Tracked):
         return was_pending
 
     def add_done_callback(self, fn: Any, *, context: Any = None) -> None:
-        """Has a function called with the future once that is done."""
+        """Registers a function that is called with the future when the future is done."""
         if self.state == PENDING:
             touch(self).callbacks += (fn,)
         else:
@@ -137,11 +144,15 @@ class Waiting(Resumable):
 
 
 class Task(Future):
-    """A coroutine that runs by itself. It is a branch of the run, and has a thread once it has waited for the server.
+    """An asyncio task, and thus a branch of the run. It has a thread on the server once it has waited for the server.
 
-    `node` is where it has left its thread; empty if it has none. `deferral` is set while a cancellation is pending
-    because the cancelled work has ended. It counts the handlers and `finally` blocks that the task has entered
-    since then and not left, in which no `await` is cancelled.
+    * `branch` is its number, and `waiter` is the future that it awaits.
+    * `node` is the node at which its thread is; empty if it has no thread.
+    * `cancels` counts its cancellations, as `cancelling` does in asyncio. `must_cancel` is set if CancelledError must
+      be raised when the task runs next.
+    * `deferral` is None unless a cancellation is postponed. It then counts the `except` and `finally` blocks that the
+      task has entered since, and has not left. These blocks are a cleanup, so only an `await` at a count of 0 is
+      cancelled.
     """
 
     __slots__ = ("branch", "cancels", "context", "coroutine", "deferral", "must_cancel", "name", "node", "waiter")
@@ -178,7 +189,7 @@ class Task(Future):
 
     @property
     def event(self) -> str:
-        """NAME/GUID of the event whose handler it executes; empty for any other task."""
+        """NAME/GUID of the event that this task handles; empty if it is not a handler."""
         if self.name is None or not self.name.startswith(_HANDLER):
             return ""
         return self.name.removeprefix(_HANDLER).partition(_GIVEN_NAME)[0]
@@ -204,7 +215,11 @@ class Task(Future):
         raise RuntimeError("Task does not support set_exception operation")
 
     def cancel(self, msg: Any = None) -> bool:
-        """Has CancelledError raised at its current `await`. Returns False if it is done."""
+        """Arranges for CancelledError to be raised at the task's current `await`. Returns False if the task is done.
+
+        The cancellation is postponed inside `shielded()`. The cancellation of the run is also postponed for a task that
+        has entered a handler earlier in the same activation, so that this cleanup runs to its end.
+        """
         if self.done():
             return False
         if postpone_cancellation(self):
@@ -235,21 +250,27 @@ class Task(Future):
         return self.cancels
 
     def count_handlers(self, change: int) -> None:
-        """Records that it enters or leaves handlers."""
+        """Records that the task enters (`change` is positive) or leaves `except` and `finally` blocks."""
         if self.deferral is not None:
             self.deferral = max(0, self.deferral + change)
         elif (counts := scope.new_handlers) is not None:
             counts[self.branch] = max(0, counts.get(self.branch, 0) + change)
 
     def end_deferral(self, handlers: int = 0) -> None:
-        """Has the next `await` cancelled if a cancellation was deferred, unless the task is in more new handlers."""
+        """Turns a postponed cancellation into one that is raised at the next `await`.
+
+        It stays postponed if the task is inside more than `handlers` of the blocks that `deferral` counts.
+        """
         if handlers and (counts := scope.new_handlers) and counts.get(self.branch, 0) <= handlers:
             counts[self.branch] = 0
         if self.deferral is not None and self.deferral <= handlers:
             self.must_cancel, self.deferral = True, None
 
     def __call__(self, _: Any = None, is_in_context: bool = False) -> None:
-        """Runs it until it waits. The task itself is the callback, so that a wait stores no further object."""
+        """Runs the coroutine until it waits or ends.
+
+        A task registers itself as the callback of the future that it awaits, so a wait needs no further row.
+        """
         current = scope.current
         if self.context is not None and not is_in_context:
             touch(self.context).run(self, None, True)
@@ -290,10 +311,11 @@ class Task(Future):
             self._end(FINISHED, result, None)
 
     def _pass_deferral_on(self) -> bool:
-        """Gives a postponed cancellation back to the tasks that were cancelled while they awaited this task.
+        """Moves the postponed cancellation of a task that has returned to the cancelled tasks that await it.
 
-        They get its result, and their next `await` is cancelled (03/E-5132). Returns False if the result must be
-        discarded instead, because a timeout inside a cleanup could not take that cancellation back (03/E-4462).
+        Those tasks get the result, and their next `await` is cancelled (03/E-5132). Returns False if the result must be
+        discarded instead, because one of them was cancelled twice. That happens with a timeout inside a cleanup, which
+        could not take back a postponed cancellation (03/E-4462).
         """
         waiting = [task for task in self.callbacks if isinstance(task, Task) and task.cancels]
         cancelled = [task for task in waiting if task._cleanup_mark not in self.callbacks]
@@ -305,9 +327,11 @@ class Task(Future):
 
     @property
     def _cleanup_mark(self) -> object:
-        """Among the callbacks of the task that it awaits, says that all its cancellations precede that `await`.
+        """A marker which says that this task was cancelled before its current `await`, and not during it.
 
-        The method has no effect as a callback. Unlike a new slot or class, workers of all releases can load it.
+        The `await` is then part of a cleanup, and `_pass_deferral_on` skips this task. The marker is kept among the
+        callbacks of the awaited task. It is a bound method that has no effect as a callback, because workers of earlier
+        releases could not load a new slot or class.
         """
         return self.remove_done_callback
 

@@ -1,4 +1,9 @@
-"""Provides the event loop of a run, which is the root of its stored state."""
+"""Provides the event loop of a run, which is the root of its stored state.
+
+The loop has no selector and no timers of its own. An activation settles the operations whose outcomes have arrived, and
+`Loop.run` executes callbacks until none is ready. Every task then waits for the server, directly or through other
+futures, and the run is stored as all objects that the loop leads to.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,8 @@ from littlehorse.durable.machine.tracking import Tracked, mark_changed, touch
 from littlehorse.text.keys import Key, optional_key_text
 
 YIELDS_MAX = 10_000
-"""Number of `sleep(0)` in one activation after which the next one waits for the server, so that polling ends."""
+"""Number of calls of `sleep(0)` in one activation after which the next call becomes a short timer on the server.
+Otherwise a loop that polls with `sleep(0)` would never let the activation end."""
 
 _YIELD_SECONDS = 0.05
 
@@ -67,12 +73,14 @@ class Loop(Tracked):
         self.tasks: dict[int, Task] = {}
         self.operations: dict[int, Operation] = {}
         self.queued: list[Operation] = []
-        """Tasks that wait until fewer are open."""
+        """Operations that the server has not got yet, usually because the run has too many open tasks or children."""
         self.conditions: tuple[tuple[Future, Any], ...] = ()
         self.unread: tuple[tuple[Any, ...], ...] = ()
-        """Name, key, content and perhaps NAME/GUID of the events that a cancelled `receive` or listener has got."""
+        """Events that the server has delivered, but that nothing has taken, as after a cancelled `receive`. Each has
+        its name, its key, its content and perhaps its NAME/GUID."""
         self.neglected: dict[Any, None] = {}
-        """Async generators inside a `try` statement, and tasks whose exceptions nothing has read."""
+        """The objects that the end of the run must finalize: async generators that are suspended inside a `try`
+        statement, and tasks whose exceptions nothing has read."""
         self.busy_handlers = 0
         """Number of the events that handlers have taken and not finished with."""
         self.random: random.Random | None = None
@@ -97,7 +105,7 @@ class Loop(Tracked):
             del mark_changed(self.neglected)[value]
 
     def _finalize(self) -> None:
-        """Does what CPython does when it destroys these objects."""
+        """Logs the unread exceptions of tasks and closes suspended async generators, as asyncio does for garbage."""
         for each in list(self.neglected):
             self.set_neglected(each, False)
             if isinstance(each, Task):
@@ -106,7 +114,7 @@ class Loop(Tracked):
                 Task(each.aclose()).cancels = 1  # so that it is not cancelled
 
     def count_handlers(self, change: int) -> None:
-        """Records that the next task is a handler that has taken an event, or that one has finished with it."""
+        """Records that the handler of an event begins (1) or ends (-1). A handler that begins is the next new task."""
         touch(self).busy_handlers += change
         if change > 0:
             scope.handlers[self.count + 1] = scope.next_event
@@ -124,7 +132,7 @@ class Loop(Tracked):
         return [it for it in self.operations.values() if it.kind == HANDLE and name in (None, it.target)]
 
     def put_back(self, name: str, detail: Any, content: Any) -> None:
-        """Gives an event that nothing has taken to a `receive` or a handler, or keeps it."""
+        """Gives an event that nothing has taken to a waiting `receive` or a handler, or else keeps it in `unread`."""
         key = optional_key_text(detail[0])
         for operation in self.operations.values():
             if operation.kind == RECEIVE and operation.target == name and optional_key_text(operation.detail[0]) == key:
@@ -178,9 +186,11 @@ class Loop(Tracked):
             touch(self).conditions = tuple(each for each in self.conditions if not each[0].done())
 
     def wind_down(self, spares_work: bool) -> None:
-        """Cancels the tasks that remain after the workflow function, each once, and waits for their cleanup.
+        """Cancels the tasks that remain after the workflow function has ended, and runs their cleanup.
 
-        With `spares_work`, a task that waits for a worker or another run continues until it waits for something else.
+        Each task is cancelled only once. With `spares_work`, a task that waits for a worker or for another run is left
+        alone until it waits for something else. Tasks may therefore remain, and later activations call this method
+        again.
         """
         while self.tasks:
             # A cleanup that waits for other tasks may have started them.
@@ -251,7 +261,7 @@ for _name in dir(asyncio.AbstractEventLoop):
 
 
 class Handle:
-    """A call that the loop will make."""
+    """A callback that the loop will call soon, or when a timer on the server expires."""
 
     def __init__(self, callback: Any, arguments: tuple[Any, ...]) -> None:
         self.callback, self.arguments = callback, arguments
@@ -259,7 +269,10 @@ class Handle:
         self.limited: Task | None = None
 
     def at(self, when: float, place: int | None, limited: Task | None = None) -> Handle:
-        """Starts the timer, and returns the handle. `limited` is the task that the call cancels, if it is a timeout."""
+        """Starts a timer for the callback, and returns the handle.
+
+        `place` is the call site. For the timer of a timeout, `limited` is the task that the callback will cancel.
+        """
         self.limited = limited
         self.timer = Operation(placed(Call(DEADLINE, None, (when,)), place))
         self.timer.add_done_callback(self)

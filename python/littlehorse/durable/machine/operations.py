@@ -1,4 +1,11 @@
-"""Represents what the server executes for a workflow: tasks, child runs, timers, events and user tasks."""
+"""Represents what the server executes for a workflow: tasks, child runs, timers, events and user tasks.
+
+    receipt = await charge(total)
+
+In frozen code, `charge` is a `Definition`, which has only a name and a signature. Calling it returns a `Call`, which
+does nothing until it is awaited, like a coroutine. The `await` creates an `Operation`: a future that the loop lists
+under a new number. The activation sends it to the server, and a later activation settles it with its outcome.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +28,14 @@ START, RENEW, SEND, REPLY = "start", "renew", "send", "reply"
 
 
 class Renewing(SystemExit):
-    """Leaves a workflow that continues as new. A TaskGroup passes on this base class without wrapping it."""
+    """Unwinds a workflow that continues as new. It derives from SystemExit, which a TaskGroup does not wrap."""
 
 
 class Definition(Tracked):
-    """What frozen code has in place of a task or a child workflow: its name and its signature.
+    """The stand-in for a task or a child workflow in frozen code: a name and a signature, without the function.
 
-    `parameters` has the name, the kind, the name of the input and the annotation of each one, and then its default.
-    `options` replace those of the node.
+    Each item of `parameters` has the name of a parameter, its kind, the name of its input, its annotation, and its
+    default if it has one. `options` are those of `with_options`, which override the options of the node.
     """
 
     __slots__ = ("__name__", "is_interruptible", "kind", "name", "options", "parameters", "result")
@@ -55,7 +62,10 @@ class Definition(Tracked):
         raise AttributeError(f"In a workflow, {self.__name__} has no attribute {name!r}")
 
     def _signature(self) -> Signature:
-        """Returns that of the function. Only the worker's own one has the descriptions in its annotations."""
+        """Returns the signature of the worker's own function if there is one, or else the stored signature.
+
+        Only the worker's function has the descriptions in its annotations.
+        """
         original = _original_of(self)
         return self.stored_signature() if original is None else inspect.signature(original)
 
@@ -163,7 +173,11 @@ class Call(Resumable):
 
 
 class Converted(Awaiting):
-    """Awaits the call at which a shortcut has left a function: an event, a form, or the results of a `gather`."""
+    """Awaits a call at which a shortcut has left the workflow function, and converts the result.
+
+    The code of `library/` would normally read an event or a form as its `annotation`, or collect the results of a
+    `gather` in a list. After a shortcut, the run has no frames of that code, so this object does the same.
+    """
 
     __slots__ = ("annotation",)
 
@@ -181,23 +195,30 @@ class Converted(Awaiting):
 
 
 def placed(call: T, place: int | None) -> T:
-    """Returns a call with the number of the expression that has made it."""
+    """Records in a `Call` the number of the call site that has made it. Returns its argument, whatever that is."""
     if isinstance(call, Call):
         call.place = place
     return call
 
 
 class Operation(Future):
-    """An operation that has begun. `arguments` are set until the server has them, and `detail` depends on the kind.
+    """The future for an operation that has begun.
 
-    It is the end and the start of a timer, the key and the annotation of an event, the `sent_changes` of a task, and
-    the rules of a signed form.
+    * `arguments` has the serialized arguments until they are sent to the server, and is None afterwards.
+    * `is_stopping` means that the workflow has cancelled the operation, and waits for the server to report its end.
+    * `is_late` means that a timeout inside a cleanup has cancelled it, so that its result is discarded.
+    * `detail` depends on the kind. It is the end and the start of a timer, the key and the annotation of an event, the
+      `sent_changes` of a task, and the rules of a signed form.
     """
 
     __slots__ = ("arguments", "branch", "detail", "is_late", "is_stopping", "kind", "node", "number", "target")
 
     def __init__(self, call: Call, branch: int | None = None, request: Request | None = None) -> None:
-        """Starts a call. Without a branch, the operation is one of its own. With a request, the server has begun it."""
+        """Begins the operation of a call.
+
+        Without a `branch`, the operation is a branch of its own, as the timer of a timeout is. A `request` is given if
+        the server has already begun the operation through a shortcut.
+        """
         current = scope.current
         Future.__init__(self)
         self.node, arguments = request or current.host.request(call)
@@ -231,9 +252,11 @@ class Operation(Future):
             current.moved[self.branch] = self
 
     def cancel(self, msg: Any = None) -> bool:
-        """Cancels it. A task or a child run that has begun is done only when the server reports its end.
+        """Cancels the operation. Returns False if it is done.
 
-        A timeout does not wait for a function that its worker cannot interrupt, unless that has already failed.
+        A task or a child run that the server has begun may still succeed, so it stays pending until the server reports
+        its end. The exception is a timeout around a task that its worker cannot interrupt: the timeout does not wait
+        for that task, unless the task has already failed.
         """
         if self.done():
             return False
@@ -252,23 +275,27 @@ class Operation(Future):
         return True
 
     def _follows_cancellation(self) -> bool:
-        """Returns whether it belongs to the cleanup of a cancelled asyncio task.
+        """Returns whether the operation belongs to the cleanup of an asyncio task that was cancelled earlier.
 
-        A timeout there cannot take a postponed cancellation back, which would then hit the rest of the cleanup.
+        A timeout inside such a cleanup cannot take back a postponed cancellation, which would then interrupt the rest
+        of the cleanup. So its cancellation is not postponed, and the result is discarded.
         """
         task = scope.loop.tasks.get(self.branch)
         return task is not None and task.cancels > 1
 
     def end_cancelled(self) -> None:
-        """Ends it after the server has stopped it."""
+        """Settles the operation as cancelled, after the server has reported that it has stopped."""
         self.settle(CANCELLED, self.value, None)
 
     def result_after_trouble(self, error: BaseException | None) -> Any:
-        """Returns or raises the outcome after a failure, or a cancellation of it or, with `error`, of its asyncio task.
+        """Returns or raises the outcome of an operation that has failed, or that was involved in a cancellation.
 
-        Work that has ended counts, so that the workflow can undo it or handle its failure, and the next `await` that is
-        no cleanup is cancelled instead. Only a result that `is_late` is discarded (03/E-4462). An event that nothing
-        takes is kept for the next `receive`.
+        `error` is the exception that is being thrown into the waiting asyncio task, if any.
+
+        If a task or a child run has ended despite its cancellation, the workflow gets its result or its failure, so
+        that it can undo the work or handle the failure. The cancellation is postponed to the next `await` outside a
+        cleanup. Only a result that `is_late` is discarded (03/E-4462). If a cancelled `receive` has already got its
+        event, the event is kept for the next `receive`.
         """
         is_work = self.kind in (TASK, CHILD)
         has_failed = self.error is not None

@@ -86,7 +86,7 @@ _FUNCTIONS = {
     for name in set(random.__all__) - {"seed", "getstate", "setstate", "gauss"}  # these depend on the generator's state
     if inspect.isroutine(function := getattr(random, name))
 }
-"""The recording wrappers of the functions of `random`, by the ids of these."""
+"""The recording wrappers for the functions of `random`, by the ids of the original functions."""
 
 
 class _RandomModule(ModuleType):
@@ -98,7 +98,7 @@ _RANDOM_MODULE = _RandomModule("random")
 
 
 def with_recording(imported: object) -> object:
-    """Returns what frozen code gets for an imported object: that itself, except for `random` and its functions."""
+    """Returns a recording wrapper for the module `random` or one of its functions, and any other object unchanged."""
     return _RANDOM_MODULE if imported is random else _FUNCTIONS.get(id(imported), imported)
 
 
@@ -114,6 +114,6 @@ class _RecordedOs:
 
 
 def record_uuids() -> None:
-    """Records random UUIDs at their source, because most come from code that is not frozen."""
+    """Patches the module `uuid` to record its random bytes, because most UUIDs come from code that is not frozen."""
     if vars(uuid).get("os") is os:
         vars(uuid)["os"] = _RecordedOs()

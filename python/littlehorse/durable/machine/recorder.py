@@ -37,21 +37,21 @@ def recorded_ids() -> tuple[list[int], list[int]] | None:
 
 
 def touch(value: T, /) -> T:
-    """Returns a value that the workflow may use in any way, so that anything it leads to may change."""
+    """Records that the workflow may change a value or any object that the value leads to. Returns the value."""
     if (touched := _recording.touched) is not None:
         touched.add(id(value))
     return value
 
 
 def mark_changed(value: T, /) -> T:
-    """Returns a value that may change itself, but whose parts are not used."""
+    """Records that a value itself may change, but not the objects inside it. Returns the value."""
     if _recording.touched is not None:
         _recording.changed.add(id(value))
     return value
 
 
 def while_recording(function: F, /) -> F:
-    """Returns a function that calls `function` during a recording. Otherwise, it returns its first argument."""
+    """Decorates a function so that it runs only during a recording, and otherwise just returns its first argument."""
 
     def call(value: Any, *details: Any) -> Any:
         return value if _recording.touched is None else function(value, *details)

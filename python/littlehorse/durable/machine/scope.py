@@ -1,4 +1,9 @@
-"""Holds what the activation in the current thread knows. None of it is stored."""
+"""Holds the state of the activation that the current thread executes. None of it is stored.
+
+Frozen code calls the machine without passing a context, so the machine finds the event loop, the running task and the
+clock in the thread-local object `scope`. Each activation begins with an empty `ScopeState`. Whatever must last until
+the next activation belongs in the `Loop` or in the notes of the run.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,11 @@ if TYPE_CHECKING:
 
 
 class Fault(BaseException):
-    """A run cannot do what CPython would do. No `except` or `finally` sees it, and the activation is discarded."""
+    """The error of a run that cannot do what plain Python would do, such as keeping a socket across an `await`.
+
+    The workflow must not catch it, because it would then continue differently from plain Python. So a Fault records
+    itself in the scope, and frames stop as soon as they see it there. The changes of the activation are discarded.
+    """
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -86,7 +95,7 @@ class Host(Protocol):
         """Returns whether a class is frozen with the workflow."""
 
     def traceback(self, code: CodeType, pc: int, inner: TracebackType | None) -> TracebackType | None:
-        """Returns a traceback with an entry for the place at which a lowered function waits."""
+        """Returns `inner` with a further entry for the line at which a lowered function waits."""
 
 
 class ScopeState:
@@ -110,7 +119,7 @@ class ScopeState:
     yields: int
     """Number of the calls of `sleep(0)`."""
     moved: dict[int, Task | Operation]
-    """The branches whose threads may need a step."""
+    """The branches that have run, begun or ended in this activation. Their threads may need a step."""
     return_line: int
     """The line at which the workflow function has returned, if it has several `return` statements."""
 
@@ -129,9 +138,10 @@ class ScopeState:
     is_deadline: bool
     """Whether a timeout causes the current cancellation."""
     new_handlers: dict[int, int] | None
-    """If the activation has a cancellation of the run: the handlers that each task has entered and not left."""
+    """The number of the `except` and `finally` blocks that each branch has entered in this activation and not left. It
+    is None unless a cancellation of the run follows other outcomes in the request (03/E-1972)."""
     is_run_cancelled: bool
-    """Whether that cancellation is being delivered."""
+    """Whether the cancellation of the run is being delivered."""
 
     outcome: OperationOutcome | None
     """The outcome to which the workflow is reacting."""
@@ -148,7 +158,7 @@ class ScopeState:
     assignments: dict[str, int]
     """How often the workflow function has assigned each variable."""
     pinned: dict[tuple[str, int], Any]
-    """Corrected variables, by their names and the numbers of the assignments that they replace."""
+    """The values of corrected variables, by the name and the number of the assignment to replace: see `Frame.pin`."""
 
     stacks: list[list[Frame]]
     """The running frames. Each call of `Frame.resume` that has not returned has a list."""
@@ -161,9 +171,9 @@ class ScopeState:
     generators: set[int]
     """Ids of the generators that were created."""
     entered: dict[int, Any]
-    """The exit methods of the context managers that are not frozen, and were entered but not left, by their ids."""
+    """The exit methods of the open context managers whose code is not frozen, by the ids of the methods."""
     paths: dict[Any, Any]
-    """What the worker-supplied variables of each version lead to."""
+    """A cache for `activation/worker_supplied.py` of the objects that worker-supplied variables lead to."""
     has_loaded: bool
     """Whether the loading of a version or a run may have left something here, outside any activation."""
 
@@ -218,9 +228,10 @@ else:
 
 
 class Scope(_ThreadLocalState):
-    """Has the attributes of `current`, the state of this thread. Activations take turns by replacing `current`.
+    """The thread-local access to the `ScopeState` in `current`: `scope.task` means `scope.current.task`.
 
-    Each access looks the thread up, and costs as much as ten plain ones. Code that runs often reads `current` once.
+    The activations of a batch take turns in one thread by replacing `current`. Each access to this object looks up the
+    thread, and costs as much as ten plain accesses, so code that runs often reads `current` once.
     """
 
     def __init__(self) -> None:
@@ -242,6 +253,9 @@ scope = Scope()
 
 
 def returning() -> str:
-    """Notes the line of a `return` statement, on which the mask of the result depends, and returns its action."""
+    """Records the line of a `return` statement, and returns the name of its action.
+
+    The line decides whether the result of the run is masked.
+    """
     scope.return_line = sys._getframe(1).f_lineno
     return "return"

@@ -1,4 +1,9 @@
-"""Postpones the cancellations of an asyncio task while it is inside `with shielded()` (03/E-2903)."""
+"""Postpones the cancellations of an asyncio task while it is inside `with shielded()` (03/E-2903).
+
+While a block is open, `Task.cancel` only counts the cancellation in a `Shield`. When the block ends, the task gets
+these cancellations as postponed ones. A timeout or a TaskGroup that was entered inside the block must still work, so
+its cancellations pass through.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,10 @@ if TYPE_CHECKING:
 
 
 class Shield:
-    """An open block of the current task. It is stored among the task's callbacks, so a task needs no further slot."""
+    """An open `shielded` block of the current task.
+
+    It is stored among the callbacks of the task, so that `Task` needs no further slot.
+    """
 
     def __init__(self) -> None:
         assert scope.task is not None
@@ -22,9 +30,9 @@ class Shield:
         self.cancels = 0
         """The number of the cancellations that it has postponed."""
         self.deferral = 0 if task.must_cancel else task.deferral
-        """That of a cancellation that was pending at its start."""
+        """The `Task.deferral` of a cancellation that was already pending when the block began."""
         self.earlier_cancels = task.cancels
-        """Hidden inside the block, where a TaskGroup would raise them again."""
+        """The task's count of earlier cancellations. A TaskGroup in the block would raise them again if it saw them."""
         task.cancels = 0
         task.must_cancel = False
         task.deferral = None
@@ -34,7 +42,7 @@ class Shield:
         """Ignores the end of a task that has never left the block."""
 
     def close(self) -> None:
-        """Hands the cancellations to the task, like one that finished work has postponed."""
+        """Ends the block, and gives its cancellations to the task as a postponed cancellation."""
         task = self.task
         task.remove_done_callback(self)
         task.cancels += self.earlier_cancels + self.cancels
@@ -58,7 +66,10 @@ def shields_of(task: Task) -> list[Shield]:
 
 
 def postpone_cancellation(task: Task) -> bool:
-    """Has a block of a task keep the current cancellation. Returns False if none does."""
+    """Records the current cancellation in the outermost shield that it does not come from inside of.
+
+    Returns False if the task has no such shield, so that it must be cancelled now.
+    """
     for shield in shields_of(task):
         if not shield.is_cancelled_from_inside():
             touch(shield).cancels += 1
@@ -67,7 +78,11 @@ def postpone_cancellation(task: Task) -> bool:
 
 
 def unprotected(tasks: list[Task]) -> list[Task]:
-    """Returns the tasks that the end of a run may cancel now. A block may wait for those that have begun inside it."""
+    """Returns the tasks that may be cancelled now, when the run ends.
+
+    A shielded block may wait for tasks that were started after it began, so these tasks are left out. So is a task
+    whose shield already holds a cancellation.
+    """
     shields = [shield for task in tasks for shield in shields_of(task)]
     if not shields:
         return tasks

@@ -1,4 +1,9 @@
-"""Notes where branches start and fail, so that people see them under the calls that have started them (03/E-2601)."""
+"""Notes where branches start and fail, so that people see them under the calls that have started them (03/E-2601).
+
+If a helper calls `gather`, the dashboard shows the new branches under that call of the helper. The stack of a new task
+does not show who has started it, so the stack of the starter is noted in `scope.starts`. `activation/call_trace.py`
+turns these notes into a message.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +17,13 @@ Position = tuple[CodeType, int | None]
 """The code of a frame, and the block at which it continues."""
 
 Start = tuple[int, list[Position], int, int, list[int]]
-"""Branches that one line has started: the branch that was running, or 0 in a callback; the positions of its frames,
-outermost first; how many of these frames are not in `scope.begun`; the line that the last one executes, or 0 if it
-awaits; and the new branches."""
+"""The branches that one line has started. The items are:
+
+1. the branch that was running, or 0 in a callback,
+2. the positions of that branch's frames, outermost first,
+3. the number of these frames that are not new, which means not in `scope.begun`,
+4. the line that the innermost frame executes, or 0 if that frame awaits, and
+5. the numbers of the new branches."""
 
 
 class FailedCall(NamedTuple):
@@ -44,7 +53,11 @@ def note_failure(error: BaseException) -> None:
 
 
 def note_start(branch: int) -> None:
-    """Notes that the running code starts a branch. The frames that lead here no longer count as begun."""
+    """Notes that the running code starts a branch.
+
+    The note reports the running frames, so they are removed from `scope.begun`, and later notes do not report them as
+    new calls again. Branches that the same line starts one after the other share a note.
+    """
     current = scope.current
     positions: list[Position] = []
     begun = current.begun

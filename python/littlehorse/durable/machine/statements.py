@@ -28,7 +28,11 @@ def affects_process(maker: Any) -> bool:
 
 
 def entered(method: Any) -> Any:
-    """Notes the `__exit__` of a context manager that was just entered, and returns it."""
+    """Records the `__exit__` method of a context manager that was just entered, and returns the method.
+
+    Only managers whose code is not frozen are recorded. They may hold something of the worker, such as a lock, which
+    `leave_contexts` must release if the activation is discarded.
+    """
     if "_rt_" not in getattr(method, "__globals__", ()):
         scope.entered[id(method)] = method
     return method
@@ -69,7 +73,11 @@ def is_caught(classes: Any) -> bool:
 
 
 class Star:
-    """Distributes the current exception over `except*` clauses."""
+    """The state of a `try` statement with `except*` clauses, which split the current exception among them.
+
+    `rest` is what no clause has matched yet, and `part` is what the current clause handles. `again` has the parts that
+    clauses have re-raised, and `new` has the other exceptions that they have raised.
+    """
 
     def __init__(self) -> None:
         self.whole: Any = sys.exception()

@@ -1,12 +1,17 @@
 """Records which stored objects an activation may have changed, so that its cost follows the change and not the state.
 
-Lowered code passes every value that it reads from a variable through `touch`, after which anything that the value leads
-to counts as possibly changed. The other functions are for uses that reach only a part:
+After an activation, the heap finds the changed rows by comparing objects with their stored parts. For a run with a list
+of 100,000 items, comparing everything after each step would take quadratic time. So lowered code reports what it uses,
+and the heap compares only that.
+
+Each value that the code reads from a variable goes through `touch`, after which everything that the value leads to
+counts as possibly changed. The other functions report uses that reach only a part of a value:
 
     items.append(order.total)   is lowered to   receiver(items, "append").append(touch(holder(order, "total").total))
 
-Only the stored references are followed. So a value that was not touched may go into a variable or an object of the
-machine, but never into another new object, such as the tuple of `*args`.
+The heap follows only the references that were stored. So a value that was not touched may be put into a variable or an
+object of the machine, but never into another new object, such as the tuple of `*args`. The heap would miss a change
+that is made through that object.
 
 Nothing is recorded for a small run, whose heap compares all of its objects in less time.
 """
@@ -42,9 +47,10 @@ VIEWED_LENGTH_MIN = 16
 
 
 class Tracked:
-    """An object of the machine. It touches itself when it changes, and each value that it hands out.
+    """The base of the machine's objects, which report their own changes and touch each value that they hand out.
 
-    That does not hold for a subclass with a `__dict__`, which the workflow may have defined.
+    So the heap need not search through them. That does not hold for a subclass with a `__dict__`, which the workflow
+    may have defined.
     """
 
     __slots__ = ()
@@ -69,13 +75,21 @@ def reads() -> Reads | None:
 
 @while_recording
 def inspected(value: T) -> T:
-    """Returns a value whose length, truth or members are about to be tested."""
+    """Reports a value whose length, truth or members are about to be tested, and returns it.
+
+    Such a test cannot change a built-in container, so only other values are touched.
+    """
     return value if type(value) in _CONTAINERS else touch(value)
 
 
 @while_recording
 def holder(value: T, name: str, is_updated: bool = False) -> T:
-    """Returns an object whose attribute is about to be used. The caller touches that, unless it `is_updated`."""
+    """Reports an object whose attribute `name` is about to be read or assigned, and returns the object.
+
+    For a plain attribute, only the object itself is marked as changed, and the lowered code touches the value that it
+    reads. With `is_updated`, as in `order.items += more`, this function touches that value instead. If the access may
+    run code of the class, such as a property, the whole object is touched.
+    """
     cls: Any = type(value)
     is_plain = cls.__getattribute__ is object.__getattribute__ and cls.__dictoffset__
     if not (is_plain and name in value.__dict__):
@@ -103,7 +117,10 @@ def _is_plain_model(cls: Any) -> bool:
 
 @while_recording
 def receiver(value: Any, name: str) -> Any:
-    """Returns an object, or a stand-in for it, whose method is about to be called."""
+    """Reports an object whose method `name` is about to be called. Returns it, or a proxy for a large container.
+
+    The proxy knows which methods only add or remove items, so that `append` does not touch all items of a list.
+    """
     if type(value) in _CONTAINERS:
         if len(value) < VIEWED_LENGTH_MIN:
             return touch(value)
@@ -118,7 +135,10 @@ def receiver(value: Any, name: str) -> Any:
 
 
 def reports_receiver(method: Any) -> bool:
-    """Returns whether a method reports by itself what it uses of its object. `super()` gets the object unreported."""
+    """Returns whether a method is frozen code that reports its own uses of `self`, so that its caller need not.
+
+    A method that calls `super()` does not count, because `super()` takes `self` without reporting it.
+    """
     host = getattr(scope, "host", None)  # there is none while a class statement is executed
     if host is None or type(method) is not FunctionType:
         return False
@@ -128,7 +148,7 @@ def reports_receiver(method: Any) -> bool:
 
 @while_recording
 def view(value: Any) -> Any:
-    """Returns an object, or a stand-in for it, of which one item is about to be used."""
+    """Reports an object that is about to be indexed. Returns the object, or a proxy for a large container."""
     if type(value) not in _CONTAINERS or len(value) < VIEWED_LENGTH_MIN:
         return touch(value)
     stand_in = _View()
@@ -137,7 +157,10 @@ def view(value: Any) -> Any:
 
 
 class _View:
-    """A large container for the duration of one expression. An `__init__` would double the cost of creating it."""
+    """A proxy for a large container during one expression, which reports only the items that are used.
+
+    It has no `__init__`, which would double the cost of creating it.
+    """
 
     __slots__ = ("_items",)
     _items: Any
@@ -171,7 +194,7 @@ class _View:
 
 
 class _Receiver(_View):
-    """The same for a call of a method. Its `__getattr__` would slow down all attributes of a `_View`."""
+    """The proxy for a method call. It is a separate class because `__getattr__` would slow down every `_View`."""
 
     __slots__ = ()
 
