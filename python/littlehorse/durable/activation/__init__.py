@@ -19,5 +19,7 @@ Nothing here talks to a server; `serving/` does that. Open `execution.py` first.
 | `masks/` | decides which values clients must not see |
 | `call_trace.py`, `log.py` | report what people see of a run: how its calls are nested, and what it has logged |
 | `repairs.py` | the worker's part of rescues and reruns |
+| `failed_handlers.py` | makes a handler of an event that has failed wait for a rescue |
+| `new_members.py`, `responses.py` | enum members of later releases, and HTTP responses in the exceptions of tasks |
 | `unstorable.py` | explains what a run cannot keep across an `await` |
 """

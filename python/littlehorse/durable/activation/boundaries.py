@@ -1,6 +1,7 @@
 """Converts the values that enter and leave a run, and turns a failed conversion into a Fault.
 
-Python would not have raised anything at such a place, so the workflow must not be able to catch the error.
+Plain Python passes these values without converting them, and would raise nothing there. So the workflow must not be
+able to catch the error.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ def converting(problem: str, is_masked: bool) -> Iterator[None]:
 
 
 def read_value(value: VariableValue, annotation: Any, what: str, is_masked: bool = False) -> Any:
-    """Returns a value for which no plan has a reader, as a value of its annotation. Raises Fault."""
+    """Reads a value as the type of an annotation, where no plan has a prepared reader. Raises Fault."""
     try:
         return converter_for(annotation).read_in_workflow(value)
     except Exception as error:

@@ -1,4 +1,10 @@
-"""Reports what call paths do not show: which calls are new, and where branches have started (03/E-2601)."""
+"""Builds the call trace of an activation, from which the dashboard draws the tree of calls (03/E-2601).
+
+Each step has a *call path*: the call sites of the awaits that lead to it. If a loop calls a helper twice, both steps
+have the same path, so paths cannot tell one call from two. Nor do they show which call has started a branch. The trace
+adds these facts, and the exceptions with which the calls of branches have ended. In its events, `kept_calls` is the
+number of outer calls that the branch has not left since its previous event.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +72,7 @@ def _has_only_new_tasks(moved: Mapping[int, object], begun: set[int]) -> bool:
 
 
 def has_failed_call() -> bool:
-    """Returns whether the trace would show a failure that no step has."""
+    """Returns whether a call has raised an exception of the workflow's own code, which only the trace would show."""
     return any(isinstance(noted, FailedCall) and is_own(noted.error) for noted in scope.starts)
 
 

@@ -75,7 +75,8 @@ _CONTAINERS = (list, dict, set, deque)
 ATOMS = (type(None), bool, int, float, str, bytes, tuple)
 _programs = itertools.count(1)
 _unused_modules: list[str] = []
-"""Modules of collected programs. A finalizer must not remove them, because it may interrupt a loop over all modules."""
+"""The names of the modules of programs that were garbage collected. The next load removes them from `sys.modules`. A
+finalizer must not do that, because it may interrupt a loop over all modules."""
 
 
 def _worker_supplied_entries(units: list[StoredUnit]) -> dict[tuple[str, str], Entry]:
@@ -86,7 +87,7 @@ def _worker_supplied_entries(units: list[StoredUnit]) -> dict[tuple[str, str], E
 
 
 def _common_variables(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tuple[Mapping[str, object], str]]:
-    """Returns the variables that another version has in common with the worker's."""
+    """Returns the worker's bindings for the worker-supplied variables that another version shares with its own code."""
     current = _worker_supplied_entries(own.bundle.code["units"])
     return {
         entry: own.variables[current[key]] for key, entry in _worker_supplied_entries(units).items() if key in current
@@ -94,9 +95,10 @@ def _common_variables(units: list[StoredUnit], own: OwnCode) -> dict[Entry, tupl
 
 
 class Entries(Table):
-    """The objects of a version, by their names. Raises CannotExecute.
+    """The objects of a version, by their entries. Creating it executes the frozen code, and raises CannotExecute.
 
-    `settings` replace constants by `ENTRY`, and attributes of classes by `ENTRY.ATTRIBUTE` (03/E-3312).
+    `own` is the code that this worker has compiled itself. `settings` replace stored values with those of a worker: the
+    key `ENTRY` replaces a constant, and `ENTRY.ATTRIBUTE` an attribute of a class (03/E-3312).
     """
 
     def __init__(
@@ -138,9 +140,9 @@ class Entries(Table):
         self._constants: list[object] = []
         """The containers that all runs share."""
         self._originals: list[tuple[str, list[object]]] = []
-        """The name and the content of each of them."""
+        """The entry of each container in `_constants`, and the objects that it held after loading."""
         self._defaulting: list[tuple[str, defaultdict[object, object], dict[object, object]]] = []
-        """The shared containers that grow when they are read, each between its name and its content."""
+        """The shared defaultdicts, which grow when they are read. Each item has the entry, the dict and its content."""
         self._class_attributes: list[tuple[type, str]] = []
         number = next(_programs)
         self._modules = [
@@ -217,7 +219,7 @@ class Entries(Table):
                 self.own_entry(unit_entry(index))
 
     def _complete_definitions(self, shared_classes: Mapping[Entry, object]) -> None:
-        """Gives functions and classes the attributes that their statements lack, and watches those of classes."""
+        """Sets the attributes that functions and classes got after their definition, and watches class attributes."""
         for index, unit in enumerate(self.facts["units"]):
             if unit["kind"] != "function" and unit["kind"] != "class":
                 continue
@@ -228,7 +230,7 @@ class Entries(Table):
                 self._watch(entry, unit["watched"])
 
     def _name_objects(self) -> None:
-        """Lets rows refer to the objects of the units, and tells the worker-supplied variables which are frozen."""
+        """Lets rows refer to the objects of the units, and tells `_worker_supplied` which classes are frozen."""
         self.names |= {id(value): entry for entry, value in self._entries.items() if not isinstance(value, ATOMS)}
         self._worker_supplied.classes = {
             id(value) for entry, value in self._entries.items() if self._is_own_class(entry, value)
@@ -245,7 +247,10 @@ class Entries(Table):
                 self._service_members |= dict.fromkeys(keys_of(name), copy)
 
     def _let_reminders_take_timedeltas(self) -> None:
-        """Converts them outside of the frozen `ask`, because a change in it would change every version that asks."""
+        """Wraps the frozen `reminder_delays`, so that `ask` accepts timedeltas as well as seconds.
+
+        Changing the function in `library/` instead would change the digest of every version that calls `ask`.
+        """
         for module, stored in zip(self._modules, self.facts["namespaces"], strict=True):
             if "reminder_delays" in stored["names"] and stored["module"].startswith("littlehorse.durable.library."):
                 vars(module)["reminder_delays"] = accepting_timedeltas(module.reminder_delays)
@@ -264,7 +269,7 @@ class Entries(Table):
                     self._share({f"{entry}.{index}": default})
 
     def _apply_settings(self, entry: Entry, cls: object) -> None:
-        """Replaces the attributes of a new class, before a default reads them."""
+        """Applies the `settings` to the attributes of a class that was just built, before a default can read them."""
         for key, rows in self.settings.items():
             owner, _, name = key.partition(".")
             if owner == entry and name and cls is not self._own.classes.get(entry):
@@ -372,6 +377,7 @@ class Entries(Table):
                 return self._executed(entry, unit)
 
     def _service(self, entry: Entry, original: object, frozen: Mapping[str | None, object]) -> object:
+        """Returns a copy of the worker's service that has this version's frozen code: see `durable/services.py`."""
         by_position = self.services.copy(original, entry, frozen)
         if by_position[entry] is not original:
             self._share(by_position)  # the rows of 0.2.0 have these names
@@ -380,7 +386,7 @@ class Entries(Table):
         return by_position[entry]
 
     def _service_member(self, name: str) -> object:
-        """Returns the counterpart of an object that the service of another worker had, or else an Absent."""
+        """Returns this worker's counterpart of an object inside a service, or an Absent if there is none."""
         for key in keys_of(name):
             if key in self._service_members:
                 return self._service_members[key]
@@ -401,7 +407,7 @@ class Entries(Table):
         return decorated
 
     def _callable(self, entry: Entry) -> Any:
-        """Returns a function whose globals are all defined."""
+        """Returns the function of an entry after loading the globals that it uses, so that it can be called at once."""
         unit = self.facts["units"][unit_index(entry)]
         if "namespace" in unit:
             for needed in self.facts["namespaces"][unit["namespace"]]["names"].values():
@@ -419,7 +425,7 @@ class Entries(Table):
         return value
 
     def _executed(self, entry: Entry, unit: DefinitionUnit) -> object:
-        """Executes a definition. What it needs at that time is loaded when it is missed."""
+        """Executes the `def` or `class` statement of a unit, and returns the object that it defines."""
         located = self.bundle.lines["units"][entry]
         namespace = vars(self._modules[unit["namespace"]])
         compiled = codes_of(unit["tree"], located["file"], located["lines"], unit["is_lazy"], is_debugged())
@@ -438,7 +444,7 @@ class Entries(Table):
         return value
 
     def _exec(self, code: CodeType, namespace: Namespace, defined: Namespace) -> None:
-        """Executes a statement, and again after each unit that it has missed."""
+        """Executes a statement. After a NameError, it loads the units with the missing name, and tries again."""
         while True:
             try:
                 return exec(code, namespace, defined)
@@ -462,7 +468,10 @@ class Entries(Table):
     def _renamed(
         self, code: CodeType, namespace: Namespace, numbers: dict[int, int], outer: CodeType | None = None
     ) -> CodeType:
-        """Returns code in which steps are named after their functions, and lists the functions."""
+        """Returns a code object in which each step has the name of its function, so that tracebacks show that name.
+
+        It also registers every frozen function inside the code under its number.
+        """
         number = numbers.get(id(code))
         qualname = code.co_qualname
         if outer is not None and code.co_name == STEP_NAME:
@@ -505,7 +514,7 @@ class Entries(Table):
         return self._codes[number]
 
     def function(self, code: CodeType) -> StoredFunction | None:
-        """Returns what the bundle says about a function; None for one that is not frozen."""
+        """Returns what the bundle says about a function; None if the function is not frozen."""
         number = self.code_number(code)
         return None if number is None else self.facts["functions"][number]
 
@@ -522,6 +531,6 @@ def _imported(module: str, path: str) -> object:
 
 
 def _caches(value: object) -> bool:
-    """Returns whether an object changes itself only by being read."""
+    """Returns whether an object has a `cached_property`, so that merely reading it may change its `__dict__`."""
     members = (member for base in type(value).__mro__ for member in vars(base).values())
     return any(isinstance(member, functools.cached_property) for member in members)

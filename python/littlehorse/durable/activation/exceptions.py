@@ -88,7 +88,11 @@ def _split(name: str) -> tuple[list[str], list[str]]:
 
 
 def _may_have_moved(own: str, received: str) -> bool:
-    """Returns whether two names differ only in their module, and are not known to belong to different classes."""
+    """Returns whether a class of the version and a received class name may be the same class in another module.
+
+    Their qualified names must be equal. They still count as different classes if the received class belongs to a
+    library, or if this worker's program has both classes.
+    """
     module, qualified = _split(received)
     if _split(own)[1] != qualified or own.startswith("littlehorse.") or not module:
         return False
@@ -106,7 +110,7 @@ def _may_have_moved(own: str, received: str) -> bool:
 
 
 def _defines(package_file: Path, inner_modules: list[str], name: str) -> bool:
-    """Returns whether a module of this program, which it has not imported, has the statement of a class."""
+    """Returns whether the source of a module has a `class` statement with this name, without importing the module."""
     path = package_file.parent.joinpath(*inner_modules)
     files = [path.with_suffix(".py"), path / "__init__.py"] if inner_modules else [package_file]
     statement = re.compile(rb"^class %b\b" % re.escape(name.encode()), re.MULTILINE)
@@ -122,7 +126,7 @@ def _known_classes(program: Program) -> dict[str, type]:
 
 
 def _with_self(value: object, error: BaseException) -> object:
-    """Returns an attribute with the exception itself where the task's one had that, as Django's `error_list` has."""
+    """Replaces the marker `_SELF` in an attribute with the exception itself, as Django's `error_list` needs."""
     if type(value) is list:
         return [error if item is _SELF else item for item in value]
     return error if value is _SELF else value
@@ -138,7 +142,7 @@ def _has_text(error: BaseException, text: str) -> bool:
 
 
 def _own_fields(cls: type, attributes: dict[str, object]) -> dict[str, object]:
-    """Returns attributes with the names that a class has for its fields, and without those it has no place for."""
+    """Returns attributes under the current names of a class's fields, without those that its instances cannot hold."""
     renamed = former_names(cls)
     found = {name: attributes[old] for old, name in renamed.items() if old in attributes}
     found |= {name: value for name, value in attributes.items() if name not in renamed}
@@ -154,7 +158,7 @@ def _most_specific(classes: list[type]) -> tuple[type, ...]:
 
 
 class ExceptionReader:
-    """Reads the forms of `values/raised/writer.py`. No constructor runs."""
+    """Rebuilds exceptions from the data that `values/raised/writer.py` has written. No constructor runs."""
 
     def __init__(self, program: Program) -> None:
         self._program = program
@@ -187,7 +191,11 @@ class ExceptionReader:
         return own_names[similar[0]] if len(similar) == 1 else name
 
     def _known_names(self, received: list[str]) -> list[str]:
-        """Returns the version's names of a class and its bases. An older worker lacks the newer bases (03/E-1395)."""
+        """Returns the version's names for a received class and its bases.
+
+        A task on an older worker does not report a base class that was added since. So the bases that the class had
+        when this version was deployed are added (03/E-1395).
+        """
         relied_on = self._program.bundle.lines.get(RELIED_ON, {})
         names = list(received)
         for name in received:
@@ -242,7 +250,10 @@ class ExceptionReader:
     def _add_members(
         self, attributes: dict[str, object], by_class: dict[str, dict[str, object]], title: str
     ) -> list[str]:
-        """Adds the values that the members of unknown classes had, such as properties. Returns their names."""
+        """Adds as attributes the values that the properties and other members of unknown classes had in the task.
+
+        A stand-in lacks the code of these members. Returns their names.
+        """
         members = {self._known_name(owner): parts for owner, parts in by_class.items()}
         replaced: list[str] = []
         for owner in members.keys() - self._classes.keys():
@@ -254,7 +265,7 @@ class ExceptionReader:
         return sorted(replaced)
 
     def _group(self, attributes: dict[str, object], title: str) -> tuple[str, list[BaseException]]:
-        """Returns the message and the members of a group. One whose members have not arrived cannot be split."""
+        """Returns the message and the members of an exception group. If the members have not arrived, `split` fails."""
         message = attributes.pop("message", "")
         members = attributes.pop("exceptions", None)
         if type(members) is not tuple or not all(isinstance(member, BaseException) for member in members):
@@ -268,7 +279,7 @@ class ExceptionReader:
         return {name: self._value(part, f"{what}.{name}") for name, part in parts.items()}
 
     def _value(self, part: object, what: str) -> object:
-        """Returns the value of a part. One that cannot be read, such as a masked date, is missing."""
+        """Decodes one attribute. An unreadable value, such as a masked date, becomes a `Copy` without fields."""
         if not isinstance(part, list):
             return part
         with contextlib.suppress(Exception):  # the constructors of the standard library raise many kinds
@@ -324,7 +335,10 @@ class ExceptionReader:
 
 
 def _passed_exception(names: list[str], text: str, attributes: dict[str, Any]) -> BaseException | None:
-    """Returns an exception that is a value (03/E-2216), with classes that a run can hold; None outside a run."""
+    """Rebuilds an exception that was passed as a value, such as the result of a task (03/E-2216).
+
+    It uses the classes of the run's version, so that the run can store the exception. Returns None outside a run.
+    """
     program = getattr(getattr(scope, "host", None), "program", None)
     if program is None:
         return None

@@ -66,7 +66,7 @@ COMPARED_ROWS_MAX = 200
 """Number of rows up to which the heap compares all of them after an activation, so that nothing is tracked."""
 
 _INSPECTED_MAX = 64
-"""Number of branches up to which an activation looks at each one. Beyond it, it assumes the worst."""
+"""Number of branches up to which an activation inspects each of them. A run with more is assumed to need a cleanup."""
 
 _log = logging.getLogger("littlehorse.workflow")
 
@@ -83,10 +83,11 @@ def activate_in_stages(
     logger: WorkflowLogger | None = None,
     holds: Holds = NO_HOLDS,
 ) -> Stages[ActivationResult]:
-    """Executes an activation. Unless the result has a change, the state must be discarded.
+    """Executes an activation, as a generator that yields between its stages if `pauses` is set.
 
-    If it `pauses`, any thread may continue it. `validated` has the parameters whose validators the inputs must pass
-    first. Without a `logger`, the result has no log. Raises MustHold, MustReorder and ProgramChanged.
+    Any thread may continue the generator. The activation changes `state` in place, so the caller must discard the state
+    unless the result has a change. `validated` has the parameters whose validators the inputs must pass first. Without
+    a `logger`, the result has no log. Raises MustHold, MustReorder and ProgramChanged.
     """
     if state.aliases is not None and not state.aliases.claim():
         raise ProgramChanged
@@ -123,14 +124,17 @@ def activate_in_stages(
 
 
 def catch_up(state: RunState, request: ActivationRequest) -> None:
-    """Gives a run what the server has written, for a migration. It executes none of the workflow. Raises Fault."""
+    """Brings a state up to date with the server's variables and shortcuts, before a migration. Raises Fault.
+
+    No outcome is delivered, so the workflow does not continue.
+    """
     scope.reset()
     activation = _Activation(state, request)
     activation.context.run(activation.catch_up)
 
 
 class _Activation:
-    """Takes possession of the current scope, which must be empty."""
+    """One activation in progress. It takes over the current scope, which must be empty."""
 
     def __init__(
         self, state: RunState, request: ActivationRequest, validated: Sequence[Parameter] = (), holds: Holds = NO_HOLDS
@@ -150,7 +154,7 @@ class _Activation:
         self._is_over = False
         """Whether all branches have ended."""
         self.next_stage: Callable[[_Activation], None] | None = _Activation.read_request
-        """Each stage names its successor."""
+        """The method to execute next; None when the result is complete. Each stage sets its successor."""
         self.result = ActivationResult()
         self.own_error: BaseException | None = None
         """The exception of the workflow's own code that ends the run in ERROR."""
@@ -172,7 +176,7 @@ class _Activation:
             self._delivery.repairs.still_postponed()
 
     def advance(self, pauses: bool) -> None:
-        """Executes stages until it can pause, or else all of them."""
+        """Executes stages until the activation can pause. Without `pauses`, it executes all remaining stages."""
         try:
             while (stage := self.next_stage) is not None:
                 stage(self)
@@ -216,7 +220,7 @@ class _Activation:
             self._fail(self._delivery.halting_error)
 
     def write_steps(self) -> None:
-        """Adds where the branches wait."""
+        """Adds the steps, which tell the server where each branch waits now."""
         self.next_stage = _Activation.write_rows
         loop = self._loop
         main = loop.main
@@ -264,7 +268,7 @@ class _Activation:
             state.find_aliases((), is_complete=True)
 
     def complete_result(self) -> None:
-        """Adds the last Variables or the next state, and what repairs will need."""
+        """Adds the next state, or the final Variables of a run that ends, and the facts that a later rescue needs."""
         self.next_stage = None
         main = self._loop.main
         current = self._scope
@@ -323,7 +327,8 @@ class _Activation:
             result.has_conditions = True
         if self._needs_cleanup():
             result.needs_cleanup = True
-        # The server would give a savepoint up for a new operation. A failed handler does not end the run.
+        # `has_timed_out` asks for a savepoint: an earlier state to which a rescue can return. That is pointless if an
+        # operation begins, for which the server drops the savepoint, or if the error has only ended a handler.
         if self._scope.raised and not (self._entered or result.handler_failures) and may_fail_later():
             result.has_timed_out = True
         self._shortcuts.allow(result, self._entered)
@@ -332,7 +337,11 @@ class _Activation:
             add_joins(result, self._request, state, self.host)
 
     def _report_deadlock(self, main: Task) -> None:
-        """Explains that only a cancellation can wake the run. That may be meant, unless its function has ended."""
+        """Logs a warning for a run that waits for nothing that the server could deliver.
+
+        A workflow may wait for its cancellation on purpose. But if the workflow function has already ended, a branch
+        that still waits is an error, and this method raises Fault.
+        """
         frames = [frame for task in self._loop.tasks.values() for frame in frames_of(task) if self._program.site(frame)]
         lines: dict[str, None] = {}
         for frame in frames[:_INSPECTED_MAX]:
@@ -404,7 +413,11 @@ class _Activation:
         return Node(exit={"failure_def": {"failure_name": RAISE, "content": content}}).SerializeToString(), operations
 
     def _fail(self, error: BaseException) -> None:
-        """Ends with a failure that can be rescued. The variables show the moment of the failure."""
+        """Replaces the result with a failure that can be rescued.
+
+        The result has no change, so a rescue continues from the state before this activation. Its Variables still show
+        the values at the moment of the failure.
+        """
         self.next_stage = None
         result = self.result = ActivationResult()
         result.failure.arguments, operations = self._raising(error)

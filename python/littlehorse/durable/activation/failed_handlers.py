@@ -1,11 +1,16 @@
-"""Finds the handlers of events that have failed, and holds the failures that a rescue can retry (03/E-2320).
+"""Makes the handler of an event wait for a rescue when it fails, so that its event is not lost (03/E-2320).
 
-Whether the error of a task ends its handler depends on every `except` on its way, so the activation simply tries. If
-the handler ends, the attempt is discarded, and the activation is repeated without that failure: it is *blocked*. The
-handler then waits as if its task were still being retried, and continues exactly when a rescue has retried it.
+    @on("refund")
+    async def refund(order):
+        await pay_back(order)       # fails after its last retry
 
-For any other error, the repetition *pauses* the handler's branch, which then does not run at all in that activation.
-It continues when the server no longer lists it, which may be on another version (03/E-3020).
+The run continues when a handler fails, so a rescue cannot return to an earlier state. Instead, the handler must never
+get the error. Whether an error would end the handler depends on every `except` on its way, so the activation simply
+tries. If the handler ends, the attempt is discarded, and the activation is repeated without delivering that failure.
+The handler is then *blocked*: it waits as if its task were still being retried, until a rescue retries the task.
+
+For any other error, such as a bug in the handler itself, the repetition *pauses* the handler's branch, which then does
+not run at all. It continues when the server no longer lists it as paused, perhaps on another version (03/E-3020).
 """
 
 from __future__ import annotations
@@ -25,13 +30,13 @@ from littlehorse.utils import sendable
 from littlehorse.values.raised.writer import text_of
 
 Holds = Mapping[int, HandlerFailure]
-"""The failures that an activation must hold, by the numbers of their operations or paused branches."""
+"""The failures that an activation must keep from its handlers, by the failed operation or the paused branch."""
 
 NO_HOLDS: Holds = MappingProxyType({})
 
 
 class MustHold(Exception):
-    """An activation must be repeated from its earlier state, and hold these failures."""
+    """The activation must be repeated from its earlier state, with the handlers in `holds` blocked or paused."""
 
     def __init__(self, holds: Holds) -> None:
         super().__init__()
@@ -41,9 +46,10 @@ class MustHold(Exception):
 def handler_failures(
     failed: Sequence[Task], state: RunState, request: ActivationRequest, masks: Masks, holds: Holds
 ) -> list[HandlerFailure]:
-    """Returns what the server must record of the handlers whose tasks have ended with errors.
+    """Returns the failures that the server must record for handlers that have ended with a technical error.
 
-    Raises MustHold if one of them can wait for a rescue instead.
+    Raises MustHold if one of these handlers can be blocked or paused instead. The request says how many more of each
+    kind the server accepts.
     """
     holdable = _holdable_operations(state, request) - holds.keys()
     dismissed = {outcome.operation for outcome in request.outcomes if outcome.is_dismissed}
@@ -78,7 +84,7 @@ def paused_branches(state: RunState, request: ActivationRequest, holds: Holds) -
 
 
 def keep_paused(state: RunState, branches: Collection[int]) -> None:
-    """Keeps these branches from running, and schedules the others that were paused."""
+    """Keeps these branches from running, and schedules the paused branches that are no longer among them."""
     for task in map(state.loop.tasks.get, state.notes.pop("paused", ())):
         if task is not None and task.branch not in branches and task.waiter is None:
             scope.ready.append((task, ()))
@@ -98,7 +104,7 @@ def cancel_paused(state: RunState) -> None:
 
 
 def may_hold(main: Task | None) -> bool:
-    """Returns whether a run holds failures, given the task of its workflow function.
+    """Returns whether the failed handlers of a run may wait for a rescue. `main` is the task of its workflow function.
 
     A run whose function has returned waits for the tasks of its handlers, so it also waits for their rescue. A run that
     is ending in any other way cancels its handlers.

@@ -40,7 +40,11 @@ def exception_of(outcome: OperationOutcome, form: str | None, program: Program) 
 
 
 def related(error: BaseException | None, seen: set[int], has_contexts: bool = False) -> Iterator[BaseException]:
-    """Yields an exception, and those that have led to it; with `has_contexts`, also the context beside a cause."""
+    """Yields an exception, the members of its groups, and the chain of its causes and contexts.
+
+    By default, the chain ends at the error of an operation, and a context counts only if there is no explicit cause.
+    With `has_contexts`, every link is followed.
+    """
     if error is not None and id(error) not in seen:
         seen.add(id(error))
         yield error
@@ -54,7 +58,7 @@ def related(error: BaseException | None, seen: set[int], has_contexts: bool = Fa
 def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict[str, Any], list[int]]:
     """Returns the failure with which an exception ends a run, and the failed operations that have caused it.
 
-    With `masks`, it has no causes if one of them is masked.
+    If `masks` hides any exception in the chain, the failure does not describe the chain.
     """
     sources = [vars(each)[SOURCE] for each in related(error, set()) if SOURCE in vars(each)]
     sources = [each for each in sources if is_rescuable(json.loads(each[1]))] or sources  # an answer is not retried

@@ -137,7 +137,10 @@ version_sources.append(_constants_of_version)
 
 
 def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
-    """Raises SerdeException for what a schema would have refused, although the converter reads it (03/E-1550)."""
+    """Checks an event for which the server has no schema, because only the run knows its type (03/E-1550).
+
+    The converter is more lenient than a schema. This raises SerdeException for what the server would have refused.
+    """
     schema = schema_of(annotation)
     try:
         # Of the unknown fields, only those in another spelling remain.
@@ -148,7 +151,10 @@ def _require_fit(content: Any, value: Any, annotation: Any, what: str) -> None:
 
 
 def _at_fields(error: BaseException | None, form: Any) -> str:
-    """Returns words for the fields of a form that Pydantic has refused. Its messages may quote their values."""
+    """Returns a text like " at amount, iban" with the fields of a form that Pydantic has refused.
+
+    It replaces Pydantic's own messages for a masked answer, because they may quote the values.
+    """
     while error is not None and not callable(getattr(error, "errors", None)):
         error = error.__cause__
     locations = {place for problem in getattr(error, "errors", list)() for place in problem["loc"][:1]}

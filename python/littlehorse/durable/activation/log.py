@@ -23,7 +23,10 @@ task_log.find_activation_log = lambda: scope.current.logger
 
 
 class WorkflowLogger(NamedTuple):
-    """Takes the records of a workflow from `level` on. Those of its `package` count even if that is installed."""
+    """Collects the log records of a workflow that have at least this `level`.
+
+    Records from libraries are left out, except those of the workflow's own `package`, which may be installed too.
+    """
 
     package: str
     level: int

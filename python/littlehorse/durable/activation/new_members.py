@@ -48,8 +48,9 @@ def _present_class(module: str, qualname: str) -> object:
 def leave_to_newer_worker(error: BaseException, what: str, input_type: object = None) -> None:
     """Raises MissingVariable if reading a value has failed because an enum of this worker lacks a member.
 
-    A value that a client may have sent has an `input_type`. Where the server does not check that type, as for an enum
-    with `_missing_`, the value may be one that no release knows.
+    The run then waits for a newer worker instead of failing. Pass `input_type` for a value that a client may have sent.
+    If the server does not check that type, as for an enum with `_missing_`, perhaps no release knows the value, so
+    nothing is raised.
     """
     if lacks_member(error) and f'"{UNCHECKED}": true' not in json.dumps(schema_of(input_type)):
         raise MissingVariable(f"This worker lacks a member of an enum in {what}: the run needs a newer worker")

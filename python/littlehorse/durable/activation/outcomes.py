@@ -1,4 +1,12 @@
-"""Gives a run the outcomes of its operations, and runs it after each until every branch waits."""
+"""Delivers the outcomes of operations to a run, and runs the workflow after each outcome until every branch waits.
+
+If the result of `charge` has arrived, `Delivery` settles the future of that operation, and runs the event loop. Only
+then does it deliver the next outcome. The workflow therefore sees the outcomes one at a time, whether the server has
+sent them in one activation or in several.
+
+When the workflow function ends, the remaining branches are cancelled. After a technical error, they are left as they
+are, because a rescue may continue them.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +91,7 @@ class Delivery:
         self.idle = {request.branch}
         """The branches whose threads have left their nodes. 0 stands for a thread without a branch."""
         self.halting_error: BaseException | None = None
-        """The error of the workflow function if it can be rescued, after which nothing more is executed."""
+        """The exception of the workflow function if it is a technical error. No further code runs after it."""
         self.repairs: Repairs | None = None
         """None while the activation has nothing to do with failures and timers."""
         self.is_rescued = request.is_rescued
@@ -143,7 +151,11 @@ class Delivery:
             playing.player.on_reacted()
 
     def _require_cancellation_first(self, outcomes: Sequence[OperationOutcome], last: OperationOutcome) -> None:
-        """Raises MustReorder if an outcome has completed a child that its parent has already given up (03/E-4461)."""
+        """Raises MustReorder if the outcome `last` has completed a child run, and its cancellation follows.
+
+        The parent has already given up this child, which should clean up instead of returning a result. So the
+        activation is repeated with the cancellation before that outcome (03/E-4461).
+        """
         is_child = run_id_of(self._request.run_id).HasField("parent_wf_run_id")
         if not is_child or self.error is not None or playing.player is not None:
             return
@@ -158,7 +170,10 @@ class Delivery:
             raise MustReorder(reordered)
 
     def _settle_postponed(self) -> None:
-        """Delivers the failures that later outcomes of this activation have released. The server keeps the others."""
+        """Delivers the postponed failures that no longer have to wait after the later outcomes of this activation.
+
+        The server keeps the other failures for a later activation.
+        """
         count = 0
         while len(self._postponed) != count:
             postponed = self._postponed
@@ -170,7 +185,10 @@ class Delivery:
                     self._resume()
 
     def report_events(self, result: ActivationResult) -> None:
-        """Adds to a result which events the workflow has not finished with (03/E-1671). Raises MustHold."""
+        """Adds to a result the events whose handlers have begun, finished or failed, and the unread events.
+
+        From these, the server knows which events the run has not finished with (03/E-1671). Raises MustHold.
+        """
         finished = set()
         failed = []
         for task in scope.moved.values():
@@ -204,7 +222,7 @@ class Delivery:
         return error is not None and is_rescuable(failures.failure_data(error)[0])
 
     def _wind_down(self, main: Task) -> None:
-        """Lets the branches clean up that remain after the workflow function, unless a rescue may continue them."""
+        """Cancels the branches that remain after the workflow function, unless a rescue may still continue them."""
         error = self.error
         if error is not None and not self._is_cancelled() and self._has_technical_error():
             self.halting_error = error
@@ -342,7 +360,10 @@ class Delivery:
             operation.set_exception(failures.exception_of(outcome, form, self._program))
 
     def _update_arguments(self, operation: Operation, outcome: OperationOutcome) -> None:
-        """Tells the arguments of a task that it has ended without a result."""
+        """Updates the database rows among the arguments of a task that has failed or was cancelled.
+
+        The task may have committed changes to them before it ended (03/E-2215).
+        """
         if operation.kind == kinds.TASK and operation.detail:
             fields = data_of_message(outcome.value)["fields"] if outcome.kind == _FAILED else {}
             after_failure(fields.get(EXCEPTION_DATA, {}), touch(operation.detail), self._masks.hide_columns)
@@ -361,7 +382,10 @@ class Delivery:
             raise
 
     def _expire_until(self, last: Operation) -> None:
-        """Ends a timer after all earlier ones, which the server may report in any order if they expire together."""
+        """Expires all timers up to `last` in the order of their due times, and runs the workflow after each.
+
+        The server may report timers in any order if they expire together.
+        """
         if self._timers is None:
             operations = self._loop.operations.values()
             self._timers = [operation for operation in operations if operation.kind in (kinds.SLEEP, kinds.DEADLINE)]

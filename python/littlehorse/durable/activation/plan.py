@@ -64,7 +64,7 @@ class CallPlan:
 
     @functools.cached_property
     def signature(self) -> inspect.Signature:
-        """The signature that the arguments of any other call are bound to."""
+        """The signature for binding the arguments of a call that does not simply give all of them by position."""
         return self._definition.stored_signature()
 
 
@@ -145,7 +145,7 @@ class VersionPlan:
         self._result_readers: dict[tuple[str, str], tuple[Any, Reader]] = {}
 
     def node_of(self, kind: str, target: str | None, place: int | None) -> str:
-        """Returns the node of a call site; for a call without one, a node of the same kind and target. Raises Fault."""
+        """Returns the node of a call site, or else any node with the same kind and target. Raises Fault."""
         for candidate in (place, None, _ANY_CALL_SITE):
             if (node := self._nodes.get((kind, target, candidate))) is not None:
                 return node

@@ -1,4 +1,9 @@
-"""Names the objects of a version for the rows of its runs, and says what its bundle knows about them."""
+"""Defines `Program`: a version that is loaded in this worker, and that all runs of the version share.
+
+`Entries` executes the frozen code. This subclass answers the questions that activations ask about the result: under
+which name rows refer to an object (`state/table.py`), at which line a frame waits, and whether a run has changed a
+constant.
+"""
 
 from __future__ import annotations
 
@@ -48,11 +53,11 @@ def _strings(data: object) -> Iterator[str]:
 
 
 class Program(Entries):
-    """A version, executed. Raises CannotExecute."""
+    """A loaded version. Creating it executes the frozen code, and raises CannotExecute."""
 
     @functools.cached_property
     def variants(self) -> dict[str, Program]:
-        """The programs of this version by the JSON of their settings. All of them have the same dict."""
+        """The programs of this version, by the JSON of their settings. All of these programs share this dict."""
         return {}
 
     def with_settings(self, settings: Settings) -> Program:
@@ -88,7 +93,10 @@ class Program(Entries):
 
     @functools.cached_property
     def _inner_names(self) -> dict[ContextVar[object], str]:
-        """The inner variables that belong to runs. Those in which the worker has put an object are its own."""
+        """The names of the context variables inside classes and objects whose values are stored with runs.
+
+        A variable in which the worker has put an object, such as a client, belongs to the worker and is left out.
+        """
         variables = self._inner_variables.items()
         return {variable: name for name, variable in variables if type(variable.get(None)) in (*ATOMS, dict, list)}
 
@@ -119,7 +127,7 @@ class Program(Entries):
 
     @functools.cached_property
     def _computed_objects(self) -> list[object]:
-        """The objects that loading has not made from the source alone."""
+        """The objects of the version that do not follow from the source alone, and may therefore hold settings."""
         found: list[object] = [os.environ] if self.mentions("environ") else []
         for index, unit in enumerate(self.facts["units"]):
             entry = unit_entry(index)
@@ -163,11 +171,11 @@ class Program(Entries):
         return None if is_frozen or is_of_machine else self._worker_supplied.name_of(value)
 
     def is_plain(self, cls: type) -> bool:
-        """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
+        """See `Table`."""
         return (issubclass(cls, Tracked) or self._worker_supplied.is_data(cls)) and not is_local_class(cls)
 
     def original_of(self, value: object) -> str | None:
-        """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
+        """Returns the path of an instance that belongs to the worker's program, or None. Raises NotStorable."""
         return None if isinstance(value, Tracked) else self._worker_supplied.original_of(value)
 
     def is_frozen_class(self, cls: type) -> bool:
@@ -187,7 +195,7 @@ class Program(Entries):
         return set(_strings(self._trusted))
 
     def site(self, frame: Frame) -> StoredSite | None:
-        """Returns what the bundle says about the place at which a frame waits; None before its first statement."""
+        """Returns what the bundle says about the `await` at which a frame waits; None before its first statement."""
         function = self.function(frame.step.__code__)
         return None if function is None else function.get("sites", {}).get(str(frame.pc))
 
@@ -202,9 +210,10 @@ class Program(Entries):
         return None if number is None else self.bundle.lines["sites"][number].get(str(pc))
 
     def stand_in_class(self, name: str, bases: tuple[type, ...], replaced: list[str]) -> type:
-        """Returns the class for an exception of a task: its own one if the code knows that, else one of the same name.
+        """Returns the class for the exception of a task: the real class if the version has it, or else a stand-in.
 
-        The instances have the `replaced` members themselves; the result of `__str__` as `_lh___str__`.
+        A stand-in is a new class with this `name` and these `bases`. Its instances hold the `replaced` members as
+        attributes, and the result of `__str__` as `_lh___str__`.
         """
         if not replaced and class_name(bases[0]) == name:
             return bases[0]
@@ -219,7 +228,7 @@ class Program(Entries):
 
     @functools.cached_property
     def encrypted_columns(self) -> set[str]:
-        """Those of the mapped classes that the code can reach."""
+        """The names of the encrypted columns in the ORM classes that the code can reach."""
         values = (value for _, value in (*self._entries.items(), *self._worker_supplied.items()))
         mapped = [value for value in values if issubclass(type(value), type) and is_row_class(value)]
         return {name for cls in mapped for name in orm().encrypted_columns(cls)}
@@ -247,7 +256,7 @@ class Program(Entries):
 
 
 def _drop_defaults(table: defaultdict[object, object], original: dict[object, object]) -> bool:
-    """Removes the items that reading has added to a table. Returns False if it has changed in any other way."""
+    """Removes the items that reading has added to a defaultdict. Returns False if it has changed in any other way."""
     present = dict(table)  # other threads read it, too
     while len(present) > len(original):
         key, value = present.popitem()

@@ -30,7 +30,7 @@ _DEPTH_MAX = 32
 _COLLECTIONS = (list, tuple, collections.deque, set, frozenset)
 
 _PARTS_MAX = 400_000
-"""Number of items and fields from which a value is cut off. An object counts once for each way to it."""
+"""Number of items and fields from which a value is cut off. An object counts once for each path that leads to it."""
 
 _DESCRIBED = ("_littlehorse_library", "littlehorse.durable", "logging", "random", "asyncio", "contextlib")
 """The packages whose objects are only named, because their attributes say nothing to people."""
@@ -62,7 +62,7 @@ class _Rendering:
         self._remaining = _PARTS_MAX
 
     def data(self, value: Any, around: tuple[int, ...] = ()) -> Any:
-        """Returns the data of a value inside those with some ids."""
+        """Returns the JSON data of a value. `around` has the ids of the objects that contain it, to detect cycles."""
         self._remaining -= 1
         if issubclass(type(value), StandIn):
             value = base_value(value)

@@ -6,13 +6,16 @@ again. So that activation must tell the server which operations these are. In
     await asyncio.gather(charge(a), charge(b), ship(c))
 
 the failure of `charge(a)` ends the run. If `charge(b)` has failed too, and nothing would have caught its error, it is a
-*further* operation, which the same rescue retries. The futures above an operation show what could catch its error.
+*further* operation, which the same rescue retries. To see what could catch an error, the code follows the futures
+*above* the operation: the task that awaits it, the `gather` that awaits this task, and so on.
 
-Three things make a rescue exact:
+Three cases need more care:
 
-* A failure in `each` is *postponed* until the other calls have ended, because these may start further operations.
+* A failure in `each` is *postponed* until the other calls have ended. These calls may start further operations, which a
+  return to an earlier state could not undo.
 * A timeout around the retried work is *renewed*, because it has expired while the run was waiting for an operator.
-* A failure in a race has *rivals*: the workflow might have continued without it, which the operator is told.
+* A failure in a race has *rivals*: branches whose outcomes could let the workflow continue without the retried work.
+  The server then keeps these outcomes back until the retry has ended.
 """
 
 from __future__ import annotations
@@ -74,9 +77,10 @@ def _dependants(future: Future) -> list[Any]:
 
 
 def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[object]]]:
-    """Yields an operation and the futures that would get its error, each with the next ones and with its watchers.
+    """Yields an operation, and then each future above it that its error could reach.
 
-    A watcher only learns that it has ended, as `asyncio.wait` does.
+    Each future comes with two lists: the futures that get its error next, and its *watchers*. A watcher, such as
+    `asyncio.wait`, only learns that the future has ended, and does not raise its error.
     """
     passed: list[Future] = [operation]
     for future in passed:
@@ -115,7 +119,7 @@ def _limiting(operations: Collection[Operation]) -> list[Operation]:
 
 
 def _renew(timer: Operation, passed: float = 0) -> None:
-    """Gives a timer its whole duration again, of which some seconds may have passed."""
+    """Restarts a timer with its original duration, counted from `passed` seconds ago."""
     due, began = timer.detail
     touch(timer).detail = scope.now - passed + due - began, scope.now - passed
 
@@ -128,7 +132,10 @@ def _exit_methods(frame: Frame) -> list[MethodType]:
 
 
 def _may_handle(frame: Frame) -> bool:
-    """Returns whether a frame is in a `try`, or in a `with` of anything but a lock. Each `with` has two blocks."""
+    """Returns whether a frame might handle an error: it is inside a `try`, or inside a `with` other than a lock.
+
+    Each `with` statement has two entries in `Frame.blocks`.
+    """
     locks = sum(method.__qualname__ == "_Acquirable.__aexit__" for method in _exit_methods(frame))
     return len(frame.blocks) > 2 * locks
 
@@ -144,7 +151,7 @@ def _is_of_timeout(error: BaseException) -> bool:
 
 
 def _request(operation: Operation, place: int | None = None) -> None:
-    """Has the server wait for a timer or an event again."""
+    """Prepares new arguments for a timer or a wait for an event, so that the server begins the operation again."""
     call = Call(operation.kind, operation.target, operation.detail)
     call.place = place
     touch(operation).arguments = scope.host.request(call)[1]
@@ -153,9 +160,10 @@ def _request(operation: Operation, place: int | None = None) -> None:
 
 
 def may_fail_later() -> bool:
-    """Returns whether the workflow's own code has raised an error that may be waiting for other branches (03/E-2621).
+    """Returns whether the workflow's own code has raised an error that may end the run in a later activation.
 
-    `each` and a TaskGroup raise it in a later activation. A rescue must return to before this one, to execute a fix.
+    `each` and a TaskGroup raise an error only after their other branches have ended. A rescue must then return to the
+    state before the current activation, so that it executes the fixed code (03/E-2621).
     """
     for task, error in list(scope.raised.items()):
         if task is not None and (task.done() or is_in_handler(task)):
@@ -172,10 +180,11 @@ def is_in_handler(task: Task) -> bool:
 
 
 class Repairs:
-    """Prepares one activation for a rescue, or continues after one.
+    """The part of one activation that prepares for a rescue, or continues after a rescue.
 
-    If the request has a failure or follows a rescue, it must be created before any outcome is delivered. `held` has
-    the operations whose failures block their handlers (03/E-2320).
+    If the request has a failure or follows a rescue, this object must be created before any outcome is delivered,
+    because it inspects the branches while they still wait. `held` has the operations whose failures block their
+    handlers (03/E-2320).
     """
 
     def __init__(self, state: RunState, request: ActivationRequest, held: Collection[int]) -> None:
@@ -196,8 +205,8 @@ class Repairs:
             {operation.branch for operation in map(self._loop.operations.get, held) if operation}
         )
         self._unhandled: dict[int, tuple[list[str] | None, set[Future]]] = {}
-        """The operations that have failed with an error for which their branch has no `try`, each with the classes of
-        that error and with what may catch it above the branch."""
+        """The operations that have failed with a technical error and have no `try` in their own branch. Each has the
+        classes of its error, and the futures above it that may catch the error."""
         renewed = [number for number in self._notes.pop("renewed", ()) if number in self._loop.operations]
         if renewed:
             self._notes["renewed"] = renewed
@@ -234,7 +243,10 @@ class Repairs:
         return False
 
     def _catchers(self, operation: Operation) -> set[Future]:
-        """Returns the futures above an operation whose error may be caught, or may never be raised."""
+        """Returns the futures above an operation at which its error may stop.
+
+        Such a future is a task that waits inside a `try` or `with`, or a future whose error nothing would raise.
+        """
         found = set[Future]()
         for future, raising, _ in _ways_up(operation):
             frames = frames_of(future) if isinstance(future, Task) else []
@@ -244,7 +256,11 @@ class Repairs:
         return found
 
     def _further(self, causes: Sequence[int]) -> list[int]:
-        """Returns the failed operations that would end the run too, as far as that is certain (03/E-1150)."""
+        """Returns the failed operations that would certainly end the run too, so that one rescue retries them all.
+
+        That is certain if nothing can catch the error. It is also certain if one of the `causes`, with the same
+        classes, has already passed everything that might catch it (03/E-1150).
+        """
         passed = [self._unhandled[number] for number in causes if number in self._unhandled]
         return [
             number
@@ -260,10 +276,15 @@ class Repairs:
         return [frame for frame in self._frames(operation) if self._program.is_in_own_code(frame)]
 
     def postpones(self, operation: Operation) -> bool:
-        """Returns whether the workflow gets a failure only later, because other calls of its `each` have not ended.
+        """Returns whether the failure of an operation must be kept from the workflow for now.
 
-        These may start further operations, which a rescue could not undo (03/E-1151). Later failures wait for the
-        first one, because `each` raises the one that it gets first (03/E-1910). A blocked failure waits for a rescue.
+        An uncaught failure in an `each` waits until the other calls of that `each` have ended. These calls may start
+        further operations, which a rescue could not undo (03/E-1151). Later failures wait for the first failure,
+        because `each` raises the error that it gets first (03/E-1910). The failure of a blocked handler waits for a
+        rescue.
+
+        The method also adds a failure in an `each` to the variable `_pool_` of that `each`, which then begins no
+        further call.
         """
         main = self._loop.main
         if operation.is_stopping:
@@ -302,7 +323,12 @@ class Repairs:
             self._notes["expired"] = timer.number
 
     def redirect(self, operation: Operation, outcome: OperationOutcome) -> None:
-        """Continues after the statement of a skipped operation, or starts an outdated one again."""
+        """Applies an outcome which says that a repair has skipped an operation, or has made it outdated.
+
+        After a skip, the frame continues behind the statement of the `await`. For an outdated operation, the frame
+        evaluates that statement again, so that the call gets corrected arguments. A timer or a wait for an event is
+        simply begun again if no correction can affect it. Raises Fault if the statement allows neither.
+        """
         frames = self._own_frames(operation)
         is_skipped = outcome.kind == outcome.SKIPPED
         pc = self._block_to_continue(operation, frames[-1], is_skipped) if frames else None
@@ -331,7 +357,10 @@ class Repairs:
         operation.set_result(None)
 
     def _block_to_continue(self, operation: Operation, frame: Frame, is_skipped: bool) -> int | None:
-        """Returns the block after the statement at which a frame waits, or the one that evaluates it again, if any."""
+        """Returns the block behind the statement at which a frame waits, or the block that evaluates it again.
+
+        `is_skipped` selects the former. Returns None if the statement has no such block.
+        """
         frames = self._frames(operation)
         if any(inner.blocks for inner in frames[frames.index(frame) + 1 :]):
             return None  # `wait_for` must end its timeout
@@ -344,7 +373,10 @@ class Repairs:
         return site
 
     def _unbind_targets(self, frame: Frame) -> None:
-        """Keeps later steps from taking an earlier result for that of a skipped step. A correction stays."""
+        """Unbinds the variables that a skipped statement would have assigned, unless they were corrected.
+
+        Otherwise later steps would take an earlier value, such as that of the previous round of a loop, for its result.
+        """
         cells = frame.cells()
         names = self._program.facts["variables"]
         corrected = {names.get(variable.name) for variable in self._request.variables if variable.is_corrected}
@@ -352,7 +384,10 @@ class Repairs:
             del mark_changed(cells[name]).cell_contents
 
     def restart_timeouts(self) -> None:
-        """Starts expired timers again that limit the work of a rescue, or race with it (03/E-1150, E-1417)."""
+        """After a rescue, restarts the expired timers that limit the retried work or race with it.
+
+        They would otherwise end the retry at once, because the run has waited for an operator (03/E-1150, E-1417).
+        """
         if not self._request.is_rescued:
             return
         for timer in _limiting(self._loop.operations.values()):
@@ -362,7 +397,10 @@ class Repairs:
                     self._notes["renewed"] = [*self._notes.get("renewed", ()), timer.number]
 
     def has_renewed(self, timer: Operation) -> bool:
-        """Returns whether a timer that the server has ended was started again, and has it wait for that if so."""
+        """Returns whether the server has reported the old end of a timer that a rescue has restarted.
+
+        In that case, it also asks the server to wait until the new end.
+        """
         may_be = timer.kind == DEADLINE or timer.number in self._notes.get("renewed", ())
         is_renewed: bool = may_be and timer.detail[0] > scope.now + _CLOCK_STEP
         if is_renewed:
@@ -372,15 +410,20 @@ class Repairs:
     def lasting_cancellations(self, has_failed_operation: bool) -> Iterator[BranchStep]:
         """Yields the cancellations that take effect although their activation fails the run (03/E-4403).
 
-        A rescue undoes the reaction to a failed operation, so the other work should go on. It can also begin a
-        cancelled task again, but cannot continue a child that has cleaned up, so only a timeout cancels children.
+        After a timeout, all cancellations take effect. After a failed operation, none does, because a rescue undoes the
+        reaction to that failure, and the other work should go on. After an error of the workflow's own code, child runs
+        are spared: a rescue can begin a cancelled task again, but cannot continue a child that has cleaned up.
         """
         for operation in scope.cancelled:
             if self.has_timed_out or (operation.kind != CHILD and not has_failed_operation):
                 yield BranchStep(action=BranchStep.CANCEL, branch=operation.branch, operation=operation.number)
 
     def release_failed_children(self) -> bool:
-        """Returns True once, when the errors of child runs can no longer be on their way to end the run (03/E-4405)."""
+        """Returns True once, as soon as the workflow has dealt with the errors of its failed child runs (03/E-4405).
+
+        An error may still end the run while a branch is in a handler, or while nothing has read the exception of a
+        task. After that, no rescue of this run will continue these children, so the server can let them clean up.
+        """
         if "has_failed_child" not in self._notes or any(isinstance(unread, Task) for unread in self._loop.neglected):
             return False
         return not any(map(is_in_handler, self._loop.tasks.values())) and self._notes.pop("has_failed_child")

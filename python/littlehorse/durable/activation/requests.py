@@ -105,6 +105,7 @@ def _inputs(call: Call, plan: CallPlan, masks: Masks) -> list[tuple[str, bytes, 
 
 
 def _inputs_with_rows(call: Call, plan: CallPlan, context: RequestContext) -> list[tuple[str, bytes, bool]]:
+    """Returns the `_inputs` of a task, and records the unsaved changes of the database rows among its arguments."""
     rows = SentRows()
     inputs = rows.write(_inputs, call, plan, context.masks)
     context.sent_changes = rows.changes() or None
@@ -180,7 +181,10 @@ def _addressed(function: str, address: VariableValue, content: VariableValue) ->
 
 
 def _reply_content(masks: Masks, kind: str = "", value: Any = None) -> VariableValue:
-    """Returns the reply with a result, with an exception, or with neither. A result that is no data is an exception."""
+    """Returns the content of a reply: a result, an exception, or nothing.
+
+    A result that cannot be converted is replaced by a TypeError for the caller.
+    """
     if not kind:
         return json_value({})
     if kind == "failure" and masks.hides_error(value):

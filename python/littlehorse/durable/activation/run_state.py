@@ -32,8 +32,9 @@ from littlehorse.values.notes.records import add_missing_defaults
 from littlehorse.worker.calling.activations import CannotExecute
 
 STATE_VERSION = 3
-"""The latest stored form of rows; 2 has added the ids of unread events, and 3 settings. A change names the lowest that
-it needs, so that older workers serve what they can read, and hand back the rest."""
+"""The latest version of the stored rows. Version 2 has added the ids of unread events, and version 3 the settings. A
+change names the lowest version that it needs, so that older workers serve the runs they can read, and hand back the
+others."""
 
 STATE_BYTES_MAX = 64 << 20
 """Maximum size of the rows of a run as JSON, which is that of about 700,000 small records (03/E-1122)."""
@@ -52,7 +53,7 @@ _PLAIN_BYTES_MAX = 6 << 10
 _CHAIN_BYTES_MIN = 8 << 10
 """Size of the changes up to which a small state is not written whole again."""
 _CHANGE_BYTES = 512
-"""What a change counts beside its rows, because a worker that loads the run must fetch each one."""
+"""Size that is added for each change when a chain is measured, because loading must fetch every change separately."""
 _CLOCK_LEAD_MS_MAX = 1_000
 """How far a worker's clock can be ahead of the server's. A larger difference means a test has set the time back."""
 
@@ -84,7 +85,7 @@ class _DecodedChange(NamedTuple):
 
 
 def _compressed(text: bytes) -> bytes:
-    """With its default sizes, zlib would clear 256 KiB for each small state."""
+    """Compresses with a window that fits the text. With its defaults, zlib would clear 256 KiB for each small state."""
     bits = min(len(text).bit_length(), zlib.MAX_WBITS)
     compressor = zlib.compressobj(1, wbits=bits, memLevel=bits - 7)
     return compressor.compress(text) + compressor.flush()
@@ -141,7 +142,8 @@ class RunState:
         self.aliases: Aliases | None = None
         """None as long as the run shares no object with its worker."""
         self.may_differ_from_rows = False
-        """Whether it may share objects with its worker that loading would copy."""
+        """Whether the run may share objects with its worker that would become copies if it were loaded from its
+        rows."""
         self.joined_id: bytes | None = None
         """The id of the latest state whose open operations this worker has declared as one join."""
         self._cells: dict[str, CellType] = {}
@@ -201,7 +203,10 @@ class RunState:
         return self.aliases
 
     def find_aliases(self, worker_objects: Sequence[object], is_complete: bool) -> None:
-        """Records which objects of the worker have rows after a write. `is_complete` says that there are no others."""
+        """Records which of the worker's objects have rows after a write: see `state/aliases.py`.
+
+        `is_complete` is False if the search for `worker_objects` has stopped early, so that there may be more.
+        """
         constants = [constant.value for constant in list(self.program.constants.received.values())]
         shared = [*worker_objects, *(value for value in constants if self.heap.parts_of(value) is not None)]
         if shared or self.aliases is not None:
@@ -253,7 +258,10 @@ class RunState:
             self.heap.write_all(self.loop)
 
     def add_change(self, result: ActivationResult) -> None:
-        """Makes the written rows the next state, or the whole state without garbage if that is due. Raises Fault."""
+        """Adds the rows of the latest write to a result as its change, and gives the state a new id. Raises Fault.
+
+        If the chain of changes has grown too long, the whole state is written instead, without its garbage.
+        """
         base = self.id
         header = {"machine": self._version() if self.loop.unread else 1, "count": self.heap.count, "notes": self.notes}
         if self.program.settings:

@@ -11,6 +11,8 @@ frame to the *point* of that outcome's node: the block, the open `try` statement
 
 The server computes with Variables, which are JSON. So an activation allows shortcuts only if each variable that they
 read gives exactly the workflow's value when it is read back.
+
+`Shortcuts.outcomes` moves the frame at the start of an activation, and `Shortcuts.allow` makes that check at its end.
 """
 
 from __future__ import annotations
@@ -63,7 +65,7 @@ from littlehorse.values.converter.type_hints import json_value
 from littlehorse.values.passing.differences import differences
 
 HIDDEN = "_@"
-"""Prefix of the variables that have the cursors and temporaries of the function."""
+"""Prefix of the *hidden* variables of the WfSpec, which hold the positions of loops and other temporary values."""
 
 _BYTES_MAX = 1 << 20
 """Size of the variables that shortcuts read, above which a worker does not allow them."""
@@ -80,7 +82,7 @@ _SCALARS = (NoneType, bool, int, float, str)
 
 
 class _Inexact(Exception):
-    """The server cannot have a value as the workflow sees it."""
+    """A value would not survive the conversion to a Variable and back, so no shortcut may compute with it."""
 
 
 def _digest(value: bytes) -> str:
@@ -108,9 +110,12 @@ class Shortcuts:
     def outcomes(
         self, requested: list[OperationOutcome], variables: Sequence[ActivationVariable], start: Callable[[], None]
     ) -> list[OperationOutcome]:
-        """Returns the outcomes to deliver, after moving the function. Named variables must have been bound.
+        """Moves the workflow function to where shortcuts have led, and returns the outcomes to deliver.
 
-        A request may lack the outcome that says where the function is. What depends on that is kept until then.
+        The caller must already have bound the variables that are not hidden. `start` calls the workflow function.
+
+        Only an outcome of the main branch says where the function is. If the request lacks such an outcome, the hidden
+        variables and a cancellation of the run are kept in the notes until it arrives.
         """
         notes = self._notes
         hidden: list[ActivationVariable] = []
@@ -143,9 +148,10 @@ class Shortcuts:
         return [outcome for outcome in outcomes if outcome != _CANCELLATION]
 
     def catch_up(self, start: Callable[[], None]) -> None:
-        """Moves the function to the node that a request for a migration names, and forgets the old version.
+        """Moves the function to the node that the request for a migration names, and drops the notes on shortcuts.
 
-        Raises Fault if the state would stay behind the run, since the new version would then repeat steps.
+        These notes describe the old version. Raises Fault if the state would stay behind the run, since the new version
+        would then repeat steps.
         """
         request = self._request
         shortcut = request.migration.shortcut
@@ -172,7 +178,11 @@ class Shortcuts:
     def _move(
         self, outcome: OperationOutcome, hidden: dict[str, ActivationVariable], start: Callable[[], None]
     ) -> None:
-        """Has the workflow function wait for the operation of an outcome, as if it had got there by itself."""
+        """Makes the workflow function wait for the operation of an outcome, as if it had got there by itself.
+
+        It replaces the operation that the stored frame waits for. It then rebuilds the open `try` statements, the
+        caught exceptions, the temporary values and the cursors of loops from the point and the `hidden` variables.
+        """
         loop = self._loop
         if loop.main is None:
             self._begin(start)
@@ -211,7 +221,11 @@ class Shortcuts:
             self._bind(name, self._value(source))
 
     def _interrupted(self, frame: Frame, depth: int, hidden: dict[str, ActivationVariable]) -> tuple[str, object]:
-        """Returns the entry of `Frame.blocks` for a running handler. The frame has one that a worker has entered."""
+        """Returns the entry of `Frame.blocks` for a handler that is running at a point.
+
+        If a shortcut has entered the handler, hidden variables describe the interrupted action. Otherwise a worker has
+        entered it, and the frame still has the entry.
+        """
         if (shape := hidden.get(f"{ACTION_VARIABLE}{depth}")) is None:
             return frame.blocks[depth]
         action = json.loads(shape.value.str)
@@ -270,7 +284,11 @@ class Shortcuts:
         mark_changed(self._cells[name]).cell_contents = value
 
     def _advance(self, name: str, hidden: dict[str, ActivationVariable], stored_loop: StoredLoop) -> None:
-        """Rebuilds the cursor of a loop. Its list and its item are the objects that the variables have."""
+        """Rebuilds the cursor of a `for` loop at the position that the server has reached.
+
+        Where possible, the cursor iterates over the workflow's own list instead of the server's copy, and the loop
+        variable is an item of that list. A change to the item then reaches the list, as in plain Python.
+        """
         stored, step, origin, target = stored_loop
         if stored not in hidden:
             return
@@ -309,13 +327,14 @@ class Shortcuts:
         result.allows_shortcuts = self._notes["is_behind"] = True
 
     def _note_digests(self, result: ActivationResult) -> None:
-        """Records what the operands of shortcuts hold at the server after this result."""
+        """Records digests of the values that the server will have after this result in the variables of shortcuts."""
         digests = self._notes["digests"] = {} if self._request.is_rescued else self._notes.get("digests", {})
         for variable in self._request.variables[:] + result.variables[:]:
             if variable.name in self._program.plan.shortcut_operands:
                 digests[variable.name] = _digest(variable.value.SerializeToString())
 
     def _add_operands(self, result: ActivationResult, operands: list[ActivationVariable]) -> None:
+        """Adds to a result the variables that shortcuts read, unless the server already has their values."""
         for operand in operands:
             digests = self._notes["digests"]
             digest = _digest(operand.value.SerializeToString())
@@ -340,7 +359,10 @@ class Shortcuts:
         return point
 
     def _exact(self, point: StoredPoint) -> list[ActivationVariable]:
-        """Returns the variables that the shortcuts from a point read. Raises _Inexact."""
+        """Returns the variables that the shortcuts from a point read, as the server must have them.
+
+        Each value is written and read back. Raises _Inexact if that changes a value, or if the values are too large.
+        """
         self._cells = self._state.cells()
         for name, source in point["copies"].items():
             copy = self._value(name)

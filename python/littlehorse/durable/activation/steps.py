@@ -33,16 +33,17 @@ from littlehorse.model import Node, VariableValue
 MAIN_BRANCH = 1
 
 OPEN_TASKS_MAX = 1_024
-"""Number of tasks of a run that the server has at a time. Further ones begin as these end."""
+"""Maximum number of a run's tasks that are open on the server at a time. Further tasks begin as these end."""
 
 OPEN_CHILDREN_MAX = 10_000
-"""The same for child runs."""
+"""Maximum number of a run's child runs that are open at a time. Further children begin as these end."""
 
 OPERATIONS_MAX = 100_000
 """Maximum number of operations that a run waits for."""
 
 WAITS_MAX = 30_000
-"""Maximum number of them that are neither, since each has a thread from its start. 10,000 branches can have three."""
+"""Maximum number of open operations other than tasks and child runs, such as timers and waits for events. They cannot
+be queued, so each has a thread from its start. The maximum allows three for each of 10,000 branches."""
 
 _ARGUMENTS_BYTES_MAX = 16 << 20
 """Size of the arguments of one activation from which further tasks and child runs begin later."""
@@ -89,13 +90,20 @@ def _await_call_sites(frames: list[Frame], program: Program) -> list[int]:
 
 
 def _timed_task(timer: Operation) -> Any:
-    """Returns the asyncio task that the timer of a timeout cancels. Each version has its own class of those."""
+    """Returns the asyncio task that the timer of a timeout cancels.
+
+    It looks for an attribute instead of a class, because each version has frozen its own class `Timeout`.
+    """
     timeouts = (getattr(getattr(handle, "callback", None), "__self__", None) for handle in timer.callbacks)
     return next(filter(None, (getattr(it, "_task", None) for it in timeouts)), None)
 
 
 def _timers_above(operation: Operation, timers: dict[Any, list[int]]) -> Iterator[int]:
-    """Yields the timers that cancel an operation. `timers` has their numbers by the asyncio task that they cancel."""
+    """Yields the numbers of the timers whose expiry would cancel an operation.
+
+    It follows the futures that wait for the operation and would pass a cancellation down to it, and stops at a
+    `shielded` block. `timers` has the numbers of all timeouts by the asyncio task that they cancel.
+    """
     pending: list[tuple[Future, float]] = [(operation, math.inf)]
     seen = set()
     while pending:
@@ -131,7 +139,10 @@ def _is_cleaning_up(frames: list[Frame], program: Program) -> bool:
 
 
 class Steps:
-    """Adds the steps of the current activation to its result. If the run `is_over`, its function gets none here."""
+    """Adds the steps of the current activation to its result.
+
+    If the run `is_over`, the main branch gets no step here, because the caller adds the step that ends the run.
+    """
 
     def __init__(self, result: ActivationResult, program: Program, masks: Masks, is_over: bool = False) -> None:
         self._steps = result.steps
@@ -183,7 +194,7 @@ class Steps:
                 self._steps.add(action=BranchStep.CANCEL, branch=child.branch, operation=child.number, is_cleanup=True)
 
     def _leave(self, branch: int, owner: Task | Operation | None, is_idle: bool) -> None:
-        """Ends the thread of a branch without an operation, or shows where it waits."""
+        """Adds the step for a branch that has no operation on the server: its thread is parked, or it ends."""
         if not isinstance(owner, Task):
             if is_idle or owner is None or owner.arguments is None:  # otherwise the server has never had it
                 self._steps.add(branch=branch, node_name=END_NODE)
@@ -253,7 +264,11 @@ class Steps:
         mark_changed(loop.queued)[:] = queued
 
     def _linked(self, operation: Operation) -> list[int]:
-        """Returns the timers that cancel a user task or a child run, or the reverse for a timer (03/E-1226)."""
+        """Returns the earlier operations with which the step of an operation is linked (03/E-1226).
+
+        A user task or a child run is linked with the timers of the timeouts that would cancel it, so that the inbox can
+        show its deadline. Whichever of the two begins later carries the link.
+        """
         if self._links is None:
             self._links, timers = defaultdict(list), defaultdict(list)
             for each in self._loop.operations.values():
@@ -287,6 +302,7 @@ class Steps:
         return self._program.mentions(Shield.__module__) and any(map(shields_of, self._loop.tasks.values()))
 
     def _enter(self, operation: Operation) -> None:
+        """Adds the step with which the thread of a branch enters the node of a new operation."""
         task = self._loop.tasks.get(operation.branch)
         step = self._steps.add()
         step.branch = operation.branch

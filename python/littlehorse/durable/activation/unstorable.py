@@ -1,4 +1,13 @@
-"""Fails a run at the `await` across which it needs an object that cannot be stored."""
+"""Fails a run at the `await` across which it needs an object that cannot be stored.
+
+    file = open(path)
+    header = file.readline()
+    await check(header)
+
+The heap cannot store the file, so it writes a placeholder, and lists the object as *lost*. That is no error unless the
+code may read `file` after the `await`. This module therefore searches only the live variables of each frame, and names
+the variable and the line in its Fault.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +71,7 @@ def _readable(state: RunState) -> Iterator[tuple[Any, _Holder]]:
 
 
 def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[Any, _Holder]]:
-    """Returns the parts of an object. Those of a call are only the variables that it may still read."""
+    """Returns the parts of an object with their holders. Of a frame's variables, only the live ones are included."""
     if (stored := state.heap.parts_of(value)) is None:
         return []
     if not isinstance(value, Frame):

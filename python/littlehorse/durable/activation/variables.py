@@ -3,6 +3,10 @@
 The rows are the run's state, and the Variables only show it to people, searches and shortcuts. An activation sends the
 Variables whose data has a changed row. A large value that changes in place is *withheld*: it is only described until
 the run rests or ends, because writing it after each step would take quadratic time.
+
+A run *rests* when it waits for no task, for example during a sleep. A loop may rest in every round, so showing a large
+value also adds its size to the run's *debt*, of which each activation pays off a fixed amount. While the debt is too
+high, large values stay withheld.
 """
 
 from __future__ import annotations
@@ -32,10 +36,10 @@ SMALL_PARTS_MAX = 1_000
 """Number of items and fields up to which a variable is shown after every change."""
 
 _CREDIT = 2_000
-"""Number of items and fields of large variables that each activation pays for showing."""
+"""Number of items and fields by which each activation reduces the debt of its run."""
 
 _DEBT_MAX = 300_000
-"""Number of them that a run may show before it has paid for them."""
+"""Debt, in items and fields, from which a resting run no longer shows its large variables."""
 
 _RESTING_OPERATIONS_MAX = 64
 """Number of operations from which a run never counts as resting, because they would all have to be looked at."""
@@ -56,14 +60,18 @@ class Variables:
         self._received: dict[str, bytes | None] = {}
         """The values that the server has written, by the names of the locals; None for a masked one."""
         self._shown: dict[str, tuple[Any, bytes]] = {}
-        """What `serialized` has returned. No code of the workflow runs after that."""
+        """The results of `serialized`, each with its value. They stay valid because the workflow has stopped
+        running."""
         self._withheld: set[str] | None = None
         self._debt = 0
         self._total_bytes = 0
         self.worker_objects: WorkerObjects | None = None
 
     def read(self, variable: VariablePlan, written: ActivationVariable, cell: CellType | None) -> Any:
-        """Returns what the server has written, as the type that the source shows, or else that of the present value."""
+        """Converts a value that the server has written to a Python value, and records whether it is masked.
+
+        The type is the one that the source shows. A correction may instead get the type of the present value in `cell`.
+        """
         what = f"the variable {variable.name}"
         if written.is_corrected and not variable.is_parameter:
             value = read_value(written.value, _corrected_annotation(variable, cell), what, written.is_masked)
@@ -128,13 +136,17 @@ class Variables:
             self._add(result, variable, value, self.serialized(variable, value), is_forced=True)
 
     def without_settings(self, value: object) -> object:
-        """Returns a value itself, unless people must not see the objects of the worker in it."""
+        """Returns a value with class names in place of the worker's objects in it; the value itself if it has none."""
         return value if self.worker_objects is None else self.worker_objects.named_in(value)
 
     def _add_large(
         self, result: ActivationResult, variable: VariablePlan, cell: CellType, value: Any, is_last: bool
     ) -> None:
-        """Adds a variable that may be large, or withholds it. A run that has shown too much must pay for that first."""
+        """Adds a variable that may be large, or withholds it.
+
+        A large value is always shown if the run ends, or if the variable is searchable or was just assigned. Otherwise
+        it is shown only if the run rests and its debt allows it.
+        """
         heap = self._state.heap
         withheld = self._withheld = self._withheld or set()
         is_free = is_last or variable.is_searchable or heap.is_written(cell)
@@ -217,7 +229,7 @@ def _corrected_annotation(variable: VariablePlan, cell: CellType | None) -> Any:
 
 
 def _annotation_of(value: Any) -> Any:
-    """Returns the annotation that reads values like this one; Any if JSON does, or none can."""
+    """Returns an annotation that reads values of this value's type; Any if plain JSON suffices, or if there is none."""
     try:
         annotation = annotation_of(type_of_value(value))
     except (UnsupportedAnnotation, RecursionError):

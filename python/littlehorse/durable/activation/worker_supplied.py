@@ -1,5 +1,9 @@
 """Gives frozen code the variables of the worker's own program, and finds the objects that a run shares with them.
 
+An object such as an HTTP client can be neither frozen nor stored, so each worker supplies its own. If a run holds that
+client across an `await`, its row says where the next worker finds the equivalent object. Plain data is stored by
+value instead:
+
 | A run holds | It is stored |
 |---|---|
 | a container, or a record of the project | by value; `state/aliases.py` keeps its identity |
@@ -61,7 +65,7 @@ _Binding = tuple[Any, str]
 
 
 class _InVariable(NamedTuple):
-    """An object that some steps lead to from a variable. It is kept here, so that its id stays valid."""
+    """An object with the steps that lead to it from a variable. Holding the object keeps its id valid."""
 
     value: object
     entry: str
@@ -105,7 +109,7 @@ def signature_of(value: Any) -> inspect.Signature | None:
 
 
 def parameters_of(signature: inspect.Signature) -> list[list[str]]:
-    """Returns the positional parameters, and those that need their names."""
+    """Returns the names of the positional parameters, and the names of the keyword-only parameters."""
     kinds = {name: each.kind for name, each in signature.parameters.items()}
     positional = [name for name, kind in kinds.items() if kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
     return [positional, [name for name, kind in kinds.items() if kind is inspect.Parameter.KEYWORD_ONLY]]
@@ -118,7 +122,10 @@ def is_settings_class(value: object) -> bool:
 
 
 def needed_settings(cls: object, removed: Iterable[str], bundle: Bundle) -> set[str]:
-    """Returns the former parameters of a settings class that a version names, unless they are properties now."""
+    """Returns the `removed` parameters of a settings class that a version's code still names.
+
+    A name that the class now has as an attribute, such as a property, is not missing.
+    """
     library = {entry for entry, lines in bundle.lines["units"].items() if lines["file"] == LIBRARY_FILE}
     units = [unit for index, unit in enumerate(bundle.code["units"]) if unit_entry(index) not in library]
     code = json.dumps(units).lower()  # a parameter may be the alias `FEE` of the field `fee`
@@ -151,7 +158,7 @@ def _first(items: Iterable[Any]) -> list[Any]:
 
 
 def _per_activation(compute: Callable[[Any], T], container: object) -> T:
-    """Computes something from a container only once, because a run may hold all of its members."""
+    """Returns `compute(container)`, cached for the activation, because a run may hold every member of the container."""
     key = compute, id(container)
     if key not in scope.paths:
         scope.paths[key] = container, compute(container)  # the id must stay valid
@@ -175,7 +182,7 @@ def _class_data(cls: object) -> dict[str, object]:
 
 
 def _is_bare_model(value: object) -> bool:
-    """Returns whether a value is a model's class that has only fields. A model declares its class variables."""
+    """Returns whether a value is a Pydantic model class with only fields, so that the class holds no settings."""
     if not issubclass(type(value), type) or not is_pydantic_model(cast(type, value)):
         return False
     return not vars(value).get("__class_vars__") and _class_data(value).keys() <= {"model_config"}
@@ -212,7 +219,7 @@ def clear_with_original(copy: functools._lru_cache_wrapper[object]) -> None:
 
 
 def _digest(value: Any) -> str:
-    """Tells apart the instances that a variable or a position in a list may have."""
+    """Returns a digest of an instance's scalar attributes, which shows whether a path still leads to that instance."""
     simple = sorted(it for it in _first(getattr(value, "__dict__", {}).items()) if type(it[1]) in _SCALARS)
     return hashlib.sha256(ascii(simple).encode()).hexdigest()[:16]
 
@@ -314,7 +321,7 @@ class WorkerSuppliedVariables:
         return None
 
     def _is_cached_instance(self, value: object) -> bool:
-        """Returns whether only a cache has an object, and no copy could stand for it."""
+        """Returns whether an object is reachable only through a cache, and equals only itself, unlike any copy."""
         cls = type(value)
         if cls in BY_CLASS or cls.__eq__ is not object.__eq__ or issubclass(cls, (BaseException, enum.Enum)):
             return False
@@ -330,7 +337,10 @@ class WorkerSuppliedVariables:
         return None
 
     def entry_of_class(self, cls: type) -> str | None:
-        """Returns `_entry_of` a class. The row of each instance names its class, so the last entry is tried first."""
+        """Returns the entry of the variable that holds a class, or None.
+
+        The row of every instance names its class, so the previous answer for the class is checked first.
+        """
         if (entry := self._class_entries.get(id(cls))) is not None:
             namespace, name = self._bindings[entry]
             if name in namespace and namespace[name] is cls:
@@ -355,7 +365,10 @@ class WorkerSuppliedVariables:
         return cls in self._data
 
     def _members(self, owner: Any) -> dict[str, Any]:
-        """Returns what data and the project's objects contain, by steps. A path can lead nowhere else."""
+        """Returns the members of a container or of an object of the project, by the steps that lead to them.
+
+        Other objects have no members here, so a stored path cannot lead into a library.
+        """
         cls = type(owner)
         if cls in _MAPPINGS:
             keys = (*_SCALARS, enum.Enum)
@@ -455,7 +468,7 @@ class WorkerSuppliedVariables:
         return WORKER_PATH_PREFIX + json.dumps([cls.__name__, digest, found.entry, *steps])
 
     def at(self, place: str) -> Any:
-        """Returns the object at a path; an Absent if this worker has another kind there. Raises LookupError."""
+        """Returns the object at a path; an Absent if this worker has no such object there. Raises LookupError."""
         kind, digest, entry, *steps = json.loads(place.removeprefix(WORKER_PATH_PREFIX))
         if steps == [_CALL]:
             return self._supplied(place, kind, entry)

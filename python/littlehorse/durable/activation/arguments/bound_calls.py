@@ -1,4 +1,9 @@
-"""Builds the inputs of a call that has an argument binding, or defaults that belong to workers."""
+"""Builds the inputs of a call that has an argument binding, or defaults that belong to workers.
+
+A plain call has one input for each parameter. That is not enough for a function with `*args` or a decorator, so such a
+call also sends an argument binding. And a default such as `key=os.environ["KEY"]` must come from the worker that
+executes the call, so its input is only marked as omitted.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +66,7 @@ class _Writer:
         )
 
     def omitted(self, parameter: Parameter) -> Input | None:
-        """Returns the input for an argument that the call lacks; None if the WfSpec of a child has it."""
+        """Returns the input for an argument that the call omits; None if the WfSpec of a child run has the default."""
         rules = self._plan.rules
         has_default = parameter.default is not Parameter.empty
         if has_default and not rules.marks_omission(parameter.name):

@@ -1,4 +1,4 @@
-"""Calls the workflow function with the inputs of its run, as its starter has written the call (03/E-3310)."""
+"""Rebuilds the call of the workflow function from the inputs of its run, as the caller wrote it (03/E-3310)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ from littlehorse.worker.calling.written_calls import written_call
 
 
 def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) -> bool:
-    """Records an argument binding or an omitted argument. Returns False for any other variable. Raises Fault."""
+    """Records an input that is an argument binding or an omitted argument, and returns True.
+
+    Returns False for an ordinary variable, which the caller must bind itself. Raises Fault.
+    """
     inputs = state.loop.inputs
     if written.name == BINDING_INPUT:
         if inputs is not None:
@@ -50,7 +53,11 @@ def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) 
 
 
 def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object]) -> Arguments:
-    """Returns the call for a version with call rules. Removes the inputs that are no variables. Raises Fault."""
+    """Returns the arguments for the workflow function of a version that has call rules. Raises Fault.
+
+    It removes the argument binding and the omitted arguments from `inputs`, because the caller copies the remaining
+    inputs into the function's variables.
+    """
     program = state.program
     rules = program.plan.own_rules
     parameters = list(program.signature.stored_signature().parameters.values())
@@ -71,7 +78,7 @@ def workflow_arguments(state: RunState, masks: Masks, inputs: dict[str, object])
 
 
 def _omitted_value(state: RunState, masks: Masks, parameter: Parameter) -> object:
-    """Returns OMITTED, or a copy of a default that runs could change, and would otherwise share."""
+    """Returns the value for an omitted argument: OMITTED, or a copy of a mutable default, which runs must not share."""
     default = inspect.signature(state.program.main).parameters[parameter.name].default
     if parameter.name in state.program.plan.own_rules.worker_defaults:
         state.notes.setdefault("defaults", []).append(parameter.name)

@@ -86,7 +86,7 @@ def _awaits_one_fan_out(host: RunHost) -> bool:
 
 
 def _operations_by_collector() -> dict[object, list[Operation]]:
-    """Returns the operations after whose results none of the user's code runs, by the object that collects them."""
+    """Groups the operations whose results run none of the user's code by their `gather`, `TaskGroup` or `wait`."""
     found: dict[object, list[Operation]] = defaultdict(list)
     for task in scope.loop.tasks.values():
         operation = task.waiter
@@ -115,7 +115,10 @@ def _is_undisturbed(task: Task, operation: Operation) -> bool:
 
 
 def _collector_of(task: Task) -> object | None:
-    """Returns the only object that waits for a task, if it also waits for the results of all its other tasks."""
+    """Returns the `gather`, `TaskGroup` or `wait` that alone waits for a task, or else None.
+
+    A `wait` for the first result does not count, because any result lets the user's code continue.
+    """
     if len(task.callbacks) != 1 or not isinstance(callback := task.callbacks[0], MethodType):
         return None
     function = callback.__func__

@@ -42,7 +42,7 @@ MASKED_FAILURE = "_lh_is_masked"
 """Attribute of an exception that an operation has raised: whether its failure was masked."""
 
 SourcesIn = Callable[[Flows], Iterable[Source] | None]
-"""Looks up the sources of one value; None stands for any."""
+"""A function that looks up the sources of one value in the flows. It returns None if they are unknown."""
 
 _EVERYTHING = "*"
 """The source of a masked value whose call site is unknown."""
@@ -55,7 +55,7 @@ _TEXTS_MAX = 32
 
 _TEXT = re.compile(r'"((?:[^"\\]|\\.)*+)"(:?)')
 _TEXT_LENGTHS = range(12, 4_096)
-"""A shorter text may occur by chance, and a longer one is slow to find."""
+"""The lengths of the texts that get a fingerprint. A shorter text may occur by chance, and a longer is slow to find."""
 
 
 def _json(value: object) -> str | None:
@@ -83,7 +83,7 @@ def _fingerprint(text: str) -> Fingerprint:
 
 
 def _occurs(fingerprint: Fingerprint, text: str) -> bool:
-    """Returns whether a text contains the one that has a fingerprint."""
+    """Returns whether a text contains the secret that a fingerprint stands for."""
     first, last, length, _ = cast(tuple[str, str, int, int], fingerprint)
     candidates = re.finditer(f"{re.escape(first)}(?=.{{{length - 2}}}{re.escape(last)})", text)
     return any(_fingerprint(text[found.start() : found.start() + length]) == fingerprint for found in candidates)
@@ -103,7 +103,7 @@ def _at_any_call_site(source: Source) -> Source:
 
 
 def _sources_of_lines(lines: list[str], flows: Flows) -> list[Source] | None:
-    """Returns what the first line of frozen code among these computes with."""
+    """Returns the sources that the first line of frozen code among `lines` computes with; None if there is none."""
     return next((flows["lines"][line] for line in lines if line in flows["lines"]), None)
 
 
@@ -116,7 +116,11 @@ def _sources_of_variable(name: str, flows: Flows) -> list[Source] | None:
 
 
 class Masks:
-    """What is masked in one run. `notes` are stored with it."""
+    """The masked sources and texts of one run. They are kept in its `notes`, so they last across activations.
+
+    The methods named `on_...` record the values that enter the run. The methods named `hides_...` decide whether a
+    value that leaves the run must be masked.
+    """
 
     def __init__(self, program: Program, notes: Notes) -> None:
         self._program = program
@@ -224,7 +228,7 @@ class Masks:
         return named if named in self._flows["arguments"] else f"#{place}"
 
     def _is_masked(self, source: Source) -> bool:
-        """Returns whether a source, or a field of one, has had a secret."""
+        """Returns whether a source has had a masked value. A field of a partly masked source may still be public."""
         root = source.removeprefix(ITSELF).partition(FIELD_SEPARATOR)[0]
         if "#" in root and _at_any_call_site(root) in self._sources:
             return True
@@ -235,7 +239,11 @@ class Masks:
         return sources is None or _EVERYTHING in self._sources or any(map(self._is_masked, sources))
 
     def _hides(self, sources_in: SourcesIn, value: object, shown: bytes | None = None) -> bool:
-        """Returns whether a value is masked. The derivation by fields can only clear one that the other suspects."""
+        """Returns whether a value derives from a masked source, or contains a masked text.
+
+        If a source is only partly masked, the finer flows `by_field` are consulted too. They can clear a value that the
+        ordinary flows suspect, but never mask a further value.
+        """
         if not self._sources:
             return False
         by_field = self._flows.get("by_field") if self._notes.get("partly") else None
@@ -244,7 +252,11 @@ class Masks:
         return is_derived or self._has_masked_text(value, shown)
 
     def _has_masked_text(self, value: object, shown: bytes | None = None) -> bool:
-        """Searches the JSON of a value, or else the serialized VariableValue that people are `shown`."""
+        """Returns whether the JSON of a value contains a masked text.
+
+        If the value has no JSON, the serialized VariableValue `shown` is searched instead. A value that cannot be
+        searched at all counts as masked.
+        """
         if not (fingerprints := self._notes.get("texts")):
             return False
         text = _json(value)
@@ -253,7 +265,12 @@ class Masks:
         return text is None or any(_occurs(fingerprint, text) for fingerprint in fingerprints)
 
     def _with_masked_fields(self, sources_in: SourcesIn, written: bytes) -> bytes | None:
-        """Returns a serialized value with the masked fields of the sources that it is; None if that is not enough."""
+        """Returns a serialized value with only some fields masked; None if it must be masked as a whole.
+
+        If only `order.card` is masked, `ship(order)` can show the rest of the order. That is safe only if the value is
+        the partly masked source itself, derives from no other masked source, and still has the masked fields at their
+        paths.
+        """
         masks = {ITSELF + root: mask for root, mask in self._notes.get("partly", {}).items()}
         sources = sources_in(self._flows["by_field"]) if masks and "by_field" in self._flows else None
         if sources is None:
@@ -281,7 +298,10 @@ class Masks:
         return bool(self._sources) and self._hides(partial(self._sources_of_argument, node, name), value)
 
     def masked_argument(self, node: str, name: str, written: bytes) -> tuple[bytes, bool]:
-        """Returns a serialized argument that `hides_argument`, and whether it must be masked as a whole."""
+        """Masks the secret fields of an argument for which `hides_argument` is true.
+
+        Returns the serialized argument, and whether it must be masked as a whole instead.
+        """
         partly = self._with_masked_fields(partial(self._sources_of_argument, node, name), written)
         return (written, True) if partly is None else (partly, False)
 
@@ -306,7 +326,10 @@ class Masks:
         return str(self._program.line(frame.step.__code__, frame.pc)) if hasattr(frame, "pc") else None
 
     def shown_variable(self, name: str, value: object, shown: bytes) -> tuple[bytes, bool]:
-        """Returns a serialized variable with its masked fields, and whether all of it is masked. It then stays so."""
+        """Returns a serialized variable with its secret fields masked, and whether it must be masked as a whole.
+
+        A variable that was masked as a whole stays masked for the rest of the run.
+        """
         if "columns" in self._notes:
             shown = without_columns(value, shown, self._notes["columns"])
         if name in self._sources and name not in self._notes.get("partly", ()):
@@ -322,7 +345,11 @@ class Masks:
         return shown, True
 
     def _mask_variable(self, name: str) -> None:
-        """Masks a variable for good. If the derivation shows why, it also shows which of its fields are public."""
+        """Masks a variable for the rest of the run.
+
+        If the flows by field explain why it is masked, they also track each field that the code reads from it. So these
+        fields are not masked merely because they come from this variable.
+        """
         masks = self._notes.get("partly", {})
         earlier = masks.get(name)
         by_field = self._flows.get("by_field") if masks else None
@@ -344,7 +371,11 @@ class Masks:
         return self._program.mentions(text)
 
     def hides_error(self, error: BaseException) -> bool:
-        """Returns whether an exception is masked: if the line that has raised it computes with a masked value."""
+        """Returns whether an exception must be masked.
+
+        That is so for the masked failure of an operation, for an exception that contains a masked text, and for an
+        exception from a line that computes with a masked value, which it may quote.
+        """
         if isinstance(error, BaseExceptionGroup) and any(map(self.hides_error, error.exceptions)):
             return True
         if not self._sources:
@@ -358,7 +389,7 @@ class Masks:
 
 
 def shown_values(bundle: Bundle, tasks: Iterable[Any], children: Iterable[Any]) -> Iterator[str]:
-    """Describes each call site at which a value that is declared as masked is in what people read (01/MSK-3)."""
+    """Yields a warning for each call site that shows a masked value in an event, a form or a child run (01/MSK-3)."""
     results = {task.name for task in tasks if RESULT in task.options.masked}
     showing = {child.name for child in children if RESULT not in child.options.masked}
     for name, node in bundle.code["nodes"].items():

@@ -1,10 +1,12 @@
-"""Names the objects that a run has taken from its worker, so that its Variables do not show their secrets (03/E-4501).
+"""Keeps the secrets in a worker's own objects out of a run's Variables, which show only their classes (03/E-4501).
 
-    settings = get_settings()       "<Settings>"
-    job = Job(order, CONFIG)        {"order": 7, "config": "<dict>"}
+    settings = get_settings()       is shown as     "<Settings>"
+    job = Job(order, CONFIG)        is shown as     {"order": 7, "config": "<dict>"}
 
-An activation knows these objects by their identity. But a run stores data by value, so the next worker loads a copy,
-and may have another key by then. The run therefore also notes a short digest, or *mark*, of each one that it holds.
+An activation recognises the worker's objects by their identity. But a run stores data by value, so the next worker
+loads a copy of `CONFIG`, which is no longer identical to a global. Its own `CONFIG` may even have another API key by
+then. The run therefore also notes a short digest, or *mark*, of each such object that it holds, by which later
+activations recognise the copy.
 """
 
 from __future__ import annotations
@@ -34,7 +36,8 @@ _NEWEST_MAX = 1_000
 """Number of the last members of a larger table that it looks at too."""
 
 _EXACT_MARKS_MAX = 64
-"""Number of marks from which further ones cover all objects with the same keys, because each change stores them."""
+"""Number of marks per class that cover the values of an object. Further marks cover only its keys, so that one mark
+serves many objects, because every change of the run stores all marks."""
 
 _SCANNED_ROWS_MAX = 200
 """Number of rows from which a run is taken to hold every tuple of the worker, instead of being searched for them."""
@@ -45,7 +48,7 @@ _DEPTH_MAX = 40
 _SCALARS = (type(None), bool, int, float, str, bytes)
 _COLLECTIONS = (list, tuple, deque, set, frozenset)
 _INLINE = (tuple, frozenset)
-"""These may have no row of their own."""
+"""The containers that may be written inside the row of their owner, without a row of their own."""
 _PLAIN = (*_SCALARS, enum.Enum, type, FunctionType, MethodType, ModuleType, BaseException, Tracked, logging.Logger)
 
 _Members = list[tuple[object, object]]
@@ -96,9 +99,9 @@ def _members(value: object, limit: int | None = None) -> _Members:
 
 
 def _add_objects(root: object, found: dict[int, object]) -> bool:
-    """Adds an object and those inside it. Returns False if there are too many.
+    """Adds an object and the objects inside it to `found`. Returns False if there are too many to search.
 
-    Of a library's object only the data counts, since it leads anywhere.
+    Inside the object of a library, the search enters no further objects of libraries, because these may lead anywhere.
     """
     pending = [(root, False)]
     remaining = _SEARCHED_MAX
@@ -159,7 +162,7 @@ class WorkerObjects:
             self._remember(value)
 
     def _retained(self) -> list[object]:
-        """Returns those of the objects that the run may store by value."""
+        """Returns the worker's objects that the run may store by value."""
         heap = self._state.heap
         held = self.with_rows
         inline = [value for value in self._objects.values() if issubclass(type(value), _INLINE)]
@@ -172,6 +175,7 @@ class WorkerObjects:
         return held + [part for part in parts if id(part) in self._objects and issubclass(type(part), _INLINE)]
 
     def _remember(self, value: object) -> None:
+        """Adds the mark of an object to the notes of the run."""
         members = _members(value, _SEARCHED_MAX)
         if all(key is None and type(member) not in _SCALARS for key, member in members):
             return  # its mark would fit any list of this length, and its members have their own
@@ -188,7 +192,10 @@ class WorkerObjects:
         return bool(marks) and _mark(value, members, is_exact=True) in marks
 
     def named_in(self, value: object) -> object:
-        """Returns a value itself if it has none of these objects, and otherwise its data with names in their place."""
+        """Returns the data of a value, with a text like "<Settings>" in place of each of the worker's objects.
+
+        If the value contains no such object, it is returned itself.
+        """
         if not (self._objects or self._marks or self._state.program.has_settings_class):
             return value
         named, holders = self._search(value)
@@ -209,7 +216,7 @@ class WorkerObjects:
         return shown(value, 0)
 
     def _search(self, value: object) -> tuple[set[int], set[int]]:
-        """Returns the ids of the worker's objects in a value, and those together with the ids of their holders."""
+        """Returns the ids of the worker's objects in a value, and a second set that also has their containers."""
         named = set()
         owners: dict[int, list[int]] = {id(value): []}
         pending = [value]

@@ -13,11 +13,15 @@ from littlehorse.values.notes.records import objects_in
 from littlehorse.values.notes.secrets import ANY_KEY, STARS, secret_paths, with_masked_columns, with_stars
 
 _PATHS_MAX = 64
-"""Number of secret places from which a value is masked as a whole, because each change of the run stores them."""
+"""Number of masked paths above which a value is masked as a whole, because each change of the run stores them."""
 
 
 def partial_mask(root: Source, value: VariableValue, flows: Flows, earlier: PartialMask | None) -> PartialMask | None:
-    """Returns the mask of a source that has given a further value; None if all of it must be masked."""
+    """Returns the mask of a source after it has delivered another value with masked fields.
+
+    A field is public only if it has had no secret in any value so far. Returns None if the source must be masked as a
+    whole.
+    """
     hidden = secret_paths(value)
     if earlier is None:
         earlier = PartialMask(hidden=[], public=fields_read(root, flows))
@@ -42,7 +46,10 @@ def _all_sources(flows: Flows) -> Iterator[Source]:
 
 
 def _is_public(data: object, keys: Sequence[str]) -> bool:
-    """Returns whether keys lead only to data without secrets. A name that the JSON lacks may be any property."""
+    """Returns whether the data at a path of keys has no secret.
+
+    A key that the JSON lacks may be a property that reads any field, so all data at that level must then be public.
+    """
     if not isinstance(data, (dict, list)):
         return data != STARS
     if not keys or keys[0] in (ANY_KEY, INSIDE):
