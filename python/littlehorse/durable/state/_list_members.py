@@ -6,8 +6,8 @@ The next worker may list the banks in another order, and give them other keys. S
 the texts that no other member of the list has, such as its host. The member with the most of these traits is the same
 bank. If no member has any, the run waits for another worker.
 
-Of an instance of the program's own class, a run has a copy to fall back on. Such a member must therefore also have kept
-its *name*, which is the first of these texts.
+If the member is an instance of the program's own class, the run has a copy to fall back on, so the match is stricter:
+the member must also have kept its *name*, which is the first of these texts.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ class Traits(NamedTuple):
 
 
 def traits_of(members: Sequence[object]) -> dict[int, Traits]:
-    """Returns the traits of the members by their ids. All settings count for a member that has no text of its own."""
+    """Returns the traits of a list's members, by the ids of the members.
+
+    A member that has no text of its own gets its rarest settings as traits instead.
+    """
     members = list(itertools.islice(members, _MEMBERS_MAX))
     settings_by_id = {id(member): _settings_in(member).items() for member in members}
     counts = Counter(itertools.chain(*settings_by_id.values()))
@@ -95,7 +98,7 @@ def _settings_in(member: object) -> _Settings:
 
 
 def _parts(owner: object) -> Iterable[tuple[object, object]]:
-    """Leaves out lists and sets, in which clients keep what comes and goes, such as connections."""
+    """Returns the keys and values in an object, except in lists and sets, where clients keep changing connections."""
     if type(owner) is dict:
         return [(key, part) for key, part in owner.copy().items() if type(key) is str]
     if issubclass(type(owner), tuple):

@@ -1,4 +1,4 @@
-"""Keeps the objects that a run shares with the globals of its worker the same objects across an `await` (03/E-5150).
+"""Preserves the identity of objects that a run shares with its worker's globals across an `await` (03/E-5150).
 
     mine = USAGE[user]              # an alias: the run and the table now hold one dict
     count(await complete(prompt))   # changes USAGE[user]
@@ -98,12 +98,16 @@ class Aliases:
         self._by_id: dict[int, object] = {}
         self._recorded_state = b""
         self._needs_claim = False
-        """Whether the objects were taken without a comparison, which only one activation may do."""
+        """Whether the objects are used without comparing them with their rows, which only one activation may do."""
 
     # ---- reading
 
     def load(self, rows: Rows, state_ids: Sequence[bytes], named: GlobalsByRow) -> object:
-        """Fills the empty heap, and returns its root. `state_ids` belong to the changes that have made up the rows."""
+        """Fills the empty heap, using the worker's own objects where that is right, and returns the root.
+
+        `state_ids` are the ids of the changes that make up the rows, oldest first. `named` comes from the header of the
+        latest change.
+        """
         candidates: ObjectsByRow = {}
         for state_id in state_ids:
             record = RECORDS.by_state.get(state_id)
@@ -120,7 +124,10 @@ class Aliases:
         return root
 
     def catch_up(self, named: GlobalsByRow) -> bool:
-        """Returns whether loading the run would give the same aliases, after the heap has taken others' changes."""
+        """Returns whether the aliases are still right after the heap has applied the changes of other workers.
+
+        They are right if loading the run again would give the same aliases.
+        """
         self._needs_claim = False
         found = _unchanged(self._table, self._heap, self.by_row, named)
         return found.keys() == self.by_row.keys()
@@ -132,7 +139,11 @@ class Aliases:
     # ---- writing
 
     def update(self, worker_objects: Iterable[object]) -> bool:
-        """Finds the aliases after a write. Returns False if an object is shared, but loading would copy it."""
+        """Finds the aliases after a write: the worker's objects that have rows, and the objects inside them.
+
+        An object that leads to a future, a frame or a closure of the run cannot be an alias, because loading creates
+        these again. Returns False if there is such an object.
+        """
         new = [value for value in worker_objects if id(value) not in self._by_id]
         if not new and not any(map(self._heap.is_written, self._by_id.values())):
             return True
@@ -160,11 +171,11 @@ class Aliases:
         return any(id(part) in self._by_id for part in objects_in(value))
 
     def renumber(self) -> None:
-        """Follows a write of the whole heap, which drops garbage and gives all rows new numbers."""
+        """Updates the row numbers after a write of the whole heap, which drops garbage and renumbers all rows."""
         self._set_objects(self._with_rows(self._by_id.values()))
 
     def globals_by_row(self) -> GlobalsByRow:
-        """Returns what another process needs to find its own counterparts."""
+        """Returns the names of the aliases that are whole globals or constants, for other processes to look up."""
         names = self._table.names_of_globals()
         return {str(number): names[id(value)] for number, value in self.by_row.items() if id(value) in names}
 
@@ -190,7 +201,10 @@ class Aliases:
 
 
 def _with_objects(table: Table, rows: Rows, objects: ObjectsByRow) -> Rows:
-    """Returns rows that load as existing objects. They keep their parts, so the next write stores what has changed."""
+    """Returns rows in which the given rows load as existing `objects` instead of as copies.
+
+    These rows keep their stored parts, so the next write stores whatever has changed in the objects since.
+    """
     replaced = dict(rows)
     for number, value in objects.items():
         tag, *parts = rows[number]
@@ -210,7 +224,11 @@ def _existing(shape: Shape, value: object) -> Shape:
 
 
 def _unchanged(table: Table, heap: RunHeap, candidates: ObjectsByRow, named: GlobalsByRow) -> ObjectsByRow:
-    """Returns the candidates and the named globals that have the content of their rows, with the objects in them."""
+    """Returns the worker's objects that still have exactly the content of their rows, by the numbers of the rows.
+
+    It tests the `candidates` and the `named` globals against the copies in `heap`. The result includes the objects
+    inside those that pass.
+    """
     stored = heap.objects()
     pairs = [(stored[number], value) for number, value in candidates.items() if number in stored]
     for number, name in named.items():
@@ -231,7 +249,11 @@ def _unchanged(table: Table, heap: RunHeap, candidates: ObjectsByRow, named: Glo
 def _match(
     table: Table, heap: RunHeap, copy: object, original: object, known: Mapping[int, object]
 ) -> dict[int, object]:
-    """Returns the counterparts of a stored object and of its parts by their ids; nothing if any content differs."""
+    """Compares a stored copy with a worker's object, part by part.
+
+    Returns the worker's objects by the ids of their copies, or an empty dict if any content differs. `known` has the
+    pairs that earlier comparisons have established.
+    """
     matched: dict[int, object] = {}
     pending = [(copy, original)]
     for stored, present in pending:

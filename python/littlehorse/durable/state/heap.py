@@ -66,7 +66,7 @@ class Heap:
         """The rows of the latest write."""
         self._unwritten: list[Entry] = []
         self._reach: dict[int, set[int]] = {}
-        """The rows of the data in some cells, by the rows of the cells."""
+        """A cache of the rows that the data of a cell consists of, by the row of the cell."""
 
     def __len__(self) -> int:
         return len(self.by_number)
@@ -151,7 +151,10 @@ class Heap:
         return found
 
     def _exposed_parts(self, entry: Entry) -> list[Any]:
-        """Returns the parts that code can reach through an object without reporting them."""
+        """Returns the parts of an object that code can reach without reporting them to `machine/tracking.py`.
+
+        Frozen functions and the machine's objects report their own uses, so the search need not go through them.
+        """
         value = entry.value
         if type(value) is FunctionType and id(value.__code__) in self.table.tracked_codes:
             return entry.parts[2:]  # without its closure
@@ -191,7 +194,10 @@ class Heap:
         self._write_row(entry, [PATCH, start, len(old) - kept_at_end], new[start : len(new) - kept_at_end])
 
     def _write_edits(self, entry: Entry, keys: list[Any]) -> None:
-        """Writes the change of a container that has only grown, or got other values under some keys."""
+        """Writes the change of a container that has only grown, or has got other values under some keys.
+
+        Tracking has recorded these `keys`, so the other items of the container need not be compared.
+        """
         value = entry.value
         parts = entry.parts
         length = len(parts)
@@ -217,9 +223,9 @@ class Heap:
         self._write_row(entry, [PATCH, start, min(stop, length)], parts[start:stop])
 
     def _forget_if_garbage(self, entry: Entry) -> bool:
-        """Forgets an object that nothing refers to, not even the stored parts of another. No load reaches its row.
+        """Drops an object that only its entry refers to, and returns whether it did. No load will reach its row.
 
-        One with an exception stays, since freeing a traceback may execute `finally` blocks after the comparison.
+        An object with an exception stays, since freeing a traceback may execute `finally` blocks after the comparison.
         """
         if _references(entry) > _OWN_REFERENCES or getattr(entry.value, "error", None) is not None:
             return False
@@ -249,7 +255,7 @@ class Heap:
                 self._write_row(entry, [entry.shape.tag], entry.parts)
 
     def _write_row(self, entry: Entry, row: Row, parts: list[Any]) -> None:
-        """Appends parts to the beginning of a row, and stores it."""
+        """Encodes parts and appends them to `row`, which has the tag or the range of a patch, and stores that row."""
         self.visited_parts += len(parts)
         by_id = self.by_id
         for part in parts:

@@ -68,7 +68,7 @@ class RunHeap(Protocol):
         """Returns whether the latest write has the object's own row. For a cell, that means an assignment."""
 
     def measure(self, cell: CellType, limit: int | None, /) -> int | None:
-        """Returns the number of the parts of the data in a cell; None as soon as they exceed the limit."""
+        """Counts the parts of all data that a cell leads to. Returns None as soon as the count exceeds `limit`."""
 
     def parts_of(self, value: object, /) -> list[Any] | None:
         """Returns the stored parts of an object; None if it has no row."""

@@ -267,7 +267,11 @@ def _validation_error(title: str, *found: tuple[Any, ...]) -> object:
 def _line_error(
     core: types.ModuleType, kind: str, text: str, place: object, given: object, context: object
 ) -> dict[str, object]:
-    """Returns one error of a ValidationError. A custom one may have the name of a known kind, as that of `EmailStr`."""
+    """Returns the details from which Pydantic rebuilds one error of a ValidationError.
+
+    A custom error may have the name of a built-in kind, as the error of `EmailStr` has. So the built-in kind is used
+    only if it gives the same message.
+    """
     details = {"type": kind, "loc": place, "input": given}
     if type(context) is dict and not any(type(part) is Copy for part in context.values()):  # all of it has arrived
         details["ctx"] = context
@@ -321,7 +325,7 @@ def _fill_immutable(value: object, parts: list[object]) -> None:
 
 
 def _member_parts(member: enum.Enum) -> list[object]:
-    """A combination of flags has no name of its own."""
+    """Returns the class and the name of an enum member. Flags use their value, since a combination has no name."""
     return [type(member), member.value if isinstance(member, enum.Flag) else member.name]
 
 
@@ -348,7 +352,7 @@ BY_TAG.update((shape.tag, shape) for shape in (MAPPED_MODEL, RELATED_MODELS, *_P
 
 
 def shape_of_class(cls: type) -> Shape:
-    """Returns the encoding of a class that `BY_CLASS` lacks. Raises NotStorable."""
+    """Returns the shape for a class that `BY_CLASS` lacks. Raises NotStorable."""
     if is_row_class(cls):
         return MAPPED_MODEL
     if is_collection_class(cls):
@@ -364,7 +368,7 @@ def shape_of_class(cls: type) -> Shape:
 
 
 def built_in_shape(cls: type) -> Shape:
-    """Does the same without the registry of types."""
+    """Returns the shape for a class that `BY_CLASS` lacks, ignoring registered encodings. Raises NotStorable."""
     base = _native_base(cls)
     if cls.__name__ in _PYDANTIC and getattr(sys.modules.get("pydantic_core"), cls.__name__, None) is cls:
         return _PYDANTIC[cls.__name__]

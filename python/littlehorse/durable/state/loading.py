@@ -21,7 +21,7 @@ from littlehorse.durable.state.table import Table
 
 
 class DamagedRows(Exception):
-    """Rows are not what a worker has written, or name something that this one lacks."""
+    """The rows are not what a worker has written, or they name something that this worker lacks."""
 
 
 @contextlib.contextmanager
@@ -175,5 +175,8 @@ class Loader:
 
 
 def _can_patch(shape: Shape, start: int) -> bool:
-    """Returns whether an object can take other parts from `start` on. A shared one may belong to the worker."""
+    """Returns whether a loaded object can be updated in place with other parts from the index `start` on.
+
+    The parts from which it was made cannot change. Nor can a "shared" instance, which may be the worker's own object.
+    """
     return shape.fill is not None and start >= (shape.head or 0) and shape.tag != "shared"

@@ -37,7 +37,7 @@ NAME = "@"
 INLINE_TEXT_MAX = 256
 """Length up to which a text needs no row of its own. A longer one is stored once, however many objects have it."""
 INLINE_ITEMS_MAX = 16
-"""The same for a tuple."""
+"""Number of items up to which a tuple needs no row of its own."""
 INLINE_DEPTH_MAX = 3
 """Depth to which such tuples may be nested."""
 
@@ -48,10 +48,11 @@ ITERATOR_TAGS = frozenset(("dict-iterator", "iterator"))
 """Tags of the objects whose positions refer to their first part, which must be complete before they are built."""
 
 SHORT_LIVED: tuple[type, ...] = (Call, Operation)
-"""Classes of which each `await` leaves an instance as garbage. An instance of the first refers to one of the second."""
+"""The classes of which each `await` leaves an instance as garbage. The order matters: a `Call` refers to its
+`Operation`, so the heap must drop the call first."""
 
 _NAMELESS = frozenset((CellType, Loop, Task, Operation, Coroutine, Call))
-"""Classes of which every run has instances, and a table has none."""
+"""The classes whose instances always belong to a run, so that the table need not be asked for their names."""
 
 _ATOMS = frozenset((NoneType, bool, float, int))
 
@@ -133,7 +134,7 @@ def describe_row(table: Table, value: Any) -> tuple[Shape, list[Any]]:
 
 
 def is_same(old: Any, new: Any) -> bool:
-    """Returns whether two parts have the same stored form. A shape may compute equal parts again each time."""
+    """Returns whether two parts are stored alike. Identity is not enough, since a shape may compute new parts."""
     if old is new:
         return True
     cls = type(old)

@@ -8,7 +8,7 @@
 | `generic:[...]` | a generic model, by the names of its class and its arguments |
 | `context:structlog:user` | a context variable that a library has registered |
 | `inner:u:3.tenant` | a context variable inside a class or an object of the project (`inner_variables.py`) |
-| `live:[...]` | a place in the worker's own program (`activation/worker_supplied.py`) |
+| `live:[...]` | a path in the worker's own program (`activation/worker_supplied.py`) |
 | any other | an entry of the version's own table, which was fixed at its deployment |
 """
 
@@ -87,22 +87,26 @@ def runtime_name(value: Any) -> str | None:
 
 
 class Table:
-    """The names of one version. `packages` are the installed ones that its code uses."""
+    """The names that the rows of one version may use. `packages` are the installed packages that its code uses.
+
+    This base class knows only the names that all versions have. `activation/program.py` overrides the methods for the
+    version's own entries and for the worker's objects.
+    """
 
     def __init__(self, packages: Collection[str] = ()) -> None:
         self.packages = {*packages, *_DATA_PACKAGES}
         self.names: dict[int, str] = {}
         """The entries that live as long as the table, by their ids."""
         self.named_parts = {id(()): ["tuple"]} | {key: ["@", name] for key, name in RUNTIME_NAMES.items()}
-        """The parts for those that rows have used, and for the objects of the machine."""
+        """A cache of the encoded parts, such as `["@", "u:3"]`, of named objects, by the ids of the objects."""
         self.plain_shapes: dict[type, Shape] = {}
-        """The forms of the plain classes that rows have used."""
+        """A cache of the shapes of the classes for which `is_plain` is true."""
         self.changing_records: set[type] = set()
-        """The record classes that rows have named, and that may have gained fields since those were written."""
+        """The record classes that rows have named and that are not frozen, so an upgrade may have added fields."""
         self.code_numbers: dict[int, int] = {}
         """The numbers of the frozen functions, by the ids of their code objects."""
         self.tracked_codes: set[int] = set()
-        """The ids of those that report by themselves which objects they read."""
+        """The ids of the code objects that report by themselves which objects they read."""
         self.function_shape = Shape("function", self._function_parts, self._function, _fill_function, 2)
         self._shapes: dict[type, Shape] = dict(BY_CLASS)
         self._shapes[types.FunctionType] = self.function_shape
@@ -120,7 +124,7 @@ class Table:
         return None
 
     def is_plain(self, cls: type) -> bool:
-        """Returns whether all instances of a class that `names` lacks are stored by value, in the same form."""
+        """Returns whether every instance of a class is stored by value with the same shape, unless it is in `names`."""
         return False
 
     def own_entry(self, name: str) -> Any:
@@ -128,7 +132,7 @@ class Table:
         raise LookupError(name)
 
     def original_of(self, value: Any) -> str | None:
-        """Returns the place of an instance that belongs to the worker's program. Raises NotStorable."""
+        """Returns the path of an instance that belongs to the worker's program, or None. Raises NotStorable."""
         return None
 
     def names_of_globals(self) -> dict[int, str]:
@@ -136,7 +140,7 @@ class Table:
         return {}
 
     def global_named(self, name: str, copy: object) -> object | None:
-        """Returns the object that has such a name in this process. `copy` is what a run has stored of it."""
+        """Returns this process's object for a name from `names_of_globals`. `copy` is the run's stored copy of it."""
         return None
 
     def mentions(self, name: str) -> bool:
@@ -152,7 +156,10 @@ class Table:
         raise LookupError(number)
 
     def name_of(self, value: Any) -> str | None:
-        """Returns the name of an object that is not stored by value. Raises NotStorable for other classes."""
+        """Returns the name by which rows refer to an object; None if the object is stored by value.
+
+        Raises NotStorable for a class that can be neither named nor stored.
+        """
         name = RUNTIME_NAMES.get(id(value)) or self.own_name(value)
         if name is None and type(value) is contextvars.ContextVar and (registered := name_of_variable(value)):
             return f"context:{registered}"
@@ -214,7 +221,7 @@ class Table:
         raise LookupError(f"this worker has no class {module}.{path} that a run may store")
 
     def shape_of(self, cls: type) -> Shape:
-        """Returns the stored form of a class. Raises NotStorable."""
+        """Returns the shape for the instances of a class. Raises NotStorable."""
         shape = self._shapes.get(cls)
         if shape is None:
             shape = shape_of_class(cls)
@@ -223,7 +230,7 @@ class Table:
         return shape
 
     def shape_for(self, value: Any) -> Shape:
-        """Returns the stored form of an object. Raises NotStorable."""
+        """Returns the shape for one object, which differs if it belongs to the worker's program. Raises NotStorable."""
         shape = self.shape_of(type(value))
         return self._shared if shape is INSTANCE and self.original_of(value) else shape
 
@@ -241,7 +248,7 @@ class Table:
             INSTANCE.fill(value, parts[1:])
 
     def shape_with(self, tag: str | Shape) -> Shape:
-        """Returns the stored form with a tag. `aliases.py` gives a row its form directly. Raises LookupError."""
+        """Returns the shape with a tag. `aliases.py` puts a shape itself in place of the tag. Raises LookupError."""
         return tag if isinstance(tag, Shape) else self.shapes_by_tag[tag]
 
     def _named_parts(self, shape: Shape, value: Any) -> list[Any]:
@@ -253,7 +260,11 @@ class Table:
         return value
 
     def _require_mentioned(self, shape: Shape, value: Any, parts: Sequence[Any]) -> None:
-        """Raises NotStorable for an attribute that only a row has chosen, because attributes lead to any code."""
+        """Raises NotStorable for a bound method or an `attrgetter` whose attribute the workflow's code never names.
+
+        Attributes can lead to any code in the process, so a forged row must not be free to choose them. Frozen methods,
+        the machine's methods and the public methods of built-in values are always allowed.
+        """
         if shape.tag == "method":
             owner, *parts = parts
             code = getattr(getattr(value, "__func__", None), "__code__", None)
@@ -278,7 +289,10 @@ class Table:
         return types.FunctionType(code, namespace, closure=cells)
 
     def _context_parts(self, context: contextvars.Context) -> list[Any]:
-        """Returns the variables that the workflow names or a library has registered. Others belong to the worker."""
+        """Returns the context variables that a run stores, alternating with their values.
+
+        These are the variables that the workflow names or a library has registered. Others belong to the worker.
+        """
         return flat(collections.OrderedDict(item for item in context.items() if self._keeps(*item)))
 
     def _keeps(self, variable: contextvars.ContextVar[object], value: object) -> bool:

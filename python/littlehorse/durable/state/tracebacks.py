@@ -1,4 +1,8 @@
-"""Builds tracebacks from files, lines and names."""
+"""Builds tracebacks from files, lines and names.
+
+A stored exception keeps only these three facts about each entry of its traceback. Python needs a real frame for an
+entry, so this module executes a tiny generator under the wanted file and name, and takes its frame.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Describes how the classes of the standard library are stored: as a tag and a flat list of parts.
 
-`registry.py` lists the forms, which `data.py`, `iterators.py` and `callables.py` add when they are imported.
+`registry.py` lists the shapes, which `data.py`, `iterators.py` and `callables.py` add when they are imported.
 """
 
 from littlehorse.durable.state.shapes import callables, data, iterators  # noqa: F401

@@ -39,7 +39,10 @@ add(functools.partial, Shape("partial", lambda bound: [bound.func, bound.args, *
 
 
 def _method_parts(method: Any) -> list[object]:
-    """Returns the object of a method with the name, or with the function if the name leads to another one."""
+    """Returns the object of a bound method, and the method's name.
+
+    If looking up that name would give another method, as after `super().close`, the function replaces the name.
+    """
     owner = method.__self__
     name = method.__name__
     if owner is None or isinstance(owner, types.ModuleType):

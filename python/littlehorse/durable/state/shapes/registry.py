@@ -17,9 +17,11 @@ class NotStorable(Exception):
 
 
 class Shape(NamedTuple):
-    """A stored encoding. `make` creates an object from the first `head` parts (None: all), and `fill` sets all of them.
+    """The way in which the objects of a class are stored.
 
-    An object without `fill` never changes, or is replaced by loading the run again.
+    `parts` takes an object apart. `make` creates an object from the first `head` parts, or from all parts if `head` is
+    None. `fill` then gives it all of its parts. An object whose shape has no `fill` cannot be updated in place: it
+    either never changes, or the run is loaded again.
     """
 
     tag: str
