@@ -1,8 +1,14 @@
 """Compares a stored version with the program of this worker (03/E-3312, E-3313).
 
-The same source can differ between two machines only in its settings, however these were applied. So the worker's
-program decides: new runs get its data, and it declines a version for which the environment has chosen other code.
-With other source, the same holds for the globals that this process has overridden.
+    FEE = int(os.environ["FEE"])
+
+A version freezes the value that `FEE` had in the deploying process, but a worker may have another. If both have the
+same source, a difference can only come from a setting, and plain Python would use the worker's value. So new runs get
+the worker's data. If the setting has chosen other code, or a shortcut contains its value, the global is
+*irreplaceable*, and the worker declines new runs of the version.
+
+If the source differs too, a difference may be an edit. Then only the globals that this process has overridden are
+compared here. The *provenance* of a version has the digests of its sources and globals that these tests need.
 """
 
 from __future__ import annotations
@@ -37,13 +43,13 @@ class Comparison:
     """How this worker's globals differ from those of a version. Values may be secrets, so only names are shown."""
 
     settings: dict[str, ConstantRows] = field(default_factory=dict)
-    """As in `Entries`."""
+    """The worker's values that replace those of the version, with the keys that `Entries` expects."""
     replaced: list[str] = field(default_factory=list)
     irreplaceable: list[str] = field(default_factory=list)
 
 
 def compare(program: Program, provenance: Provenance | None, own: OwnCode) -> Comparison:
-    """Compares a loaded version, which has recorded its provenance unless an earlier release has deployed it."""
+    """Compares a loaded version with this worker's program. Versions of earlier releases have no `provenance`."""
     found: dict[str, tuple[str, ConstantRows | None]] = {}
     for frozen, value in _differences(program.bundle, provenance, own):
         rows = _OwnRows(program).rows(value) if _is_data(frozen, program.bundle) else None
@@ -93,7 +99,7 @@ def describe_difference(names: list[str], own: OwnCode) -> str:
 
 
 async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: CallAdmin) -> None:
-    """Raises CannotExecute if the server may have computed a task from a value that this program has changed."""
+    """Raises CannotExecute if a shortcut may have computed a task's inputs from a global that this worker overrides."""
     id = task.source.wf_spec_id
     try:
         stored = Bundle.from_bytes((await call_admin(task, "GetWfSpecCode", id)).bundle)
@@ -112,7 +118,7 @@ async def require_same_shortcuts(own: OwnCode, task: ScheduledTask, call_admin: 
 
 
 def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) -> Iterator[tuple[FrozenGlobal, object]]:
-    """Yields each global of a version that this worker has otherwise, with the worker's object."""
+    """Yields each global of a version that has another value in this worker, together with the worker's value."""
     if provenance is None or own.provenance is None:
         return
     comparable = provenance["globals"]
@@ -132,12 +138,16 @@ def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) ->
 
 
 def _is_same_source(theirs: Provenance, ours: Provenance) -> bool:
-    """The environment may have chosen other modules, so only those that both have read count."""
+    """Returns whether two programs have the same source.
+
+    The environment may have chosen which modules are imported, so only the modules that both have are compared.
+    """
     common = theirs["sources"].keys() & ours["sources"].keys()
     return bool(common) and all(theirs["sources"][module] == ours["sources"][module] for module in common)
 
 
 def _is_data(frozen: FrozenGlobal, stored: Bundle) -> bool:
+    """Returns whether a global is plain data, which the worker's value can replace without changing the code."""
     unit = stored.code["units"][unit_index(frozen["entry"])]
     if unit["kind"] == "class":
         return frozen["attribute"] in unit.get("watched", ())

@@ -74,10 +74,10 @@ class Previews:
     def __init__(self) -> None:
         self.runs: dict[str, _RunPreviews] = {}
         self.late: dict[str, EarlyActivation] = {}
-        """The activations that were too slow or too large for their reports, or have raised an exception."""
+        """The early activations that missed their reports, by run: they were too slow or too large, or have raised."""
 
     def on_activated(self, request: ActivationRequest, new_state: bytes) -> None:
-        """Has the previews of a run continue from the state that an activation of this worker has left."""
+        """Updates the waiting previews of a run to continue from the state that an activation has just produced."""
         for preview in list(self.runs.get(request.run_id, {}).values()):
             if preview.request is not request and preview.request.state == request.state != new_state:
                 preview.request.state = new_state
@@ -85,7 +85,10 @@ class Previews:
                     preview.request.ClearField(name)
 
     def late_result(self, request: ActivationRequest) -> ActivationResult | None:
-        """Returns or raises the outcome of the activation that has begun early with this request, if there is one."""
+        """Returns the result of an early activation that had this request, but missed its report; otherwise None.
+
+        If that activation has raised an exception, this method raises it.
+        """
         early = self.late.pop(request.run_id, None)
         return early.outcome() if early is not None and early.answers(request) else None
 
@@ -96,7 +99,7 @@ class Previews:
 
 
 class EarlyActivation(ActivationPreview):
-    """The activation that would follow an attempt. `delivered` is the task that the server has sent for it."""
+    """The activation that would follow the attempt of a task. `delivered` is the preview that the server has sent."""
 
     delivered: TaskPreview
 
@@ -156,7 +159,11 @@ class EarlyActivation(ActivationPreview):
                 self.discard()
 
     def _now_ms(self, output: bytes) -> int:
-        """Returns the time of the activation; 0 unless the server will probably take the output and the result."""
+        """Returns the time for the activation, or 0 if it should not be executed early.
+
+        The result is 0 whenever the server might not accept the output or the activation: for example, if the attempt
+        is a retry, its lease is about to end, its output is too large, or the two clocks disagree.
+        """
         attempt = self._attempt
         if self._is_abandoned or attempt.cancellation is not None:
             return 0
@@ -176,7 +183,11 @@ class EarlyActivation(ActivationPreview):
         return claimed_ms + int(1000 * (age if age > elapsed else elapsed)) if is_recent_and_clocks_agree else 0
 
     def _take_state(self) -> tuple[Version, RunState] | None:
-        """Returns the state if only the tasks of this process can give it an outcome."""
+        """Returns the version and the state of the run, or None if the activation should not be executed early.
+
+        Every operation that the run waits for must be a task with a preview in this process. Any other outcome could
+        reach the server first, which would then discard the activation.
+        """
         versions = self._activations.versions
         try:
             version = versions.get(self, _version_in(self.delivered.source), versions.own_header)
@@ -252,7 +263,7 @@ class EarlyActivation(ActivationPreview):
             )
 
     def answers(self, request: ActivationRequest) -> bool:
-        """Returns whether the server has the request that was assumed."""
+        """Returns whether a real request from the server equals the request that this activation has assumed."""
         if abs(request.now_ms - self.request.now_ms) > 1000 * _LATE_SECONDS:
             return False
         return _circumstances(request) == _circumstances(self.request) and _values(request) == _values(self.request)

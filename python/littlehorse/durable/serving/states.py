@@ -12,15 +12,16 @@ from littlehorse.durable.state.loading import DamagedRows
 from littlehorse.worker.calling.activations import ActivationCall, CannotExecute
 
 _RELOADED_BYTES_MAX = 8 << 10
-"""Size up to which a state comes with the next request, so that loading it costs little."""
+"""Size up to which a state comes with the next request, so that loading it again costs little."""
 
 
 def state_for(
     call: ActivationCall, version: Version, request: ActivationRequest, may_read_rows: bool = True
 ) -> RunState | None:
-    """Returns the requested state. Raises CannotExecute.
+    """Returns the state that a request names: from the cache, or else from its rows. Raises CannotExecute.
 
-    Without `may_read_rows`, it returns None instead of calling the server for the rows that the request lacks.
+    A cached state that is behind gets the missing changes. Without `may_read_rows`, the function returns None instead
+    of calling the server for rows that the request lacks.
     """
     state_id = request.state
     if not state_id:
@@ -78,9 +79,11 @@ def keep(version: Version, state: RunState, run_id: str, result: ActivationResul
     """Signs the rows of a result that has a change, and keeps the state for the next activation."""
     if version.trust.keys:
         version.trust.sign_rows(version.program.bundle.code_digest, result.change)
-    if state.may_differ_from_rows and len(state.heap) <= RELOADED_ROWS_MAX:  # 03/E-5151
+    # The workflow must behave the same with and without the cache, so such a state is loaded again (03/E-5151).
+    if state.may_differ_from_rows and len(state.heap) <= RELOADED_ROWS_MAX:
         return
-    # Shortcuts may end the run, of which no worker learns. Its memory is only worth it where runs do come back.
+    # Shortcuts may end the run without telling any worker. So a small state is cached only at a node from which
+    # runs of this version have come back before.
     may_end_unseen = result.allows_shortcuts and state.whole_bytes + state.chain_bytes <= _RELOADED_BYTES_MAX
     if not may_end_unseen or _node_of(state) in version.resumed_nodes:
         RUNS.put(run_id, state)

@@ -20,7 +20,7 @@ _ENTRY = re.compile(r'"u:\d+')
 
 
 class OtherValue(NamedTuple):
-    """A constant of a version that this worker has otherwise."""
+    """A constant of a version that has another value in this worker."""
 
     entry: Entry
     name: str
@@ -31,7 +31,10 @@ class OtherValue(NamedTuple):
 
 
 def other_values(stored: Bundle, own: OwnCode) -> Iterator[OtherValue]:
-    """Yields the differences. With other code than the worker's, only the names show which constants correspond."""
+    """Yields the computed constants of a stored version that have other values in this worker.
+
+    If the version has the worker's code, constants correspond by their entries. Otherwise they correspond by name.
+    """
     if not stored.data:
         return
     theirs = _entries_by_name(stored)

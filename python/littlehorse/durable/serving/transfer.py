@@ -19,7 +19,11 @@ PART_BYTES = 3 << 20
 
 
 def read_changes(call: ActivationCall, request: ActivationRequest, known: bytes) -> list[StateChange]:
-    """Returns the changes, oldest first, that lead to the requested state from the `known` one or from a whole one."""
+    """Returns the changes that lead to the requested state, oldest first.
+
+    They begin after the state with the id `known`, or else with a whole state. The request has the newest changes, and
+    the older ones are read from the server. A large change arrives in several parts, which are joined.
+    """
     parts = list(request.changes)
     cursor = request.older if request.HasField("older") else None
     for position, change in enumerate(parts):

@@ -1,4 +1,12 @@
-"""Signs stored code and rows, and decides whether a worker may execute another version (03/E-1125, E-1126)."""
+"""Signs stored code and rows, and decides whether a worker may execute another version (03/E-1125, E-1126).
+
+A worker executes the stored code of older versions, so anyone who could store a bundle could run code on workers.
+Deployments therefore sign the digests of a version with LHC_CODE_KEY, a key that the workers share. Workers with that
+key also sign the rows of runs, because rows decide which code runs with which data.
+
+Without LHC_CODE_KEY, a worker accepts code that is signed with the user's key file, or that a principal with the right
+`code` has stored.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +41,7 @@ _log = logging.getLogger("littlehorse.workflow")
 
 @dataclass(frozen=True, eq=False)
 class Trust:
-    """The rule for one workflow. `keys` are those of LHC_CODE_KEY: the first one signs, and all are accepted."""
+    """The keys that a worker trusts for one workflow. The first key of LHC_CODE_KEY signs, and all are accepted."""
 
     tenant: str
     workflow: str

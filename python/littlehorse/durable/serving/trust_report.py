@@ -22,7 +22,10 @@ _log = logging.getLogger("littlehorse.workflow")
 
 
 async def report_trust(config: LHConfig, own: OwnCode) -> None:
-    """Reports the keys of a worker that starts. Warns if its successor would not continue the runs of today."""
+    """Reports the keys of a worker that starts.
+
+    It warns if the latest version is not trusted, because a worker with changed code could not continue its runs.
+    """
     workflow = own.bundle.code["workflow"]
     trust = Trust.of(config, workflow)
     put = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "PutWorkerTrust")
@@ -49,7 +52,10 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
 
 
 async def _prepare_earlier_variants(config: LHConfig, own: OwnCode) -> None:
-    """Compiles them now if an earlier release has deployed the first version, because the files may change later."""
+    """Compiles the variants of earlier releases now, if such a release has deployed the workflow's first version.
+
+    Compiling them on demand could be too late, because the source files may have changed by then.
+    """
     first = WfSpecId(name=own.bundle.code["workflow"])
     get = rpc_on(config.channel(name=HEARTBEAT_CHANNEL, async_channel=True), "GetWfSpecCode")
     try:

@@ -41,10 +41,10 @@ class Version:
     header: str
     last_used: float = 0
     refusal: str = ""
-    """Why this worker begins no run of it, if so (03/E-3313)."""
+    """The reason why this worker begins no new run of the version; empty if it does (03/E-3313)."""
     has_adopted_runs: bool = False
     resumed_nodes: set[str | None] = field(default_factory=set)
-    """The nodes at which the workflow function was in the states that had to be loaded."""
+    """The nodes at which runs have waited whose states then had to be loaded. `states.keep` caches runs there."""
 
     def accepts_unsigned_rows(self, call: ActivationCall) -> bool:
         """Returns whether a worker with a key may load rows that no key of its own has signed (03/E-1126, E-2453)."""
@@ -142,7 +142,7 @@ class Versions:
 
 
 def _readable(code: WfSpecCode | None) -> Bundle | None:
-    """Returns stored code that nothing has verified yet, to see which compiler has made it."""
+    """Parses a stored bundle before it is verified, only to see which compiler has made it; None if it is damaged."""
     try:
         return None if code is None else Bundle.from_bytes(code.bundle)
     except ValueError:  # loading reports the damage

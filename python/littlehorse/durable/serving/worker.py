@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 class Activations:
     """Implements `ActivationFunction` for one workflow, in any of its versions.
 
-    `validated` has its parameters with validators, which the stored code does not have. `package` is the one
-    that defines it.
+    `validated` has the workflow's parameters that have validators, which the stored code lacks. `package` is the
+    top-level package that defines the workflow.
     """
 
     def __init__(self, own: OwnCode, validated: Sequence[Parameter] = (), package: str = "") -> None:
