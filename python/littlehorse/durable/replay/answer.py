@@ -1,4 +1,4 @@
-"""Answers the request for a replay with the new state of the run, and the operations for which that waits."""
+"""Builds the result of a replay: the new state of the run, and the operations that this state waits for."""
 
 from __future__ import annotations
 
@@ -78,6 +78,7 @@ def _without_logs() -> Iterator[None]:
 
 
 def _continuation(play: Play) -> ActivationResult:
+    """Returns the result with which the run continues from the end of a play. Its change is a whole state."""
     state = play.last_state
     loop = state.loop
     result = ActivationResult(call_trace=b"".join(played.call_trace for played in play.results))
@@ -97,6 +98,10 @@ def _continuation(play: Play) -> ActivationResult:
 
 
 def _add_operations(replayed: ReplayResult, play: Play) -> None:
+    """Adds the operations that the play waits for, and the idempotency keys of tasks that it has not retried yet.
+
+    The new code may make such a call later, and the retry must then have its earlier key (03/E-3003).
+    """
     waits: defaultdict[tuple[str, str], list[RecordedCall]] = defaultdict(list)
     for recorded in play.script.record.calls:
         if recorded.kind == RecordedStep.EVENT and recorded.last.is_open:
@@ -118,6 +123,7 @@ def _add_operations(replayed: ReplayResult, play: Play) -> None:
 
 
 def _operation(call: PlayedCall, play: Play) -> ReplayedOperation:
+    """Describes an open call for the server: as a new operation, as a retry, or as the adoption of an open step."""
     operation = ReplayedOperation(step=call.open.step)
     step = operation.step
     step.call_path[:] = call_path(play.last_state.loop.tasks.get(step.branch), play.program)

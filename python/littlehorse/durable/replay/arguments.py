@@ -71,7 +71,11 @@ def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
 
 
 def given_of(inputs: Iterable[ActivationVariable]) -> Arguments:
-    """Returns the inputs without the defaults of workers, and an argument binding only with the arguments in it."""
+    """Returns the inputs that matter when two calls are compared.
+
+    An omitted input without a value is left out, since a worker fills in its default. Of an argument binding, only the
+    extra arguments remain, and not how the call was written.
+    """
     arguments = []
     for given in inputs:
         if given.name == BINDING_INPUT:
@@ -103,7 +107,7 @@ def defaults_of(called: Definition, names: Collection[str]) -> dict[str, str]:
 
 
 def canonical(value: VariableValue) -> str:
-    """Returns a text that is the same for all forms of a value. The server stores 1 as 1.0 for a `float`."""
+    """Returns a text that is the same for all representations of a value. The server stores 1 as 1.0 for a `float`."""
     data = json.loads(json.dumps(data_of_message(value)), parse_float=_number)
     return json.dumps(data, sort_keys=True)
 
@@ -114,6 +118,6 @@ def _number(text: str) -> float:
 
 
 def digest_of(arguments: Iterable[ActivationVariable]) -> bytes:
-    """Returns what is equal for equal arguments."""
+    """Returns a digest that is equal for equal arguments. An argument that is null counts as missing."""
     texts = sorted((argument.name, canonical(argument.value)) for argument in arguments)
     return hashlib.sha256(json.dumps([pair for pair in texts if pair[1] != "null"]).encode()).digest()

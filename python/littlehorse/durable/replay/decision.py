@@ -1,12 +1,18 @@
 """Chooses where the new code begins, and whether the operator must confirm what follows (03/E-3003, E-3004).
 
+The new code should begin as early as possible, because the bug may lie long before the failure. But it may also contain
+unrelated edits to steps that the run has already executed, and these steps cannot be changed any more. Several plays
+tell the two cases apart (`__init__.py` defines the terms):
+
 1. The *old* code is played from the input, or else from the earliest stored state from which it makes the recorded
-   calls again and arrives at the stored values. That proves that the record explains the run, and shows which moment
-   has gone wrong.
-2. The *early* play executes the new code from there, so a fix takes effect wherever it is.
-3. If that changes the past, the *late* play switches to the new code only after the changed steps. If both
-   arrive at the same values, the edit is unrelated to what remains. Otherwise only the operator can decide.
-4. If these plays have begun with a stored state, further ones from the input show whether the fix lies before it.
+   calls again and arrives at the stored values. That proves that the record explains the run, and finds the wrong
+   moment.
+2. The *early* play executes the new code from the same beginning, so a fix takes effect wherever it is.
+3. If the early play differs from the record before the wrong moment, a *late* play switches to the new code only after
+   the differing steps. If both plays arrive at the same values, the edit does not affect the rest of the run. Otherwise
+   only the operator can decide.
+4. If these plays have begun with a stored state, further plays from the input show whether the fix lies before that
+   state.
 """
 
 from __future__ import annotations
@@ -38,7 +44,8 @@ from littlehorse.model import Node
 from littlehorse.worker.calling.activations import CannotExecute
 
 _REPLAYED_NODE_RUNS_MAX = 20_000
-"""How far a play begins before the failure, if a stored state allows that. All plays share one activation's time."""
+"""Number of NodeRuns that a play may begin before the failure, if a stored state allows that choice. All plays must fit
+into the time of one activation."""
 
 _REPETITIONS_MAX = 32
 """How often a play is repeated because it has found a further failure that was skipped or must be retried."""
@@ -46,7 +53,7 @@ _REPETITIONS_MAX = 32
 
 @dataclass
 class Verdict:
-    """The play with which a run would continue."""
+    """The play from whose end a run would continue, with the doubts and notes for the operator."""
 
     play: Play
     doubts: list[str] = field(default_factory=list)
@@ -55,7 +62,11 @@ class Verdict:
 
 
 class _FailsAgain(CannotMove):
-    """The new code fails too. It has made the `changed` calls with other arguments, but has got their old errors."""
+    """The refusal for new code that fails too.
+
+    `changed` has the calls that it has made with other arguments, but that have got their recorded errors. Retrying
+    these calls may avoid the failure.
+    """
 
     def __init__(self, play: Play) -> None:
         super().__init__(f"It would fail again: {_failure_text(play)}")
@@ -69,7 +80,11 @@ def _outdated_failures(play: Play) -> set[RecordedCall]:
 
 
 def decide(common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> Verdict:
-    """Returns how a run continues with the new code. Raises CannotMove."""
+    """Returns how a run continues with the new code. Raises CannotMove.
+
+    A workflow may catch the error of a call, and fail only later. If the fix changes the arguments of that call, its
+    recorded error is outdated, so a second verdict is tried in which the call is retried as well.
+    """
     is_rerun = common.request.migration.replay.is_rerun
     try:
         verdict = _choose_verdict(common, read_state)
@@ -103,6 +118,7 @@ def _doubts_about_defaults(script: Script) -> Iterator[str]:
 
 
 def _choose_verdict(common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> Verdict:
+    """Returns the verdict from the first beginning that yields one. Raises CannotMove if none does."""
     refusals = []
     verdict = None
     for search in _searches(common, read_state):
@@ -125,7 +141,10 @@ def _choose_verdict(common: Script, read_state: Callable[[RecordedStep], Sequenc
 def _with_earlier_fix(
     search: _Search, common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]
 ) -> Verdict:
-    """Returns the verdict of a search, or one from the input if the fix changes its first state (03/E-3008)."""
+    """Returns the verdict of a search, unless the fix changes a value from before the search's first state.
+
+    In that case, the verdict comes from a second search that begins with the input (03/E-3008).
+    """
     verdict = search.verdict()
     start = search.script.start
     if start is None or start.arrival > _REPLAYED_NODE_RUNS_MAX or None not in _starts(common):
@@ -137,7 +156,10 @@ def _with_earlier_fix(
 
 
 def _searches(common: Script, read_state: Callable[[RecordedStep], Sequence[StateChange]]) -> Iterator[_Search]:
-    """Yields the beginnings from which the old code repeats the record, and then the others, the latest first."""
+    """Yields a search for each possible beginning, the most trustworthy first.
+
+    First come the beginnings from which the old code repeats the record. The other beginnings follow, the latest first.
+    """
     others = []
     starts = _starts(common)
     for start in starts:
@@ -156,7 +178,11 @@ def _searches(common: Script, read_state: Callable[[RecordedStep], Sequence[Stat
 
 
 def _starts(common: Script) -> list[RecordedStep | None]:
-    """Returns the input and some stored states, the earliest first. The states are denser towards the failure."""
+    """Returns the possible beginnings: some stored states, the earliest first, and None for the input.
+
+    More states are chosen near the failure. The input usually comes first, but last if the run was migrated or is very
+    long. It is left out if the record lacks it, or lacks early corrections.
+    """
     record = common.record
     restorable_from = common.request.migration.replay.restorable_from
     moved_at = record.moved_at
@@ -172,13 +198,17 @@ def _starts(common: Script) -> list[RecordedStep | None]:
 
 
 def _backwards(last: int, first: int) -> list[int]:
-    """Returns numbers from the last to the first, in growing steps."""
+    """Returns some numbers from `last` down to `first`: a few consecutive ones, and then at doubling distances."""
     numbers = {max(first, last - distance) for distance in (0, 1, 2, 3, *(4 << power for power in range(16)))}
     return sorted(numbers, reverse=True) if first <= last else []
 
 
 class _Search:
-    """The plays from one beginning. Raises CannotMove."""
+    """The plays from one beginning, which is a stored state or the input.
+
+    Creating it plays the old code and finds the wrong moment, and may raise CannotMove. `is_faithful` then says whether
+    the old code has repeated the recorded calls, with the same arguments and only recorded random values.
+    """
 
     def __init__(
         self, common: Script, start: RecordedStep | None, read_state: Callable[[RecordedStep], Sequence[StateChange]]
@@ -207,7 +237,11 @@ class _Search:
         self._confirmed_calls.discard(None)
 
     def missed_state(self) -> RecordedStep | None:
-        """Returns the last activation before the wrong moment if the old code arrives at other values (03/E-3007)."""
+        """Compares the play of the old code with the last stored state before the wrong moment (03/E-3007).
+
+        If their variables differ, the run has used something that the record lacks, such as a setting. The method then
+        returns the activation of that state, which is a better beginning. Otherwise it returns None.
+        """
         original = self._original
         since = max(self._record.moved_at, self.script.start.arrival if self.script.start else 0)
         for moment, following in reversed(list(itertools.pairwise(original.moments[: self._wrong + 1]))):
@@ -222,7 +256,11 @@ class _Search:
         return None
 
     def revised(self, later: Verdict) -> Verdict:
-        """Returns a verdict from a later beginning, or the own one if the fix changes a value before that."""
+        """Returns the verdict of this search if the fix changes a value from before the beginning of `later`.
+
+        Otherwise it returns `later`. To isolate the effect of the fix, it compares the play of the new code with plays
+        that switch to the new code only where `later` begins.
+        """
         step_keys = [moment.step_key for moment in self._original.moments]
         begun = next((moment.step_key for moment in later.play.moments if moment.recorded), None)
         if begun not in step_keys:
@@ -246,6 +284,7 @@ class _Search:
         return verdict
 
     def _played(self, switch: float) -> Play:
+        """Returns a finished play that switches to the new code at a moment. It starts over after each MustBackdate."""
         backdated: dict[int, Moment] = {}
         while True:
             play = Play(self.script, switch, backdated)
@@ -255,7 +294,11 @@ class _Search:
                 return play
 
     def _play_old_code(self) -> Play:
-        """A failure that would have ended the run, although that has gone on, was skipped."""
+        """Plays the old code, and finds out which failed calls earlier rescues have skipped.
+
+        If a failure ends the play although the real run has continued after it, that call must have been skipped. The
+        play is then repeated with the skip.
+        """
         for _ in range(_REPETITIONS_MAX):
             play = self._played(math.inf)
             fatal = {call for call in _fatal_calls(play) if call.error} - self._record.causes - self.script.skipped
@@ -266,6 +309,7 @@ class _Search:
         return play
 
     def _withhold_causes(self) -> None:
+        """Withholds the failures that have ended the run or a waiting handler, so that the new code retries them."""
         original = self._original
         causes = self._record.causes | _fatal_calls(original) | self.script.collected
         for event, (_, error) in original.handler_errors.items():
@@ -276,7 +320,10 @@ class _Search:
         self._withhold({call for call in causes if call.error or call in timeouts} | wrapping)
 
     def _withhold(self, causes: set[RecordedCall]) -> None:
-        """Also withholds the errors that the same outage has caused in other branches at the same time."""
+        """Withholds these failures, and the failures that the same outage has probably caused in other branches.
+
+        These are errors of the same class at the same node, which have occurred no earlier than the first cause.
+        """
         causes = causes - self.script.skipped
         since: dict[tuple[str, str | None], int] = {}
         for cause in sorted(causes, key=lambda call: call.last.arrival):
@@ -301,7 +348,10 @@ class _Search:
         return min(moments, default=len(original.moments))
 
     def _play_new_code(self, switch: int) -> Play:
-        """Returns a play that does not fail. Further recorded failures that would end it are retried as well."""
+        """Returns a play that switches to the new code at a moment, and does not fail. Raises CannotMove.
+
+        If a further recorded failure would end the play, that failure is withheld too, and the play is repeated.
+        """
         for _ in range(_REPETITIONS_MAX):
             play = self._played(switch)
             fatal = _fatal_calls(play) | _recorded(play, [outcome.operation for outcome in play.postponed])
@@ -317,7 +367,10 @@ class _Search:
         return play
 
     def _play_late(self, first: int) -> Play | None:
-        """Returns a play that switches at the `first` moment, or else at a later one up to the wrong one."""
+        """Returns a play that switches to the new code as early as possible, from the moment `first` to the wrong one.
+
+        It tries only some of these moments, and returns None if the new code cannot continue from any of them.
+        """
         for switch in reversed(_backwards(self._wrong, first)):
             with contextlib.suppress(CannotMove):  # the caller has the early play, or the reason why there is none
                 return self._play_new_code(switch)
@@ -354,7 +407,13 @@ class _Search:
         return [event for event in events if event.target in handled or counts[event.target] > 1]
 
     def _with_past_checked(self, early: Play) -> Verdict:
-        """Accepts a play that changes the past only if that changes nothing of what remains."""
+        """Returns the verdict for the early play, with a doubt if it changes the past in a way that matters.
+
+        The play changes the past if, before the wrong moment, it changes, drops or adds a call, or computes variables
+        again from events that the run has handled. That does not matter if a late play, which keeps the old code for
+        that part, arrives at the same values. If the early play has missed recorded steps and waits at other calls than
+        the late play, the verdict has the late play instead.
+        """
         changed = [call.recorded for call in early.calls.values() if call.differs and call.recorded]
         changed = [call for call in changed if call.has_effect]
         missed = [call for call in (*early.matcher.unused, *early.unread) if call.has_answer or call.has_effect]
@@ -384,7 +443,7 @@ class _Search:
         return Verdict(early, [doubt] if recomputed else [])
 
     def _moment_after(self, calls: Collection[RecordedCall], step_keys: Collection[StepKey]) -> int:
-        """Returns the first moment of the old code that follows these calls and moments, or else the wrong one."""
+        """Returns the first moment of the old code after these calls and moments, but at most the wrong moment."""
         after = 0
         for index, moment in enumerate(self._original.moments):
             has_call = any(call.recorded in calls for call in moment.calls)
@@ -416,14 +475,20 @@ class _Search:
             )
 
     def _draws_alike(self, play: Play) -> bool:
-        """Returns False if the new code may have got a recorded value in another place than the old code."""
+        """Returns whether the new code draws as many values of each kind as the old code did, in each past moment.
+
+        Recorded values are handed out in order. With another count, a recorded UUID may have gone to another call.
+        """
         before = {moment.step_key: moment.draws for moment in self._original.moments if moment.is_past}
         draws = ((moment.draws, before.get(moment.step_key, Counter())) for moment in play.moments)
         return all(new[kind] == count for new, old in draws for kind, count in old.items())
 
 
 def unmatched_work(play: Play) -> list[tuple[RecordedCall, PlayedCall | None]]:
-    """Returns the work that the code has not asked for as it was done, with the call that it has made instead."""
+    """Returns the recorded work that a play has dropped or changed, or cannot continue.
+
+    Each recorded call is paired with the call that the play has made with other arguments in its place, or with None.
+    """
     found: list[tuple[RecordedCall, PlayedCall | None]] = [(call, None) for call in play.matcher.unused]
     pending_calls = set(play.pending_calls)
     for call in play.calls.values():
@@ -436,7 +501,7 @@ def unmatched_work(play: Play) -> list[tuple[RecordedCall, PlayedCall | None]]:
 
 
 def can_continue(call: PlayedCall, recorded: RecordedCall) -> bool:
-    """Returns whether the work of an open step goes on for a call. Any branch can wait for a child run."""
+    """Returns whether the work of an open step can go on for a played call. Any branch can wait for a child run."""
     return can_adopt(call, recorded) or recorded.kind == RecordedStep.CHILD
 
 

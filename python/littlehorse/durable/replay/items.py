@@ -1,8 +1,12 @@
 """Refuses a play that may confuse the items of a loop or a fan-out (03/E-4412, decision 100).
 
-A call with other arguments gets the outcome of the call that the old code has made in its place. If a fix removes an
-item, the next item moves into that place, and also draws the recorded `uuid4()`. So neither the place nor a drawn value
-shows that two calls concern the same item. Their other arguments must show it.
+    for customer in customers:
+        await pay(customer, amount, reference=uuid4())
+
+A call with changed arguments gets the outcome of the call that the old code has made in its position. If a fix removes
+the first customer, the second customer moves into that position, and also draws the recorded `uuid4()`. The play would
+then count the first customer's payment for the second. So neither the position nor a drawn value shows that two calls
+concern the same item. Their other arguments must show it, or else the replay is refused even with force.
 """
 
 from __future__ import annotations
@@ -48,7 +52,10 @@ def require_certain_items(play: Play) -> None:
 
 
 def _require_no_later_repetition(play: Play, dropped: set[RecordedCall]) -> None:
-    """A play ends at the first new call of a loop. A finished item that it has not reached may come after that call."""
+    """Raises CannotMove if an unfinished loop may still reach finished work that the play has not matched.
+
+    A play ends at the first new call of a loop. A finished item may come after that call, and would be executed again.
+    """
     assert play.script.original is not None
     originals = play.script.original.calls.values()
     targets = {call.target for call in originals if call.recorded in dropped and not call.is_cleanup}
@@ -93,7 +100,11 @@ def _leaves(data: object, path: str) -> Iterator[tuple[str, object]]:
 
 
 class _Series:
-    """The recorded calls of one node. `redrawn` has their fields with other random values and another clock."""
+    """The recorded calls of one node, with the fields of their arguments that tell the items apart.
+
+    `redrawn` has the fields that each call gets with other random values and another clock. A field that changes there
+    was drawn, so it identifies no item.
+    """
 
     def __init__(self, calls: list[RecordedCall], redrawn: dict[RecordedCall, Fields]) -> None:
         self._fields = {call: _fields_of(call.arguments or []) for call in calls}
@@ -110,7 +121,7 @@ class _Series:
         self._counts: dict[tuple[str, ...], Counter[tuple[object, ...]]] = {}
 
     def _distinguishes(self, path: str) -> bool:
-        """A counter, as from `enumerate`, only repeats the place of a call."""
+        """Returns whether a field tells items apart. A constant does not, nor does a counter, as from `enumerate`."""
         values = list(self._owners[path])
         count = len(self._fields)
         is_counter = len(values) == count and values in (list(range(count)), list(range(1, count + 1)))
@@ -124,7 +135,11 @@ class _Series:
         return owners[0] if len(owners) == 1 else None
 
     def is_same_item(self, call: PlayedCall, recorded: RecordedCall) -> bool:
-        """Returns whether the arguments that a fix has left unchanged identify the counterpart of a call."""
+        """Returns whether a call with changed arguments certainly concerns the same item as its recorded counterpart.
+
+        That is so if the changed fields were equal in all recorded calls. Otherwise the unchanged fields must single
+        out the counterpart, and no changed text may belong to another recorded call.
+        """
         old = self._fields[recorded]
         new = _fields_of(call.arguments)
         changed = {path for path, value in old.items() if value != new.get(path)}
@@ -154,7 +169,7 @@ class _Series:
 
 
 class _Redrawing(Play):
-    """Repeats the play of the old code with other random values and another clock."""
+    """A second play of the old code with other random values and another clock, to find the fields that were drawn."""
 
     def __init__(self, original: Play) -> None:
         super().__init__(original.script, math.inf, dict(original.backdated))
@@ -175,7 +190,7 @@ class _Redrawing(Play):
         return fresh - _CLOCK_SHIFT_SECONDS if kind == TIME else fresh
 
     def find_recorded(self, calls: list[PlayedCall], original: Moment | None) -> None:
-        """Follows the first play, whose operations have the same numbers."""
+        """Gives each call the recorded call that the operation with the same number had in the first play."""
         for call in calls:
             first = self._original.calls.get(call.open.step.operation)
             if first is not None and first.open.step.node_name == call.open.step.node_name:

@@ -31,7 +31,7 @@ class PlayedCall:
     open: OpenCall
     arguments: Arguments
     moment: int
-    """The number of the outcomes before the one that has led to it; -1 if it is part of a stored state."""
+    """The index of the moment that has made the call; -1 if the call was already open in a stored state."""
     is_cleanup: bool = False
     """Whether its branch was handling an exception."""
     called: Definition | None = None
@@ -47,7 +47,7 @@ class PlayedCall:
 
     @property
     def keeps_work(self) -> bool:
-        """Whether recorded work that has not failed stands for it, even if its arguments differ."""
+        """Whether its recorded call has done or is doing the work, which is then kept even if the arguments differ."""
         return self.recorded is not None and self.recorded.is_good_work
 
     @cached_property
@@ -57,7 +57,7 @@ class PlayedCall:
 
 
 class Matcher:
-    """Hands out each recorded call once, the oldest first, and failed ones only if no other matches."""
+    """Hands out each recorded call once, the oldest first. A withheld call is used only if no other call matches."""
 
     def __init__(self, calls: Iterable[RecordedCall], withheld: Collection[RecordedCall]) -> None:
         self.unused = dict.fromkeys(calls)
@@ -67,9 +67,11 @@ class Matcher:
             self._queues[call.kind, call.target].append(call)
 
     def match(self, calls: Sequence[PlayedCall], originals: Sequence[PlayedCall], nodes: Mapping[str, str]) -> None:
-        """Sets what is `recorded` for the calls of one reaction.
+        """Finds the match or the counterpart for each call of one moment, and sets it as `recorded`.
 
-        `originals` are those of the old code's reaction to the same outcome, and `nodes` pairs its nodes with new ones.
+        `originals` are the calls of the old code in the same moment, and `nodes` maps old nodes to new nodes. A call
+        prefers a match from its own moment to a match from anywhere in the record. The remaining calls of a target get
+        counterparts in their order, but only if the old code has equally many left.
         """
         own = Matcher([it.recorded for it in originals if it.recorded in self.unused and it.recorded], ())
         for queues in (own._queues, self._queues):
@@ -88,7 +90,7 @@ class Matcher:
                         self._take(call, original.recorded)
 
     def match_by_target(self, calls: Iterable[PlayedCall]) -> None:
-        """Gives each call without a match the oldest recorded one of its target as its counterpart."""
+        """Gives each call without a match the oldest unused recorded call with its target as its counterpart."""
         for call in calls:
             if call.recorded is None:
                 self._take(call, self._first(self._queues[call.kind, call.target]))
@@ -105,7 +107,11 @@ class Matcher:
             del self.unused[recorded]
 
     def _match_unknown(self, call: PlayedCall) -> None:
-        """Matches a call whose arguments the record lacks. Those of the first play, which has the old code, count."""
+        """Matches a call with a recorded call whose arguments are unknown, because a shortcut has computed them.
+
+        The recorded call then keeps the arguments of this call. The old code is played first, so later plays are
+        compared with its arguments. A timer matches by its due time.
+        """
         queue = self._queues[call.kind, call.target, b""]
         recorded = self._first(queue)
         if call.kind == RecordedStep.TIMER:
@@ -124,7 +130,7 @@ def _by_target(calls: Iterable[PlayedCall]) -> defaultdict[Hashable, list[Played
 
 
 def _omits_only_defaults(call: PlayedCall, original: PlayedCall) -> bool:
-    """Returns whether a call is the original one, except that it leaves defaults to the worker."""
+    """Returns whether a call equals the original call, except that it omits arguments that had their defaults."""
     if original.called is None or original.recorded is None or original.recorded.digest != original.digest:
         return False
     given = {argument.name for argument in call.arguments}
@@ -132,7 +138,7 @@ def _omits_only_defaults(call: PlayedCall, original: PlayedCall) -> bool:
 
 
 def _is_same_call_site(call: PlayedCall, original: PlayedCall, nodes: Mapping[str, str]) -> bool:
-    """Returns False if the plan pairs one of their nodes with a third one."""
+    """Returns False if the plan of the migration pairs the node of either call with some other node."""
     node = call.open.step.node_name
     paired = nodes.get(original.open.step.node_name)
     return node not in nodes.values() if paired is None else node == paired

@@ -1,6 +1,12 @@
 """Executes a workflow in memory, and gives its calls their recorded outcomes in the recorded order (03/E-3003).
 
-A *moment* is the workflow's reaction to one outcome. A play ends when the record has no outcome for any open call.
+A play takes the place of the server. It executes an activation, finds the recorded call for each new call, and delivers
+the outcome that came next in the real run. Each reaction to an outcome is a *moment*. A play may begin with the old
+code and switch to the new code at any moment, by migrating its state. It ends when the record has no outcome for any
+open call. These open calls are what the real run will wait for.
+
+An operator's corrections are applied in their recorded order too. A correction that was meant for the retry of a call
+is *backdated* to the moment that has computed this call, for which the play must start over.
 """
 
 from __future__ import annotations
@@ -52,7 +58,7 @@ _NO_OPERATION = 2**64 - 1
 _NOWHERE: StepKey = -1, 0
 
 _OMITTED_MAX = 1_000
-"""Number of the new calls in the past that a play leaves out. An endless loop may make them."""
+"""Maximum number of new calls before the wrong moment that a play skips. An endless loop could make any number."""
 
 
 @dataclass
@@ -65,7 +71,7 @@ class Script:
     new: Program
     validated: Sequence[Parameter]
     start: RecordedStep | None
-    """The activation whose state they begin with; None for the input."""
+    """The activation whose state the plays begin with; None if they begin with the input."""
     changes: Sequence[StateChange]
     withheld: set[RecordedCall] = field(default_factory=set)
     """The calls whose failures the new code does not get, so that they are retried."""
@@ -78,7 +84,7 @@ class Script:
     original: Play | None = None
     """The play of the old code."""
     confirmed: set[StepKey] = field(default_factory=set)
-    """The moments before the one that has gone wrong."""
+    """The moments before the wrong moment."""
     is_lenient: bool = False
     """Whether the calls of the old code get recorded outcomes even if they have other arguments now."""
 
@@ -111,9 +117,10 @@ class MustBackdate(Exception):
 
 
 class Play(MemoryRun):
-    """Executes the old code, and from the moment `switch` on the new one. Raises CannotMove and MustBackdate.
+    """One play: it executes the old code, and from the moment with the index `switch` on the new code.
 
-    `backdated` has the moments of corrections, by their positions in the record.
+    With `math.inf`, it never switches. `backdated` maps the index of each backdated correction to the moment at which
+    it applies. The methods raise CannotMove and MustBackdate.
     """
 
     def __init__(self, script: Script, switch: float, backdated: dict[int, Moment]) -> None:
@@ -170,7 +177,7 @@ class Play(MemoryRun):
             self._expect(held_call)
 
     def _was_waiting(self, event: RecordedCall) -> bool:
-        """Returns whether the first state lacks an event whose wait had begun before it."""
+        """Returns whether an event still has to be delivered, although its wait began before the play's first state."""
         start = self.script.start
         assert start is not None
         if start.HasField("delivered"):
@@ -182,7 +189,7 @@ class Play(MemoryRun):
         return waiter is not None and not event.last.outcome.follows_shortcuts
 
     def _restore(self, number: int) -> PlayedCall:
-        """Has the run wait for an operation of its first state."""
+        """Registers an operation that is open in the play's first state as a call, paired with its recorded call."""
         operation = self.state.loop.operations[number]
         start = self.script.start
         assert start is not None
@@ -230,7 +237,7 @@ class Play(MemoryRun):
         self._react(BEGINNING, None, script.record.reaction_to(0, 0))
 
     def _move(self) -> None:
-        """Translates the state as a migration does."""
+        """Switches to the new code, by translating the state as a migration does."""
         script = self.script
         request = ActivationRequest(run_id=self.id, now_ms=script.request.now_ms)
         request.migration.nodes.update(script.request.migration.nodes)
@@ -271,6 +278,7 @@ class Play(MemoryRun):
         return True
 
     def _next_outcome(self) -> tuple[PlayedCall, RecordedCall] | None:
+        """Returns the open call whose outcome came first in the real run, with its recorded call; None if none has."""
         while self._ready and self._ready[0][1] not in self.open:
             heapq.heappop(self._ready)
         first = [self.calls[number] for _, number in self._ready[:1]]
@@ -296,7 +304,11 @@ class Play(MemoryRun):
         self._react(step_key_of(step), recorded, self.script.record.reaction_to_outcome(step))
 
     def _enter_present(self) -> None:
-        """Gives the run the events that it has not read, restarts the timers that have failed it, and resumes it."""
+        """Prepares the state for the real run, after the last recorded outcome.
+
+        It delivers the events that the new code has not read, restarts the timers whose expiry has failed the run, and
+        lets paused handlers continue.
+        """
         nodes = self.program.facts["nodes"]
         waits = {node["target"]: name for name, node in nodes.items() if node["kind"] in (HANDLE, "receive")}
         for event in self.unread:
@@ -338,7 +350,11 @@ class Play(MemoryRun):
         return reaction is None or reaction.arrival >= arrival
 
     def _correct(self) -> None:
-        """Applies the next correction. One for a retry applies to the latest moment of the workflow function."""
+        """Applies the next correction.
+
+        A correction that was meant for a retry must take effect before the arguments of that call are computed. It is
+        therefore backdated to the latest moment in which the workflow function ran, and MustBackdate is raised.
+        """
         index, arrival = self._corrections.popleft()
         (variable,) = self.script.record.corrections[index].inputs
         if index in self.backdated or variable.name not in self.program.plan.variables:
@@ -372,7 +388,11 @@ class Play(MemoryRun):
         is_immediate: bool = False,
         resumes: bool = False,
     ) -> None:
-        """Executes an activation at the time of the run's own `reaction`; an immediate one continues the moment."""
+        """Executes one activation as a new moment, and matches the calls that it makes.
+
+        The activation gets the time of `reaction`, with which the real run has reacted to the same outcome. With
+        `is_immediate`, it continues the latest moment instead. With `resumes`, paused handlers run again.
+        """
         request = self.script.request
         if not (is_immediate and self.moments):
             self._now_ms = max(self._now_ms, request.now_ms if reaction is None else reaction.began_ms)
@@ -407,7 +427,11 @@ class Play(MemoryRun):
         return RunState.load(self.program, changes[whole:])
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
-        """See `MemoryRun`. It keeps the state of an ended workflow, and gives a repetition the same values."""
+        """See `MemoryRun`.
+
+        It also keeps the state of an ended workflow in `last_state`, and gives a repeated activation the same recorded
+        values again.
+        """
         holds = NO_HOLDS
         draws = self.moments[-1].draws
         while True:
@@ -455,7 +479,7 @@ class Play(MemoryRun):
                 self.handler_errors[task.event] = index, task.error
 
     def moment_of(self, error: BaseException | None) -> int:
-        """Returns the moment at which an exception, or one that has led to it, was raised; or else the last one."""
+        """Returns the first moment that has raised an exception or one of its causes; by default the last moment."""
         known = (self._raised[id(cause)][0] for cause in related(error, set()) if id(cause) in self._raised)
         return min(known, default=max(len(self.moments) - 1, 0))
 
@@ -468,6 +492,11 @@ class Play(MemoryRun):
         self._expect(self.calls[call.step.operation])
 
     def _match(self, moment: Moment) -> None:
+        """Finds the recorded calls for the calls that have just begun, and schedules their outcomes.
+
+        A call that the new code adds before the wrong moment lies in the run's past. If it has no result, it is
+        *omitted*: it ends at once without being executed.
+        """
         calls = [self._described(call) for call in self._begun]
         self._begun.clear()
         moment.calls += calls
@@ -516,7 +545,7 @@ class Play(MemoryRun):
         return call.kind == RecordedStep.MESSAGE or call.open.kind == "sleep"
 
     def _expect(self, call: PlayedCall) -> None:
-        """Has the outcome of a call delivered in its turn, if the workflow may get it."""
+        """Schedules the recorded outcome of a call for its turn, if the workflow may get that outcome."""
         number = call.open.step.operation
         recorded = call.recorded
         if call.kind == RecordedStep.EVENT:
@@ -542,7 +571,10 @@ def is_iterating(task: Task) -> bool:
 
 
 def can_adopt(call: PlayedCall, recorded: RecordedCall) -> bool:
-    """Returns whether the thread that waits at a recorded step can serve the branch of a call."""
+    """Returns whether a played call can take over the thread that still waits at a recorded step.
+
+    The thread of the main branch can serve only the main branch, and other threads only other branches.
+    """
     branch = recorded.last.outcome.branch
     return recorded.last.is_open and branch != 0 and (branch == MAIN_BRANCH) == (call.open.step.branch == MAIN_BRANCH)
 

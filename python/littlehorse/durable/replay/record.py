@@ -1,4 +1,11 @@
-"""Turns the NodeRuns of a run into the calls that its workflow has made, with their outcomes (03/E-3002)."""
+"""Turns the NodeRuns of a run into the calls that its workflow has made, with their outcomes (03/E-3002).
+
+A call may have several NodeRuns: a child run is started at one node and awaited at another, and each rescue adds a
+retry. This module joins them into one `RecordedCall`.
+
+The `arrival` of a step is its position in the order of all NodeRuns of the run. The *reaction* to an outcome is the
+activation or the shortcut with which the run has continued after it.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +50,7 @@ class RecordedCall:
     first: RecordedStep
     last: RecordedStep
     arguments: Arguments | None = None
-    """None if a shortcut has computed them, until the old code has done so too."""
+    """None if a shortcut has computed the arguments, until the play of the old code supplies them."""
     digest: bytes = b""
 
     def __post_init__(self) -> None:
@@ -55,7 +62,7 @@ class RecordedCall:
             self.set_arguments(arguments_of(Node.FromString(self.first.arguments)))
 
     def set_arguments(self, arguments: Arguments) -> None:
-        """Sets them with their digest."""
+        """Sets the arguments and their digest."""
         self.arguments = arguments
         self.digest = digest_of(arguments)
 
@@ -71,7 +78,7 @@ class RecordedCall:
 
     @cached_property
     def error(self) -> str | None:
-        """The class of its technical error. A business exception is an answer like any result."""
+        """The class of its technical error, or None. A business exception is an answer like any result."""
         if self.last.outcome.kind != OperationOutcome.FAILED:
             return None
         failure = json.loads(self.last.outcome.value.json_obj)
@@ -84,7 +91,7 @@ class RecordedCall:
 
     @property
     def has_effect(self) -> bool:
-        """Whether it has done work, or still does. A failed child run may have done a part of its own."""
+        """Whether the call has done work, or still does. Even a failed child run may have done a part of its work."""
         return self.is_good_work or self.last.is_running or self.kind == RecordedStep.CHILD
 
     @property
@@ -100,7 +107,7 @@ class RecordedCall:
 
     @property
     def order(self) -> tuple[int, float, int]:
-        """Sorts outcomes as the workflow has got them."""
+        """The key that sorts calls in the order in which the workflow has got their outcomes."""
         return self.last.ended_ms, self.last.outcome_order or math.inf, self.last.arrival
 
 
@@ -137,14 +144,15 @@ class Record:
         """The values of each kind that the workflow has drawn in its reaction to an outcome."""
 
     def reaction_to(self, arrival: int, time_ms: int) -> RecordedStep | None:
-        """Returns the activation or the shortcut that has followed what happened at a time, after some NodeRun."""
+        """Returns the first activation or shortcut after the NodeRun `arrival` that began at `time_ms` or later."""
         index = self._index_of_reaction(arrival, time_ms)
         return self._reactions[index] if index < len(self._reactions) else None
 
     def reaction_to_outcome(self, step: RecordedStep) -> RecordedStep | None:
-        """Does the same for the outcome of a step, which the next activation may have left to a later activation.
+        """Returns the activation or the shortcut that has got the outcome of a step.
 
-        For example, a failure never shares an activation with the results that a join has kept before it.
+        That need not be the next activation. For example, a failure never shares an activation with the results that a
+        join has kept before it.
         """
         step_key = step_key_of(step)
         for index in range(self._index_of_reaction(step.arrival, step.ended_ms), len(self._reactions)):
@@ -159,7 +167,10 @@ class Record:
         return max(by_arrival, by_time)
 
     def reaction_to_correction(self, correction: RecordedStep) -> RecordedStep | None:
-        """Does the same for a correction, which an activation also gets if it was already waiting for a worker."""
+        """Returns the activation or the shortcut that has first seen a correction.
+
+        That may be an activation that was scheduled before the correction, and was still waiting for a worker.
+        """
         waiting = self.reaction_to(0, correction.began_ms + 1)
         if waiting is not None and waiting.arrival <= correction.arrival:
             return waiting
@@ -172,7 +183,10 @@ class Record:
         return correction.is_running or (_has_failed_run(latest) and latest.ended_ms <= correction.began_ms)
 
     def _read_recorded_values(self) -> dict[tuple[StepKey, str], list[float]]:
-        """Values from after other NodeRuns than those of calls count for the latest outcome before them."""
+        """Groups the recorded values by their kind, and by the outcome to which the workflow was reacting.
+
+        A value that was drawn after a NodeRun which ends no call counts for the latest outcome before its activation.
+        """
         ended = sorted((call for call in self.calls if call.has_ended), key=lambda call: call.order)
         known = {BEGINNING, *(step_key_of(call.last) for call in ended)}
         recorded_values: dict[tuple[StepKey, str], list[float]] = {}

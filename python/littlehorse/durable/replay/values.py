@@ -1,4 +1,4 @@
-"""Makes comparable what decides the future of a run: its next calls, and the variables that its code may still read."""
+"""Extracts what decides the future of a run, so that plays can be compared: its next calls and its live variables."""
 
 from __future__ import annotations
 
@@ -19,11 +19,12 @@ from littlehorse.durable.replay.record import WORK
 from littlehorse.values.notes.messages import data_of_message
 
 Values = Counter[tuple[str, str]]
-"""Pairs of a name for people and one part of its value. A field that varies thus does not hide the others."""
+"""A multiset of pairs: a name that people recognise, and the path and hash of one part of its value. Each field has a
+pair of its own, so a field that differs in every play does not hide a change in the other fields."""
 
 
 def values_of_play(play: Play) -> Values:
-    """Returns those with which a run would continue."""
+    """Returns the values with which a run would continue after a play: its variables, its open calls and its result."""
     values = values_of_state(play.last_state)
     if play.last_step is not None:
         values["the result", play.last_step.arguments.hex()] += 1
@@ -36,7 +37,7 @@ def values_of_play(play: Play) -> Values:
 
 
 def values_of_state(state: RunState) -> Values:
-    """Returns those of the variables."""
+    """Returns the values of the variables that the user's code may still read."""
     program = state.program
     values: Values = Counter()
     for task in state.loop.tasks.values():
