@@ -17,7 +17,7 @@ _DEPTH_MAX = 32
 
 
 def field_annotations(cls: type) -> dict[str, object]:
-    """Returns the annotations of a class and its bases. One that only a type checker can resolve is Any."""
+    """Returns the annotations of a class and its bases, with Any for those that only a type checker can resolve."""
     found: dict[str, object] = {}
     for owner in reversed(cls.__mro__):
         names = getattr(sys.modules.get(owner.__module__), "__dict__", {})

@@ -1,4 +1,4 @@
-"""Reads the numbered blocks of a lowered function from its stored tree, and the ways between them."""
+"""Reads the control flow graph of a lowered function from its stored tree: its numbered blocks and their successors."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Blocks:
                     self._successors[block].add(target)
 
     def _reached(self, start: int, unfinished: int | None = None) -> set[int]:
-        """Returns the blocks that may follow one. The `unfinished` block can only be left by an exception."""
+        """Returns the blocks that may follow `start`, if the block `unfinished` is left only by an exception."""
         reached = set[int]()
         pending = [start]
         while pending:
@@ -58,11 +58,11 @@ class Blocks:
         return {block} | self._reached(block)
 
     def always_precedes(self, first: int, second: int) -> bool:
-        """Returns whether a call has executed all of a block whenever it reaches another one."""
+        """Returns whether every path to the block `second` executes the block `first` to its end."""
         return second in self._reached(0) and second not in self._reached(0, unfinished=first)
 
     def may_precede(self, block: int) -> list[int]:
-        """Returns the blocks that a call may have executed when it reaches one."""
+        """Returns the blocks that a call may have executed before it reaches `block`."""
         # An exception may leave any block of a `try` statement, but only the first one names the handler.
         handlers = {handler for handlers in self._handlers.values() for handler in handlers}
         if any(handler == block or block in self._reached(handler) for handler in handlers):

@@ -1,4 +1,11 @@
-"""Lets a waiting `receive` return the content that it would ignore, if the new version reads it (03/E-5310)."""
+"""Lets a waiting `receive` return the content that it would ignore, if the new version reads it (03/E-5310).
+
+    await receive("paid")     becomes     payment = await receive("paid")
+
+A run that waits at this line has stored the annotation None, so it would give `payment` the value None after the
+migration. The stored annotation is therefore replaced. If the new version names a type, the migration is refused,
+because only the new code can evaluate that annotation.
+"""
 
 from __future__ import annotations
 

@@ -63,7 +63,7 @@ def _evaluated(expression: ast.expr, namespace: dict[str, Any], cells: Mapping[s
 
 
 def _defined(state: RunState, definition: ast.FunctionDef, cells: Mapping[str, CellType]) -> FunctionType:
-    """Returns the function that a `def` statement makes, with its annotations as texts."""
+    """Builds the function that a `def` statement would create, with its annotations as strings."""
     code, namespace = state.program.code(definition.lineno - FUNCTION_LINE)
     arguments = definition.args
     function = FunctionType(code, namespace, closure=tuple(cells[name] for name in code.co_freevars))

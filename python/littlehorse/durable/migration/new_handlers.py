@@ -1,8 +1,15 @@
 """Finds the handlers that a new version registers before an await, and that a migration can add (03/E-2470).
 
-A run that waits at that await has passed their statements. A migration executes such a statement afterwards if every
-run of the new version would have executed it, and if it does nothing but register the handler. It also gives the new
-variables of these handlers their first values, if nothing else can have changed them.
+    is_paused = False               # new
+
+    @on("pause")                    # new
+    def pause(): ...
+
+    await receive("paid")           # the run waits here
+
+The run has passed the new statements, so it would never get the handler. A migration therefore executes such a
+statement afterwards, if every run of the new version would have executed it, and if it does nothing but register the
+handler. It also gives the new variables of these handlers their first values, if nothing else can have changed them.
 """
 
 from __future__ import annotations
@@ -50,8 +57,9 @@ NO_ADDITIONS = Additions([], {}, set())
 def additions_before(
     step: ast.FunctionDef, pc: int, events: Collection[str], nodes: Mapping[str, StoredNode], known: Collection[str]
 ) -> Additions:
-    """Returns the handlers of some events that can be added to a frame which waits before a block of a step.
+    """Returns the handlers and variables that a migration can add to a frame which will continue at the block `pc`.
 
+    `step` is the lowered function in the new version, and `events` are the events that only this version handles there.
     `known` are the variables that the old version of the function has.
     """
     blocks = Blocks(step)
@@ -89,7 +97,7 @@ def _names(nodes: Iterator[ast.AST] | list[ast.AST], context: type[ast.expr_cont
 
 
 def _as_handler(statement: ast.stmt, events: Mapping[int | None, str | None]) -> NewHandler | None:
-    """Returns the handler that a statement registers, if it is for one of the events, which are given by call site."""
+    """Returns the handler that a statement registers, or None. `events` has the wanted events by their call sites."""
     handler: ast.FunctionDef | ast.expr
     match statement:
         case ast.FunctionDef(decorator_list=[ast.Call() as decorator]) as handler:
@@ -136,7 +144,10 @@ def _literal_assignments(statements: list[ast.stmt]) -> Iterator[tuple[str, ast.
 
 
 def _keeps_value(name: str, value: ast.expr, nodes: list[ast.AST]) -> bool:
-    """Returns whether the nodes cannot give a variable another value than the literal that one of them assigns."""
+    """Returns whether a variable certainly still has the literal `value` after the code in `nodes`.
+
+    An immutable value may be read freely. A mutable value must not be used at all, since any use may change it.
+    """
     same_targets = {
         node.targets[0]
         for node in nodes

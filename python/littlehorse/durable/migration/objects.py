@@ -1,4 +1,4 @@
-"""Gives the objects of a run the form of their new classes, and refuses those that would mean something else.
+"""Adapts the objects of a run to their new classes, and refuses objects that would mean something else.
 
     @dataclass                          @dataclass
     class Order:                        class Order:
@@ -37,7 +37,7 @@ _KINDS = (enum.Enum, enum.Flag, BaseException, tuple, dict, list)
 
 
 class CannotMove(Exception):
-    """The text says why."""
+    """A run cannot move to the new version. The message gives the operator the reason."""
 
 
 class AnnotatedValue(NamedTuple):
@@ -48,7 +48,7 @@ class AnnotatedValue(NamedTuple):
 
 
 def require_fit(what: str, old: AnnotatedValue, new: AnnotatedValue) -> None:
-    """Raises CannotMove for a value that had the type of its annotation, and has not that of the new one."""
+    """Raises CannotMove for a value that fits its old annotation, but not its new annotation."""
     if not fits(new.value, new.annotation) and fits(old.value, old.annotation):
         raise CannotMove(f"The {type(old.value).__name__} that it holds in {what} does not fit the new type")
 
@@ -63,7 +63,10 @@ def require_no_rename(gone: set[str], added: set[str], owner: str) -> None:
 
 
 def require_classes(error: BaseException, program: Program) -> None:
-    """Raises CannotMove for the exception of a task that lacks one of its classes, which only the new code names."""
+    """Raises CannotMove for a task's exception whose class only the new version knows.
+
+    The run holds a stand-in that does not inherit from this class, so a new `except` clause would miss it.
+    """
     for name in json.loads(vars(error).get(RECEIVED, "[[]]"))[0]:
         cls = program.classes.get(program.facts.get("aliases", {}).get(name, name))
         if cls is not None and not isinstance(error, cls):
@@ -91,7 +94,7 @@ class Layout:
         self.cls = cls
         self.is_model = hasattr(cls, _GIVEN)
         self.aliases: dict[str, set[str]] = {}
-        """The fields, each with all its names."""
+        """The fields, each with the set of its name and its aliases."""
         self.defaults: dict[str, Callable[[], object]] = {}
         self._add_dataclass_fields()
         self._add_pydantic_fields()
@@ -239,7 +242,10 @@ class ClassChange:
         return {name: value for name, value in attributes.items() if name not in gone}
 
     def _require_member(self, value: enum.Enum) -> None:
-        """A member is stored by its name, and flags are stored as a number."""
+        """Raises CannotMove if the new enum lacks a member, or has another number for a flag.
+
+        Rows store a member by its name, and flags by their number.
+        """
         assert issubclass(self._new.cls, enum.Enum)
         members = self._new.cls.__members__
         held: list[enum.Enum] = [value]

@@ -1,7 +1,10 @@
 """Describes how a version computes the arguments of an operation, so that a migration notices a change.
 
-A run has already sent these arguments, or waits with this key. An *origin* is the text of the expression, together with
-the code of the plain functions and the values of the constants that it names. Two origins are only tested for equality.
+A run that waits at `receive("paid", key=reference(order))` has already given its key to the server. If the new version
+changes `reference`, the run would keep waiting with the old key. The same holds for the arguments of a failed task.
+
+An *origin* is the text of such an expression, together with the code of the plain functions and the values of the
+constants that it names. Two origins are only tested for equality.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from littlehorse.durable.migration.versions import ENTRY, TEMPORARY, Site, Versi
 
 _KEY = re.compile(r"\bkey=(.*)", re.DOTALL)
 _VARIABLE = re.compile(r"""'[^'{]*'|"[^"{]*"|\.?\w+""")
-"""A name. Plain texts and attributes match as a whole, so that they are not taken for one."""
+"""Matches a name. String literals and attributes match as a whole, so that they are not taken for variables."""
 _SOURCES_DEPTH = 4
 """Number of the assignments through which the key of an event is followed."""
 

@@ -70,9 +70,9 @@ class Pairs:
         self._additions: dict[Site, Additions] = {}
 
     def _paired(self, old: Iterable[T], new: Iterable[T], *keys: Callable[[Version, T], Hashable | None]) -> dict[T, T]:
-        """Pairs the items that have the same key in their order, if both versions have equally many.
+        """Pairs the items that have the same key, in their order, if both versions have equally many with that key.
 
-        The surest key comes first, and each further one is tried for the items that are left.
+        The most reliable key function comes first, and each further function is tried for the items that are left.
         """
         pairs: dict[T, T] = {}
         for key in keys:
@@ -116,7 +116,7 @@ class Pairs:
         return forms_with_other_signers(self.old, self.new)
 
     def obstacle(self, site: Site) -> str:
-        """Returns why no run can move while it is at an await; nothing if it may."""
+        """Returns the reason why no run can move while it waits at an await; an empty string if it can."""
         new = self.sites.get(site)
         if new is None:
             return "it has no counterpart in its function" if site.is_operation else "its statement has changed"
@@ -169,7 +169,11 @@ class Pairs:
         return additions_before(new.function.tree, new.pc, events, self.new.nodes, known)
 
     def _rebound(self, site: Site, new: Site) -> set[str]:
-        """Returns the variables that have exchanged their statement with another one (03/E-1369)."""
+        """Returns the variables that both versions have, but assign in different statements (03/E-1369).
+
+        If `a = await first()` and `b = await second()` exchange their variables, a run that has passed them would keep
+        each value under the wrong name.
+        """
         common = _all_names(site.bindings.values()) & _all_names(new.bindings.values())
         moved: set[str] = set()
         for (source, position), before in site.bindings.items():
@@ -201,7 +205,10 @@ class Pairs:
 
 
 def _starting_nodes(version: Version) -> dict[str, str]:
-    """A plan has the node that waits for a child run, and a bundle the one that starts it. This leads from both."""
+    """Maps the name of each node, and of the node at which it is awaited, to the name that the bundle uses.
+
+    They differ for a child run: a plan names the node that waits for the child, and a bundle the node that starts it.
+    """
     return {alias: name for name, node in version.nodes.items() for alias in (name, node["awaited"])}
 
 
@@ -224,7 +231,7 @@ def _all_names(sets: Iterable[set[str]]) -> set[str]:
 
 
 def _exchanged(old: Mapping[str, set[str]], new: Mapping[str, set[str]]) -> set[str]:
-    """Returns the variables that have got the literal of another one, and have given theirs to another one."""
+    """Returns the variables that have swapped their literals, as when `low, high = 1, 9` becomes `high, low = 1, 9`."""
     common = _all_names(old.values()) & _all_names(new.values())
     givers: set[str] = set()
     takers: set[str] = set()

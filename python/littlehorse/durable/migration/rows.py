@@ -129,7 +129,7 @@ def inputs_for(old: Program, new: Program, inputs: Sequence[ActivationVariable])
 
 
 def _require_readable_outcomes(state: RunState, new: Program, retried: Collection[int]) -> None:
-    """Raises CannotMove if the new code would misread the result of a call that has begun."""
+    """Raises CannotMove if the new code would misread the result of an open call, which was begun for the old type."""
     called = definitions_of(new)
     for number, operation in state.loop.operations.items():
         old = operation.target
@@ -143,7 +143,10 @@ def _require_readable_outcomes(state: RunState, new: Program, retried: Collectio
 
 
 def _is_outdated(state: RunState, request: ActivationRequest, number: int, pairs: Pairs) -> bool:
-    """Returns whether the retry of a task needs new arguments (03/E-1204). Raises CannotMove if it cannot get them."""
+    """Returns whether the retry of a task needs new arguments, because the new version computes them differently.
+
+    Raises CannotMove if the statement of the call cannot be evaluated again (03/E-1204).
+    """
     operation = state.loop.operations.get(number)
     if operation is None or operation.kind != TASK or operation.node not in pairs.plan:
         return False

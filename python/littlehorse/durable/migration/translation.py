@@ -44,7 +44,7 @@ _WithCallSite = TypeVar("_WithCallSite", bound=Frame | Operation | Task | Call)
 
 
 def definitions_of(program: Program) -> Definitions:
-    """Returns those of a version."""
+    """Returns the tasks and workflows that a version calls."""
     units = enumerate(program.bundle.code["units"])
     values = [program.entry(unit_entry(number)) for number, unit in units if unit["kind"] == "value"]
     return {(value.kind, value.name): value for value in values if isinstance(value, Definition)}
@@ -80,7 +80,10 @@ def _new_call_sites(pairs: Pairs) -> dict[int, int]:
 
 
 class Translation(Table):
-    """Names the objects of the old version as the new one does. A constant without a counterpart keeps its value."""
+    """A table that gives the objects of the old version their names in the new version.
+
+    A constant without a counterpart gets no name, so the run keeps it by value.
+    """
 
     def __init__(self, state: RunState, new: Program, pairs: Pairs) -> None:
         super().__init__(new.packages)
@@ -117,7 +120,7 @@ class Translation(Table):
         return name
 
     def original_of(self, value: object) -> str | None:
-        """Does the same for an object that all runs share."""
+        """Returns the path of an instance of the worker's program, with the entry that the new version has for it."""
         name = self._old.original_of(value) or ""
         entry = ENTRY.search(name)
         if entry is None or entry[0] not in self._pairs.units:
@@ -143,7 +146,7 @@ class Translation(Table):
         return shape._replace(parts=lambda instance: change.parts(instance, shape.parts(instance)))
 
     def shape_for(self, value: object) -> Shape:
-        """Does the same for one object."""
+        """Returns the translating shape for one object, unless the object belongs to the worker's program."""
         is_shared = super().shape_of(type(value)) is INSTANCE and self.original_of(value)
         return self._shared if is_shared else self.shape_of(type(value))
 
@@ -172,7 +175,10 @@ class Translation(Table):
             self._change(type(old), type(new)).complete(old, new)
 
     def _require_result_types(self, old: Future, new: Future) -> None:
-        """A finished branch does not say what it has called, so its value may be the result of any call."""
+        """Raises CannotMove if the value of a finished future may be a result whose type has changed.
+
+        A future does not record what it has called, so the value is tested against the result type of every call.
+        """
         for key in sorted(self._old_definitions.keys() & self._new_definitions.keys()):
             before = self._old_definitions[key]
             after = self._new_definitions[key]
@@ -180,7 +186,11 @@ class Translation(Table):
             require_fit(what, AnnotatedValue(old.value, before.result), AnnotatedValue(new.value, after.result))
 
     def _require_types(self, site: Site, old: Frame, new: Frame) -> None:
-        """Also tests variables that it reads no more, because a function without annotations may have their values."""
+        """Raises CannotMove if a variable of a frame does not fit its type in the new version.
+
+        It also tests variables that the frame no longer reads, because the frame may have passed their values to a
+        function without annotations.
+        """
         new_site = self._pairs.sites[site]
         before = _annotations(self._old, self._pairs.old, self._old_definitions, site)
         after = _annotations(self._new, self._pairs.new, self._new_definitions, new_site)
@@ -195,7 +205,10 @@ class Translation(Table):
                 self._require_helper_types(name, new_cells[name].cell_contents)
 
     def _require_helper_types(self, name: str, value: object) -> None:
-        """A variable without a type may have its value from any helper, or be passed to one (03/E-1391)."""
+        """Raises CannotMove if a variable without a type fits the old annotation of a helper, but not the new one.
+
+        The variable may have got its value from any helper, or may be passed to any helper (03/E-1391).
+        """
         before = self._old.bundle.lines.get(HELPER_TYPES, {})
         after = self._new.bundle.lines.get(HELPER_TYPES, {})
         changed = [where for where in before.keys() & after.keys() if before[where] != after[where]]
@@ -226,7 +239,10 @@ class Translation(Table):
         return [new.number, tuple(cells), *parts[2:]]
 
     def _new_cell(self, value: FunctionType, function: Function, name: str) -> CellType:
-        """Returns a variable that only the new code of a function uses: a local, or one of the workflow function."""
+        """Returns the cell for a variable that only the new code of a function uses. Raises CannotMove.
+
+        The variable must be a local of that function, or a variable of the workflow function.
+        """
         owner = function.parent
         while owner is not None and name not in self._new_code(owner).co_cellvars:
             owner = owner.parent
@@ -254,7 +270,7 @@ class Translation(Table):
         return self._added_cells.setdefault((id(frame.step), name), cell)
 
     def _moved(self, value: _WithCallSite) -> _WithCallSite:
-        """Changes an object of the machine that refers to the old version, and returns it."""
+        """Updates the block, call site or node in an object of the machine for the new version, and returns it."""
         if isinstance(value, Frame):
             self._move_frame(value)
         elif isinstance(value, Call):
@@ -268,6 +284,7 @@ class Translation(Table):
         return value
 
     def _move_frame(self, frame: Frame) -> None:
+        """Sets a frame to the corresponding await of its new function. Raises CannotMove if there is an obstacle."""
         old, new = self._functions_of(frame.step)
         site = old.site_at(frame.pc)
         is_unchanged = old.text == new.text

@@ -50,7 +50,10 @@ def _as_written(code: str) -> str:
 
 @dataclass(eq=False)
 class Function:
-    """A function of a version. One with `sites` is the step of a coroutine, and its `parent` is what people wrote."""
+    """A function of a version.
+
+    A function with `sites` is the step of a lowered coroutine, and its `parent` is the function that the user wrote.
+    """
 
     number: int
     unit: Entry
@@ -94,7 +97,7 @@ class Binding(NamedTuple):
 
 @dataclass(eq=False)
 class Site:
-    """An await."""
+    """An await in a version. `pc` is the block that continues after it, and `text` is the awaited expression."""
 
     function: Function
     pc: int
@@ -131,7 +134,7 @@ class Site:
 
     @functools.cached_property
     def bindings(self) -> dict[Binding, set[str]]:
-        """The variables to which a computed value may be assigned before it."""
+        """The variables that may have been assigned a computed value before this await, by the source of the value."""
         found: defaultdict[Binding, set[str]] = defaultdict(set)
         hidden: dict[str, Site | str] = {}  # what each hidden variable stands for
         for node in _statements(self.function.tree):
@@ -266,7 +269,7 @@ class Version:
         return str(unit.get("module"))
 
     def unit_key(self, entry: Entry, with_module: bool) -> Hashable:
-        """Returns what a definition is called, or the value of a constant."""
+        """Returns a key by which a unit is paired with its counterpart: a definition's name, or a constant's value."""
         unit = self.units[entry]
         if unit["kind"] in ("value", "generic", "member", "decorated"):
             stored = json.dumps([unit, self.bundle.data.get(entry)], sort_keys=True)
@@ -292,7 +295,10 @@ class Version:
         return f"{self._module(entry)}.{unit['qualname'].rpartition('.')[2]}"
 
     def record_key(self, entry: Entry) -> Hashable | None:
-        """Returns the statement of a class with fields and the lines that use it, without its name."""
+        """Returns a key that recognises a renamed class with fields; None for any other unit.
+
+        The key has the class statement and the lines that use the class, all with the name of the class removed.
+        """
         name = self.class_name(entry)
         if name is None:
             return None
@@ -318,7 +324,7 @@ class Version:
         return found
 
     def _code_before(self, site: Site) -> list[ast.AST]:
-        """Returns the nodes above an await, and those of all functions whose names they lead to."""
+        """Returns the syntax nodes above an await, and those of all functions that they name, even indirectly."""
         nodes = [node for node in ast.walk(site.function.tree) if getattr(node, "lineno", site.line) < site.line]
         unseen = set(self.functions.values()) - {site.function, site.function.parent}
         while True:
@@ -330,7 +336,7 @@ class Version:
             nodes += (node for function in named for node in ast.walk(function.tree))
 
     def reached(self, site: Site, seen: set[Site] | None = None) -> Iterator[Site | str]:
-        """Yields an await with its nodes, and those in the functions that it names."""
+        """Yields an await and its nodes, and then the awaits and nodes of the helpers that it calls."""
         seen = set() if seen is None else seen
         seen.add(site)
         yield site
@@ -343,5 +349,5 @@ class Version:
                 yield from self.reached(inner, seen)
 
     def reached_nodes(self, site: Site) -> list[str]:
-        """Returns only the nodes among these."""
+        """Returns the names of the nodes that `reached` yields for an await."""
         return [part for part in self.reached(site) if isinstance(part, str)]
