@@ -50,18 +50,19 @@ class MemoryRun:
         self.program = program
         self.id = run_id
         self.changes = tuple(changes)
-        """A whole state and its later changes. Assigning earlier ones returns the run to that state."""
+        """A whole state and its later changes. Assigning an earlier value of this tuple returns the run to that
+        state."""
         self.open: dict[int, OpenCall] = {}
-        """By the numbers of their operations, in the order of their start."""
+        """The open calls by the numbers of their operations, in the order of their start."""
         self.inbox: list[OperationOutcome] = []
         self.written: list[ActivationVariable] = []
         """The inputs or corrections that the next activation gets."""
         self.postponed: list[OperationOutcome] = []
         """The failures that the workflow has not taken yet (03/E-1151)."""
         self.blocked_operations: list[int] = []
-        """The operations among those that wait for the rescue of a handler (03/E-2320)."""
+        """The postponed operations whose handlers wait for a rescue (03/E-2320)."""
         self.paused_branches: list[int] = []
-        """The handlers that wait for a rescue because of any other error (03/E-3020)."""
+        """The branches of the handlers that wait for a rescue after any other error (03/E-3020)."""
         self.last_step: BranchStep | None = None
         """The step with which the workflow has returned, raised an exception or continued as new."""
         self.failure: ActivationFailure | None = None
@@ -138,7 +139,10 @@ class MemoryRun:
         return result
 
     def next_outcomes(self) -> list[OperationOutcome]:
-        """Returns the start of the inbox that one activation gets. A failure does not follow other outcomes."""
+        """Returns the outcomes at the start of the inbox that the next activation gets.
+
+        Unless the inbox begins with a failure, they end before the first failure, which gets a later activation.
+        """
         for index, outcome in enumerate(self.inbox):
             if outcome.kind == _FAILED and self.inbox[0].kind != _FAILED:
                 return self.inbox[:index]
