@@ -4,5 +4,6 @@
 |---|---|
 | `prefill.py` | converts the values with which a user task begins |
 | `assignments.py` | builds the contract's assignments |
+| `user_tasks.py` | builds the node of a user task |
 | `failures.py` | names the failure of an exception |
 """

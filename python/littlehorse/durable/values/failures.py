@@ -25,7 +25,7 @@ def failure_of_class(cls: type, text: str = "") -> dict[str, Any]:
 
 
 def failure_of(error: BaseException) -> dict[str, Any]:
-    """Returns the failure for an instance."""
+    """Returns the failure for an exception, including its public attributes."""
     failure = failure_of_class(type(error), str(error)) | {"fields": public_attributes(error)}
     if isinstance(error, LHTaskException):
         failure |= {"name": error.exception_name, "message": error.message}

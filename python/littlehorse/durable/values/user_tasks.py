@@ -34,7 +34,7 @@ def user_task_node(texts: Mapping[str, VariableAssignment], delay: object) -> No
 
 
 def accepting_timedeltas(reminder_delays: _ReminderDelays) -> _ReminderDelays:
-    """Extends that function of `library/primitives.py`, which takes only numbers."""
+    """Wraps `reminder_delays` of `library/primitives.py`, which takes only seconds, so that it takes timedeltas too."""
     return lambda remind, remind_after: reminder_delays(remind, _in_seconds(remind_after))
 
 
