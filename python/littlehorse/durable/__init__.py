@@ -17,6 +17,9 @@
 | `primitives.py` | what workflows use besides asyncio: events, requests, conditions, forms |
 | `discovery.py`, `declarations.py` | find the tasks and workflows of a program |
 | `replacements.py`, `mock_calls.py` | execute a mock as the task that it replaces |
+| `signatures.py`, `wrappers.py`, `written_values.py` | read the parameters and defaults of decorated functions |
+| `policies.py`, `policy_settings.py` | read the options of libraries' decorators, such as `@retry` |
+| `awaited_calls.py` | reports a direct call of a task that lacks its `await` |
 | `debugging.py` | shows every line to debuggers |
 | `services.py` | gives an object of the worker the frozen code in which a run waits |
 | `direct.py` | runs a workflow as plain Python, for unit tests |
@@ -28,8 +31,9 @@
 | `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
 | `state/` | stores objects as rows |
 | `migration/` | moves a run to another version |
+| `replay/` | executes a fixed version against the recorded steps of a run |
 | `format/` | declares what is stored. Its `README.md` follows a workflow through all of it: begin there |
-| `values/` | converts and checks arguments and results |
+| `values/` | builds the assignments, failures and user tasks that WfSpecs and runs store |
 | `compat/` | executes the steps of WfSpecs that earlier releases have compiled |
 """
 

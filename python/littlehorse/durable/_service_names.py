@@ -22,7 +22,8 @@ from uuid import UUID
 from littlehorse.durable.services import code_of, members_of, name_of_code
 
 SEPARATOR = "@"
-"""A name is `PATH@CONTENT@CLASS`. Only a member of a list has a content, by which it is found among new siblings."""
+"""Separates the parts of a name, `PATH@CONTENT@CLASS`. Only a member of a list has a CONTENT: a digest of its code and
+values, by which it is still found if other members were added and its path has changed."""
 
 _DEPTH_MAX = 3
 """Number of the levels of a member that can tell it from the others."""
@@ -35,10 +36,10 @@ _Leaves = dict[str, object]
 def names_in(
     service: object, entry: str, copied: Container[int], frozen: Container[str | None]
 ) -> Iterator[tuple[object, str | None]]:
-    """Yields the objects of a service whose ids are among the `copied`, with their names.
+    """Yields the objects of a service whose ids are among the `copied`, each with its name.
 
-    A container of nothing but such objects and code has no name. It has no secret, so a run stores it by value, and a
-    loop over it keeps its items.
+    A container that holds only copied objects and frozen code gets None instead of a name. It holds no secret itself,
+    so a run stores it by value, and a loop over it keeps its items.
     """
     pending = [(service, entry, "")] if id(service) in copied else []
     seen = {id(service)}
@@ -61,13 +62,16 @@ def names_in(
 
 
 def keys_of(name: str) -> list[tuple[str, str]]:
-    """Returns what another worker's name for the same object may have in common with a name, the best first."""
+    """Returns the keys under which another worker looks up the object with this name, the most reliable first."""
     path, content, cls = name.rsplit(SEPARATOR, 2)
     return [(path, cls), (path.partition(".")[0], content)] if content else [(path, cls)]
 
 
 def _described(member: object, frozen: Container[str | None]) -> tuple[list[str], _Leaves]:
-    """Returns the code and the values in a member. A text or a number is a setting itself, so it may change."""
+    """Returns the names of the frozen code in a member of a list, and the simple values in it by their paths.
+
+    A member that is itself a text or a number has no values here, because it is a setting that may change.
+    """
     parts = dict(_parts(member, "", _DEPTH_MAX))
     code = sorted(name for part in parts.values() if (name := name_of_code(code_of(part))) and name in frozen)
     return code, {path: part for path, part in parts.items() if path and issubclass(type(part), _VALUES)}
@@ -78,7 +82,7 @@ def _is_frozen_code(value: object, frozen: Container[str | None]) -> bool:
 
 
 def _steps(members: list[object], frozen: Container[str | None]) -> list[str]:
-    """Returns what stands for the position of each member of a list."""
+    """Returns for each member of a list the step that identifies it in a path, in place of its index."""
     by_code: dict[str, dict[int, _Leaves]] = {}
     for position, member in enumerate(members):
         code, leaves = _described(member, frozen)
@@ -94,7 +98,10 @@ def _steps(members: list[object], frozen: Container[str | None]) -> list[str]:
 
 
 def _features(similar: list[_Leaves]) -> list[object]:
-    """Returns what tells apart some members with the same code."""
+    """Returns for each of several members with the same code a feature that tells it from the others.
+
+    That is the first text that differs in all of them, or else all of the member's values.
+    """
     if all(leaves == similar[0] for leaves in similar):
         return [None] * len(similar)
     for path in similar[0]:

@@ -12,7 +12,7 @@ _VARIABLE = "__littlehorse_application__"
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 _shared_events: dict[str, set[str]] = {}
-"""By the modules that have listed them."""
+"""The `shared_events` of each module that has called `application`."""
 _extensions: dict[str, str] = {}
 """The applications of the modules that `extend_application` has added."""
 

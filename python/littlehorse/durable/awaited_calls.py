@@ -1,4 +1,8 @@
-"""Raises an error at the line that calls a task directly without awaiting it, as in another task (03/E-2252)."""
+"""Raises an error at the line that calls a task directly without awaiting it, as in another task (03/E-2252).
+
+For a forgotten `await send_mail(user)`, Python only prints a warning, and the mail is never sent. So the call of a task
+finds the caller's current instruction in its source, and checks whether anything there can await the result.
+"""
 
 from __future__ import annotations
 

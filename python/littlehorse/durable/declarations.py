@@ -22,7 +22,7 @@ called_as_function: ContextVar[Any] = ContextVar("called_as_function", default=N
 """The task that a worker is executing through the decorators above it."""
 
 call_in_world: ContextVar[Callable[..., Awaitable[Any]] | None] = ContextVar("call_in_world", default=None)
-"""Takes the direct calls of tasks while a test world executes an attempt. Its first argument is the task."""
+"""The function that executes direct calls of tasks during an attempt in a test world. It gets the task first."""
 
 
 def declare(definition: object) -> None:
@@ -75,7 +75,11 @@ def _celery_method(method: str) -> cached_property[NoReturn]:
 
 
 class NeedsCall:
-    """Makes `mock.patch` choose an AsyncMock for a definition, without changing what decorators take it for."""
+    """A base class that makes `mock.patch` replace a task or a workflow with an AsyncMock.
+
+    `mock.patch` does that for any awaitable, so the class has an `__await__`, which only raises an error. Other
+    decorators still see an ordinary callable.
+    """
 
     if not TYPE_CHECKING:
         delay = _celery_method("delay")
@@ -90,9 +94,11 @@ class NeedsCall:
 
 
 class CallOfTask:
-    """The `__call__` of a task. For `called_as_function`, it is the plain function, which `async def` cannot be.
+    """The descriptor for the `__call__` method of a task.
 
-    It also notices a forgotten `await`. A wrapper would hide from frameworks that it is a coroutine function.
+    While the task is `called_as_function`, it returns the plain function, whose result need not be a coroutine.
+    Otherwise it checks for a forgotten `await`, and returns the `async` method. A wrapper function could do the same,
+    but frameworks would no longer recognise a coroutine function.
     """
 
     def __init__(self, method: Callable[..., Any]) -> None:

@@ -112,7 +112,7 @@ class _Definition(NeedsCall):
 
     @cached_property
     def _passed_signature(self) -> Signature:
-        """The same with the annotations by which the arguments are passed."""
+        """The `__signature__` with the annotations by which arguments and the result are converted and masked."""
         signature: Signature = self.__signature__
         parameters = [
             as_passed(parameter, self._masked, self._searchable) for parameter in signature.parameters.values()
@@ -155,7 +155,7 @@ class _Definition(NeedsCall):
             Signature(given).bind(*args, **kwargs)
 
     def _with_sent_defaults(self, call: partial[Any]) -> partial[Any]:
-        """Adds the defaults that the caller sends in a run, so that a direct call gets converted copies too."""
+        """Adds to a direct call the defaults that a run would send as inputs, so that they are converted too."""
         parameters = list(self.signature.parameters.values())
         sent = {
             parameter.name: parameter.default

@@ -435,7 +435,7 @@ AnyTask = TaskDefinition[..., object]
 AnyWorkflow = WorkflowDefinition[..., object]
 AnyDefinition = AnyTask | AnyWorkflow
 DEFINITION_CLASSES: Final = (TaskDefinition, WorkflowDefinition)
-"""The same for `isinstance`."""
+"""The classes of `AnyDefinition`, for `isinstance`."""
 
 
 class _Method(Protocol[P, R]):

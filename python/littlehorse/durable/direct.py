@@ -1,4 +1,9 @@
-"""Runs workflows and tasks as plain Python, without a server: for unit tests."""
+"""Runs workflows and tasks as plain Python, without a server: for unit tests.
+
+No code is frozen here, and nothing is stored: the function runs in the caller's event loop. A `Mailbox` takes the place
+of the server for events, requests and forms. The functions of `primitives.py` find it in a context variable, which
+child workflows and other branches inherit.
+"""
 
 from __future__ import annotations
 
@@ -167,7 +172,7 @@ class NoSender(RuntimeError):
 
 
 class Continued(SystemExit):
-    """Leaves a direct call that continues as new. A TaskGroup passes on this base class without wrapping it."""
+    """Unwinds a direct call that continues as new. It derives from SystemExit, which a TaskGroup does not wrap."""
 
 
 class DirectAnswer(NamedTuple):
@@ -245,7 +250,7 @@ class Mailbox:
         self.handlers = {name: it for name, it in self.handlers.items() if id_of_call(it[1].get(current_call)) != id}
 
     async def end_handlers(self) -> None:
-        """Cancels the handlers that still run, as a run does: each as soon as it waits for anything but a task."""
+        """Cancels the remaining handlers as a real run does: a handler that waits for a task first gets its result."""
         self.handlers.clear()
         while self._running:
             await asyncio.sleep(0)  # so that each has begun
@@ -270,10 +275,10 @@ current_call: contextvars.ContextVar[tuple[str, str, object] | None] = contextva
 """The id of the innermost direct call of a workflow, the name of that workflow, and its asyncio task."""
 
 _keyed_children = contextvars.ContextVar[dict[str, tuple[str, asyncio.Task[object]]] | None]("children", default=None)
-"""The children of that call that have keys, each with the name of its workflow."""
+"""The child runs of the current call by their keys, each with the name of its workflow and its asyncio task."""
 
 _mailboxes: WeakValueDictionary[tuple[object, str], Mailbox] = WeakValueDictionary()
-"""Those of the direct runs, by event loop and id."""
+"""The mailboxes of the direct runs, by event loop and run id."""
 
 
 def id_of_call(call: tuple[str, str, object] | None) -> str:
@@ -306,7 +311,7 @@ async def run_directly(name: str, key: str | None, call: Callable[[], Awaitable[
 
 
 async def _run_generations(name: str, key: str | None, call: Callable[[], Awaitable[R]]) -> R:
-    """Executes the call of a workflow, and those with which it continues as new."""
+    """Executes the call of a workflow, and then each call with which it continues as new."""
     parent, mailbox, own = current_call.get(), current_mailbox.get(), key or uuid.uuid4().hex
     id = own if parent is None else f"{parent[0]}_{own}" if parent[1] else parent[0]
     token = current_call.set((id, name, asyncio.current_task()))

@@ -30,7 +30,10 @@ def module_level_definitions() -> list[Definition]:
 
 
 def _is_declared_by_decorator(definition: Definition) -> bool:
-    """Returns False for a definition inside a function, and after `other = task(function)`, which keeps the name."""
+    """Returns whether a definition has replaced its function under the function's name in its module.
+
+    That is not so for a definition inside a function, or after `other = task(function)`.
+    """
     value = value_of_name(definition)
     function = inspect.unwrap(definition.function, stop=lambda inner: inner is value)
     return value is not None and value is not function
@@ -72,7 +75,7 @@ def task_below(value: object) -> TaskDefinition[..., Any] | None:
 
 
 class DecoratedTask(TaskDefinition[..., Any]):
-    """A task with the decorators above it. Workers execute it as if `@task` were the first of them."""
+    """A task with other decorators above `@task`. Workers execute it as if `@task` were the outermost decorator."""
 
     def __init__(self, wrapper: Callable[..., Any], task: TaskDefinition[..., Any]) -> None:
         vars(self).update(vars(task))
@@ -97,9 +100,10 @@ def with_decorators(value: Any) -> Any:
 
 
 def _through(wrapper: Callable[..., Any], task: TaskDefinition[..., Any]) -> Callable[..., Any]:
-    """Returns a function that calls the wrapper, for which the task is its plain function.
+    """Returns a function that calls the decorators above a task, while the task behaves as its plain function.
 
-    Otherwise, a decorator such as `transaction.atomic` would get a coroutine, and end before the function has begun.
+    The call of a task normally returns a coroutine. A decorator such as `transaction.atomic` would get that coroutine,
+    and end its transaction before the function has begun.
     """
     is_async = is_coroutine_function(task.function)
 

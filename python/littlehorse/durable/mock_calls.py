@@ -1,6 +1,8 @@
 """Lets the replacement of a task treat all argument bindings of a call alike (09/E-2503).
 
 A worker gets a value for each parameter, and cannot tell `charge(5)` from `charge(cents=5)` or `charge(5, "EUR")`.
+A test should still be able to write `assert_called_with` as the workflow has written the call. So the calls that a mock
+records are replaced by objects that compare equal to every way of writing the same call.
 """
 
 from __future__ import annotations
@@ -40,7 +42,10 @@ def _bindings(bound: BoundArguments) -> Iterator[ArgumentBinding]:
 
 
 def binding_for(replacement: Any, bound: BoundArguments) -> ArgumentBinding:
-    """Returns the arguments in a form that a function, or the function behind a mock, accepts."""
+    """Returns the arguments, divided into positional and keyword arguments in a way that a replacement accepts.
+
+    For a mock, the function in its `side_effect` or `wraps` decides.
+    """
     if is_mock(replacement):
         replacement = replacement.side_effect or _inner_mock(replacement)._mock_wraps
     if not inspect.isfunction(replacement) and not inspect.ismethod(replacement):
@@ -115,7 +120,7 @@ def is_prepared(result: object) -> bool:
 
 
 def _match(original: Callable[[Any], Any], signatures: dict[str, list[Signature]], call: Any) -> Any:
-    """Stands for the method through which the assertions of a mock pass both expected and recorded calls."""
+    """Replaces the `_call_matcher` of a mock, through which its assertions pass both expected and recorded calls."""
     name = call[0] if isinstance(call, mock._Call) and len(call) == 3 else ""
     return original(_normalized(call, signatures.get(name, [])))
 

@@ -47,7 +47,7 @@ def whole_seconds(duration: Duration, option: str) -> int:
 
 
 def optional_seconds(duration: Duration | None, option: str) -> int | None:
-    """Does the same for an option that may be None."""
+    """Returns a duration in whole seconds, rounded up, or None for None. Raises as `seconds_of`."""
     return None if duration is None else whole_seconds(duration, option)
 
 
@@ -176,9 +176,10 @@ def task_overrides(
 
 
 def final_error_test(no_retry: NoRetry) -> Callable[[BaseException], bool]:
-    """Returns the predicate for the option `no_retry`, which holds for a group if it does for all its members.
+    """Returns a predicate that tells whether the option `no_retry` forbids the retry of an exception.
 
-    Raises TypeError for anything but classes of exceptions or a plain function.
+    An exception group is not retried if that holds for all its members. Raises TypeError unless the option has
+    exception classes or a function without `async`.
     """
     given: Any = no_retry
     is_predicate = callable(given) and not isinstance(given, type) and not inspect.iscoroutinefunction(given)

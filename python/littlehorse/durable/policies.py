@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from pydantic import ConfigDict
 
 Policy = Mapping[str, object]
-"""That of any library. The keys of tenacity's are the attributes of `AsyncRetrying` in `library/decorators`."""
+"""The policy of any library's decorator. For tenacity, its keys are the attributes of `AsyncRetrying` in
+`library/decorators`."""
 
 RETRY_FACTORIES = {
     package: library.retry_factories for package, library in LIBRARIES.items() if library.retry_factories
@@ -89,7 +90,10 @@ class LibraryFunction:
 
 
 def package_of(value: object) -> str:
-    """Returns the package that has the code of a function, even of a wrapper, or else the class of a value."""
+    """Returns the package that defines a function, or the class of any other value.
+
+    For a function it reads the globals, because `functools.wraps` gives a wrapper the `__module__` of another package.
+    """
     module = value.__globals__.get("__name__") if type(value) is FunctionType else type(value).__module__
     return str(module).partition(".")[0]
 
@@ -107,7 +111,11 @@ def is_retry_decorator(value: object) -> TypeGuard[FunctionType]:
 
 
 def options_in(value: object) -> object:
-    """Returns the policy of a wrapper, a decorator or a loop, or the part that strategies stand for; otherwise None."""
+    """Returns the policy of a decorated function, a decorator or a retry loop; None for an unrelated value.
+
+    For a strategy of tenacity, such as `stop_after_attempt(3)`, or a dict of strategies, it returns that part of a
+    policy.
+    """
     if is_retry_decorator(value):
         return policy_of_decorator(value)
     if inspect.iscoroutinefunction(value):
@@ -156,7 +164,10 @@ def policy_of_loop(loop: object) -> Policy:
 
 
 def renew_strategies(packages: Collection[str], loaded: Callable[[], Mapping[int, object]]) -> None:
-    """Fits the strategies and callbacks among loaded objects to the installed tenacity. Raises TypeError."""
+    """Adapts the strategies and callbacks among objects loaded from rows to the installed release of tenacity.
+
+    Another release may have stored them. `loaded` returns the objects. Raises TypeError.
+    """
     if RETRY_ENGINE in sys.modules and not RETRY_FACTORIES.keys().isdisjoint(packages):
         for value in loaded().values():
             if type(value) is LibraryFunction or (callable(value) and _is_strategy_class(type(value))):

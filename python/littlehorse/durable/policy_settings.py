@@ -2,8 +2,11 @@
 
     @retry(stop=stop_after_attempt(settings.attempts), before_sleep=report)
 
-The worker has executed this decorator on import, so its own function has the number. `report` stays the version's,
-because a run can only store and await frozen code. Bundles name the two public functions by their paths.
+The version has stored the number of attempts that the deploying process had. The worker has executed the same decorator
+on import, so its own copy of the function has the worker's number, which replaces the stored number. Code such as
+`report` still comes from the version, because a run can only store and await frozen code.
+
+Bundles refer to the two public functions by their import paths, so these functions must not move.
 """
 
 from __future__ import annotations
@@ -34,12 +37,12 @@ _SCALARS = (type(None), Number, str, bytes, timedelta, re.Pattern, logging.Logge
 
 
 def apply_with_settings(apply: Callable[..., object], stored: object, place: OptionsPath, /, *args: object) -> object:
-    """Calls a function whose first parameter is a policy."""
+    """Calls `apply` with a stored policy that has got the worker's settings, followed by `args`."""
     return apply(with_settings(stored, place), *args)
 
 
 def with_settings(stored: object, place: OptionsPath) -> object:
-    """Returns a policy, or a part of one, with the data of the worker's object at a place."""
+    """Returns a stored policy, or a part of it, with the data of the worker's object at the path `place`."""
     module, *path = place
     renamed = (loaded for name, loaded in sys.modules.copy().items() if stable_module_name(name) == module)
     value: object = sys.modules.get(module) or next(renamed, None)

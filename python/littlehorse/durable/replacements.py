@@ -1,4 +1,12 @@
-"""Executes the mock that a test has put in the place of a task, as that task (09/E-2503)."""
+"""Executes the mock that a test has put in the place of a task, as that task (09/E-2503).
+
+    with mock.patch("shop.charge", return_value="receipt"): ...
+
+The workflow's module now has a mock where the compiler expects a task. This module finds the replaced task through the
+definitions and imports in the module's source. The workflow is then compiled with the real task's name, types and
+options, and the worker calls the mock in place of the task's function. A *fake* is a plain function that a test has put
+there instead of a mock.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +63,10 @@ def task_behind_fake(value: object) -> AnyTask | None:
 
 
 def _may_be_fake(variables: dict[str, Any], name: str) -> bool:
-    """Returns whether a name stands for a function that the module itself cannot have put in the place of a task."""
+    """Returns whether a variable holds a plain function that a test may have put in the place of a task.
+
+    The module's source must bind that name only once, by an import or by `@task`.
+    """
     value = variables.get(name)
     if type(value) not in _FAKE_CLASSES or task_below(value) is not None:
         return False
@@ -111,7 +122,7 @@ def _declared_tasks() -> dict[tuple[str, str], AnyTask]:
 def _task_named(
     variables: dict[str, Any], name: str, tasks: dict[tuple[str, str], AnyTask], importers: tuple[int, ...] = ()
 ) -> AnyTask | None:
-    """Returns the task that a module has defined or imported under a name, whatever that stands for now."""
+    """Returns the task that a module has defined or imported under a name, even if a test has replaced it since."""
     value = variables.get(name)
     if not (is_mock(value) or _may_be_fake(variables, name)):
         return value if isinstance(value, TaskDefinition) else None
@@ -182,7 +193,7 @@ class _UnlessReplaced:
 
 
 class _Switch:
-    """Stands for the function of a task without `async`."""
+    """A wrapper for a task without `async`, which calls the current replacement, or else the task's own function."""
 
     def __init__(self, task: AnyTask, find: Callable[[], Callable[..., Any] | None]) -> None:
         update_wrapper(self, task.function, updated=())
@@ -197,7 +208,7 @@ class _Switch:
 
 
 class _AsyncSwitch(_Switch):
-    """Stands for an `async` function."""
+    """The `_Switch` for a task with `async`."""
 
     @_UnlessReplaced
     async def __call__(self, replacement: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -208,7 +219,10 @@ class _AsyncSwitch(_Switch):
 
 @contextmanager
 def _call_of(task: AnyTask, replacement: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[partial[Any]]:
-    """Passes the WorkerContext only to a function that has its parameter. A mock gets what callers pass."""
+    """Yields the call of a replacement with a task's arguments, and lets a mock compare it in any argument binding.
+
+    A function gets the WorkerContext only if it has that parameter. A mock gets only what callers pass.
+    """
     from littlehorse.durable import mock_calls  # only tests need `unittest.mock`
 
     if issubclass(type(replacement), TaskDefinition):

@@ -34,7 +34,7 @@ def code_of(value: object) -> object:
 
 
 def name_of_code(code: object) -> str | None:
-    """Returns what identifies it in every release; None for a closure or a lambda."""
+    """Returns a name that identifies a class, a function or a task in every release; None for a closure or a lambda."""
     if isinstance(code, type):
         return class_name(code)
     if isinstance(code, FunctionType):
@@ -47,7 +47,7 @@ def name_of_code(code: object) -> str | None:
 
 
 def objects_in(service: object) -> list[object]:
-    """Returns a service with all that containers and the program's own objects lead to, apart from scalars."""
+    """Returns a service and all objects in it, except scalars. It does not look inside the objects of libraries."""
     found = [service]
     seen = {id(service)}
     for owner in found:
@@ -101,7 +101,7 @@ class ServiceCopies:
         self.by_original: dict[int, object] = {}
         """The copies by the ids of the worker's objects."""
         self.containers: list[tuple[object, list[object]]] = []
-        """The worker's lists and dicts among those, each with what it contained."""
+        """The worker's lists and dicts in the copied services, each with the objects that it contained at that time."""
 
     def is_outdated(self) -> bool:
         """Returns whether the program has changed a container since it was copied, as a late registration does."""
@@ -112,7 +112,11 @@ class ServiceCopies:
         return False
 
     def copy(self, service: object, entry: str, frozen: Mapping[str | None, object]) -> dict[str, object]:
-        """Returns the copy under its entry, and the copies inside it by their paths. `frozen` is by `name_of_code`."""
+        """Copies the objects of a service that lead to frozen code, and puts that code in place of the worker's.
+
+        `frozen` has the version's code by `name_of_code`. The result has the copy of the service under `entry`, and the
+        copies inside it under their paths.
+        """
         holders = _holders(service, lambda value: name_of_code(code_of(value)) in frozen)
         by_path = {}
         watched = [value for value in objects_in(service) if value is service or id(value) in holders]

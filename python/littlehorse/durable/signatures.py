@@ -33,7 +33,7 @@ FindDefaults = Callable[[Callable[..., object], list[Parameter]], tuple[str, ...
 
 
 class Inputs(NamedTuple):
-    """How the calls of a function travel."""
+    """The way in which the arguments of a function are passed to a worker."""
 
     signature: Signature
     """The parameters that are inputs or a WorkerContext, with the annotations by which they are passed."""
@@ -102,7 +102,10 @@ def _with_any_type(annotation: Any) -> Any:
 
 
 def with_mask(annotation: Any, name: str) -> Any:
-    """Returns an annotation whose input or result is masked. Without an annotation, its caller keeps the mask."""
+    """Returns an annotation that marks its input or result as masked.
+
+    A missing annotation or None is returned unchanged, so the caller must keep track of that mask itself.
+    """
     if annotation in (Signature.empty, None, NoneType):
         return annotation
     plain = annotation.__origin__ if hasattr(annotation, "__metadata__") else annotation
@@ -111,7 +114,11 @@ def with_mask(annotation: Any, name: str) -> Any:
 
 
 def as_passed(parameter: Parameter, masked: Collection[str], searchable: Collection[str] = ()) -> Parameter:
-    """Gives a parameter of any type one of the contract, and masks it unless masked fields are enough."""
+    """Returns a parameter with the annotation by which its argument is passed.
+
+    A parameter that accepts anything gets `AnyArgument`. A parameter with masked fields is masked as a whole if it has
+    a default, or if a search could reveal one of these fields.
+    """
     annotation = parameter.annotation
     if accepts_anything(annotation):
         metadata = getattr(annotation, "__metadata__", ())

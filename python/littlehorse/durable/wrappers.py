@@ -18,7 +18,7 @@ from littlehorse.durable.written_values import statement_of
 
 
 def changes_positions(function: Callable[..., object]) -> bool:
-    """Returns whether the source of any wrapper around a function shows that it does so."""
+    """Returns whether the source of any wrapper around a function shows that it changes the positional arguments."""
     return hasattr(inspect.unwrap(function, stop=_passes_others), "__wrapped__")
 
 

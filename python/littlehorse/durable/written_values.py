@@ -4,7 +4,9 @@
     def send(retries=RETRIES)                                        follows from the source if RETRIES does
     def send(key=os.environ["KEY"])                                  a setting
 
-A value without a source counts as a setting. That is always safe, because the worker then uses its own.
+A default that is the same everywhere can be stored in a definition, or be sent by the caller. A setting must come from
+the worker that executes the function, because it may be a secret, or differ from that of the deploying process. Only
+the source code can tell the two apart. A value without a source counts as a setting, which is always safe.
 """
 
 from __future__ import annotations
@@ -63,7 +65,7 @@ class _Expression(NamedTuple):
         return all(self._replace(tree=tree).is_written_out() for tree in trees)
 
     def _named(self, path: ast.expr) -> object:
-        """Returns the module or the class that a path calls by its own name; None for anything else."""
+        """Returns the module or the class that a dotted name refers to; None for a class alias or anything else."""
         match path:
             case ast.Name(name):
                 found = self.variables.get(name, vars(sys.modules["builtins"]).get(name))
