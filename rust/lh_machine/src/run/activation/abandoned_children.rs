@@ -1,4 +1,8 @@
 //! Cancels the child runs that a workflow leaves behind, so that their branches clean up (03/E-4402, E-4405).
+//!
+//! When a run fails with an error, its other branches stay where they are, so that a rescue can continue them. Their
+//! `finally` blocks are *pending*. If the run is a child whose parent catches the error and goes on, no rescue will
+//! come. The parent therefore cancels the child, which executes the pending blocks.
 
 use super::{
     forced::passed_savepoints,
@@ -27,7 +31,8 @@ pub(in crate::run) fn has_pending_cleanup(run: &Run) -> bool {
             || run.children.values().any(|child| child.has_pending_cleanup))
 }
 
-/// Returns the failed children with such branches whose errors the workflow has got for good.
+/// Returns the failed children with pending cleanup whose errors the workflow has received, if an ordinary rescue can
+/// no longer undo that.
 pub(super) fn caught(run: &Run) -> Vec<pb::WfRunId> {
     let is_caught = |child: &&ChildRun| {
         child
@@ -38,7 +43,8 @@ pub(super) fn caught(run: &Run) -> Vec<pb::WfRunId> {
     failed.filter(is_caught).map(|child| id_of(run, child)).collect()
 }
 
-/// Has those children clean up. No forced rescue can return to their errors afterwards.
+/// Cancels the children that `caught` returns, so that they clean up. A forced rescue cannot return to their errors
+/// afterwards.
 pub(super) fn clean_up_caught(run: &mut Run, context: &mut Context<'_>) {
     for id in caught(run) {
         run.children.entry(id.id.clone()).and_modify(|child| child.has_pending_cleanup = false);
@@ -49,7 +55,8 @@ pub(super) fn clean_up_caught(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Does the same if the workflow has ended, unless the rescue of its own parent may continue it.
+/// Cleans up the caught children once the workflow has ended for good or continues as new. A cancelled run is left
+/// alone while the rescue of its own parent could still continue it.
 pub(in crate::run) fn on_advanced(run: &mut Run, context: &mut Context<'_>) {
     let has_ended = cancellation::has_ended_for_good(run) || run.history.renewal.is_some();
     if has_ended && run.spec.is_resumable && !super::cancelled_children::is_prepared(run) {
@@ -57,7 +64,8 @@ pub(in crate::run) fn on_advanced(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Cancels the children that remain at the end of a cleanup, which may have failed before it has reached them.
+/// Cancels the children that are still running or in ERROR when the cleanup of a run ends. The cleanup may have failed
+/// before it reached them. Children with pending cleanup are left to `clean_up_caught`.
 pub(in crate::run) fn cancel_remaining(run: &Run, context: &mut Context<'_>) {
     if !super::control::cancels_by_steps(run, context.machine_version) {
         return;

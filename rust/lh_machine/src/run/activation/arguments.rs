@@ -28,7 +28,8 @@ pub fn prefill(run: &Run, node_ref: NodeRunRef) -> UserTaskPrefill {
     step.and_then(|step| UserTaskPrefill::decode(step.arguments.as_slice()).ok()).unwrap_or_default()
 }
 
-/// Drops the inputs of a task from the step of its NodeRun, once its TaskRun has them.
+/// Drops the inputs of a task from the step of its NodeRun once the TaskRun has them, so that they are stored only
+/// once.
 pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineVersion) {
     let Some(record) = run.nodes.get_mut(&node_ref).filter(|record| record.task_run.is_some()) else { return };
     let Some(step) = record.step.as_deref_mut() else { return };
@@ -41,7 +42,8 @@ pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineV
     }
 }
 
-/// Drops those options from the retry of a task that it has from the WfSpec, so that another version gives its own.
+/// Removes from the retry of a task the options that only repeat those of the WfSpec. After a migration, the options of
+/// the new version then apply.
 pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpec) {
     let declared = spec.node(&spec.wf_spec.entrypoint_thread_name, &retry.node_name);
     let Some(Node::Task(declared)) = declared.and_then(|node| node.node.as_ref()) else { return };
@@ -52,7 +54,7 @@ pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpe
     retry.arguments = encode(Node::Task(task));
 }
 
-/// Unsets the options of a task that are those of its node in the WfSpec.
+/// Unsets each option of a task that has the same value as in the `declared` node of the WfSpec.
 pub(crate) fn unset_declared_options(task: &mut pb::TaskNode, declared: &pb::TaskNode) {
     if task.timeout_seconds == declared.timeout_seconds {
         task.timeout_seconds = 0;
@@ -63,8 +65,9 @@ pub(crate) fn unset_declared_options(task: &mut pb::TaskNode, declared: &pb::Tas
     task.exponential_backoff.take_if(|policy| Some(*policy) == declared.exponential_backoff);
 }
 
-/// Returns `None` unless the arguments are a node of the same kind. A task keeps the options that they lack; for
-/// `retries`, that is -1.
+/// Returns the `declared` node of the WfSpec with the arguments of a step, or `None` unless the arguments are a
+/// serialized node of the same kind. A task keeps the declared value of each option that the arguments leave unset. An
+/// unset timeout is 0, and unset `retries` are -1.
 pub(super) fn combine(declared: &pb::Node, arguments: &[u8]) -> Option<Node> {
     let given = pb::Node::decode(arguments).ok()?.node?;
     Some(match (declared.node.as_ref()?, given) {
@@ -101,14 +104,15 @@ pub(super) fn encode(node: Node) -> Vec<u8> {
     pb::Node { node: Some(node), ..Default::default() }.encode_to_vec()
 }
 
-/// Returns the arguments with which the node `@raise` fails the run with an object as in 03/E-1001.
+/// Returns the arguments with which the node `@raise` fails the run. `failure` is a JSON object with the name and the
+/// message of the failure (03/E-1001).
 pub(super) fn raising(failure: pb::VariableValue, is_masked: bool) -> Vec<u8> {
     let content = Some(literal(failure, is_masked));
     let raised = pb::FailureDef { failure_name: RAISE.to_owned(), content, ..Default::default() };
     encode(Node::Exit(pb::ExitNode { result: Some(pb::exit_node::Result::FailureDef(raised)) }))
 }
 
-/// Returns an assignment of a value.
+/// Returns an assignment that evaluates to this value, and masks it if `is_masked` is set.
 pub(super) fn literal(value: pb::VariableValue, is_masked: bool) -> pb::VariableAssignment {
     let plain = assignment(Source::LiteralValue(value));
     if is_masked { call(b"masked", plain) } else { plain }
@@ -118,6 +122,8 @@ fn assignment(source: Source) -> pb::VariableAssignment {
     pb::VariableAssignment { source: Some(source), ..Default::default() }
 }
 
+/// Returns an assignment that calls a built-in function. The contract has no calls, so a call is encoded as a format
+/// string whose format is the name of the function as BYTES.
 fn call(function: &[u8], argument: pb::VariableAssignment) -> pb::VariableAssignment {
     let name = assignment(Source::LiteralValue(value::of(Value::Bytes(function.to_vec()))));
     let call = pb::variable_assignment::FormatString { format: Some(Box::new(name)), args: vec![argument] };
@@ -130,13 +136,14 @@ fn repeated(input: &pb::VarNameAndVal) -> pb::VariableAssignment {
     if input.var_name == calls::BINDING_INPUT { call(calls::BINDING_FUNCTION, given) } else { given }
 }
 
-/// Returns the node that creates a TaskRun again. The inputs with these indexes are evaluated as in the WfSpec.
+/// Returns a node that creates a TaskRun with the same inputs as `task_run`. The exceptions are the inputs whose
+/// indexes are in `evaluated`, which are evaluated again from their assignments in `declared`.
 pub fn with_inputs(declared: &pb::TaskNode, task_run: &pb::TaskRun, evaluated: &[u32]) -> pb::TaskNode {
     let inputs = task_run.input_variables.iter().zip(0..).map(|(input, index)| {
         let assignment = declared.variables.get(index as usize).filter(|_| evaluated.contains(&index));
         assignment.cloned().unwrap_or_else(|| repeated(input))
     });
-    // A usual argument binding is no input, but a correction may change it.
+    // The TaskRun has no input for the usual argument binding, but a correction may change the binding.
     let next_index = task_run.input_variables.len() as u32;
     let binding = calls::split(&declared.variables).1.filter(|_| evaluated.contains(&next_index));
     pb::TaskNode { variables: inputs.chain(binding.cloned()).collect(), ..declared.clone() }

@@ -1,7 +1,12 @@
 //! Lets a rescue continue the child runs that were cancelled since its savepoint (03/E-1820, E-1821).
 //!
-//! The savepoint of the parent lists them. Each gets a savepoint of its own when its cancellation begins, and gives that
-//! up as any run does, when its cleanup starts an operation. The parent then gives up its savepoint too.
+//! When a task in a TaskGroup fails, the group cancels a child run beside it, and then the run fails. A cancellation is
+//! normally final, but the rescue of this run must undo it, because the restored workflow waits for the child again.
+//!
+//! So the parent's savepoint (see `rescue`) lists the cancelled children. A listed child is *prepared*: it gets a
+//! savepoint of its own just before its cancellation. Like any run, it gives that savepoint up when it starts an
+//! operation, in this case for its cleanup. The child cannot continue after that, so the parent gives up its savepoint
+//! too.
 
 use super::{
     activations_mut,
@@ -50,7 +55,7 @@ pub fn may_continue(run: &Run) -> bool {
     is_prepared(run) && deleted(run).is_none() && history::taken_over_by(&run.history).is_none()
 }
 
-/// Returns the name of a node that would wait again for a cancelled child that no longer exists.
+/// Returns the name of a node that would wait again after a rescue, but whose cancelled child has been deleted.
 pub(super) fn deleted(run: &Run) -> Option<&str> {
     let is_deleted = |pending: &&PendingOutcome| {
         retries::awaited_child(pending)
@@ -60,7 +65,8 @@ pub(super) fn deleted(run: &Run) -> Option<&str> {
     Some(&outcomes.find(is_deleted)?.outcome.as_ref()?.node_name)
 }
 
-/// Records that a step cancels the wait for a child run.
+/// Lists a child run in the savepoint when a step cancels the wait for it. Without a savepoint, the cancellation is
+/// final.
 pub(super) fn on_cancelling(run: &mut Run, child: String, node_name: &str, context: &Context<'_>) {
     match passed_savepoints::recording(activations_mut(run)) {
         Some(it) if context.machine_version.is_at_least(CANCELLED_CHILD_RESCUES) => it.cancelled_children.push(child),
@@ -68,8 +74,9 @@ pub(super) fn on_cancelling(run: &mut Run, child: String, node_name: &str, conte
     }
 }
 
-/// Gives a run a savepoint before its cancellation, if the rescue of its parent could continue it. Shortcuts clean up
-/// without activations, so no savepoint can undo that.
+/// Gives a run a savepoint before its cancellation, if the rescue of its parent could continue it. The savepoint lists
+/// the run's own open children, which the cancellation will reach. A standalone run that needs a cleanup gets no
+/// savepoint, because shortcuts clean up without activations, and a savepoint cannot undo that.
 pub fn prepare(run: &mut Run, needs_cleanup: bool, context: &Context<'_>) {
     let is_open = run.wf_run.status() == LhStatus::Running && !(needs_cleanup && run.spec.is_standalone);
     let is_rescuable = run.wf_run.status() == LhStatus::Error && rescue::applies(run) && rescue::check(run).is_ok();
@@ -105,7 +112,11 @@ fn open_nodes(run: &Run) -> Vec<(NodeRunRef, String)> {
     open.map(|(at, node_run)| (at, node_run.node_name.clone())).collect()
 }
 
-/// Records the operations that the end of a prepared run cuts off. Those of other threads than 0 may also only pause.
+/// Records the open operations that are cut off when a prepared run ends as cancelled.
+///
+/// An operation that can begin again, such as a sleep or a queued task, is added to the savepoint with its retry. The
+/// savepoint is given up for an operation that a worker still executes or that is being cancelled, and for any other
+/// operation of thread 0. The remaining operations are in threads that only halt, so they can simply continue.
 pub fn before_end(run: &mut Run, context: &Context<'_>) {
     if !is_prepared(run) {
         return;
@@ -137,7 +148,8 @@ pub fn before_end(run: &mut Run, context: &Context<'_>) {
     }
 }
 
-/// Gives the savepoint of a failing run up if a cancelled child has not ended, because its cleanup may still do anything.
+/// Gives up the savepoint of a failing run if a cancelled child has not ended yet, because the child's cleanup may
+/// still start operations.
 pub(super) fn before_failure(run: &mut Run) {
     for (at, node_name) in open_nodes(run) {
         let Some(NodeType::WaitForChildWf(wait)) = node_type(run, at) else { continue };
@@ -147,7 +159,8 @@ pub(super) fn before_failure(run: &mut Run) {
     }
 }
 
-/// Tells the parent of a cancelled run if that cannot continue, with the steps of its cleanup.
+/// Makes the parent of a cancelled run give up its savepoint if the run cannot continue. The parent records the steps
+/// of the run's cleanup, so that a refused rescue can name them.
 pub fn report(run: &Run, related_runs: &mut RelatedRuns) {
     let is_cancelled = run.is_cancelled() && cancellation::failure_name(run) == cancellation::CANCELLED;
     if !is_cancelled || may_continue(run) || !is_listed_by_parent(run, related_runs) {
@@ -162,7 +175,8 @@ pub fn report(run: &Run, related_runs: &mut RelatedRuns) {
     }
 }
 
-/// Has later commands continue those of these children that are cancelled. The run treats them as open from now on.
+/// Sends a message to each of these children that has ended as cancelled, so that a later command continues it. The
+/// parent treats those children as running from now on.
 pub(super) fn continue_all(run: &mut Run, children: Vec<String>, context: &mut Context<'_>) {
     let is_cancelled = |failure: &pb::Failure| failure.failure_name == cancellation::CANCELLED;
     for id in children {
@@ -177,7 +191,8 @@ pub(super) fn continue_all(run: &mut Run, children: Vec<String>, context: &mut C
     }
 }
 
-/// Returns a copy of a run that has ended for good as one in ERROR, so that it can be rescued.
+/// Returns a copy of an ended run that has the status ERROR and is not cancelled, so that an ordinary rescue accepts
+/// it.
 pub fn as_failed(run: &Run) -> Run {
     let mut failed = run.clone();
     failed.history.is_cancelled = false;

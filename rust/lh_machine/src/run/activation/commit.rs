@@ -1,4 +1,11 @@
 //! Accepts the result of an activation, and applies all of it or nothing (03/E-1102, E-1108, E-1109).
+//!
+//! This has two stages. [`accept`] checks the result when the worker reports it, and stores it in the NodeRun. `finish`
+//! *commits* it when the thread of the activation takes its next step: the outcomes leave the inbox, the rows become
+//! the run's state, the variables are written, and the steps are executed.
+//!
+//! A result is discarded instead if the run was corrected or cancelled while the worker had the activation. Its
+//! outcomes are still in the inbox then, so another activation gets them.
 
 use super::{
     MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, cancelled_children, failed_handlers,
@@ -31,10 +38,11 @@ use crate::{
 /// Maximum length of the id of a state, in bytes.
 const STATE_ID_BYTES_MAX: usize = 64;
 
-/// Maximum size of the log of an activation, in bytes. Our workers keep that of any attempt below it.
+/// Maximum size of the log of an activation, in bytes. Our workers keep the log of any attempt below this size.
 const LOG_BYTES_MAX: usize = 64 << 10;
 
-/// Maximum size of a call trace, in bytes, which suffices for 100,000 branches. Pages can do without a larger one.
+/// Maximum size of a call trace, in bytes, which suffices for 100,000 branches. A larger trace is dropped, because the
+/// dashboard can do without it.
 const CALL_TRACE_BYTES_MAX: usize = 2 << 20;
 
 /// Maximum size of the recorded values of an activation, in bytes. A replay notices if they were dropped.
@@ -45,10 +53,12 @@ const PENDING_CLEANUP_MAX: usize = 20;
 
 const EARLIER_RELEASE: &str = "The worker is of an earlier release, and cannot execute this version.";
 
-/// Stores the output that a worker has reported for an activation, until its thread takes the next step.
+/// Checks the output that a worker has reported for an activation, and stores it until the thread takes its next step.
+///
+/// Fields that the machine version of the batch did not know are cleared, so that old logs keep their results.
 ///
 /// # Errors
-/// Why the output is no result for this run.
+/// Why the output is not a valid result for this run.
 pub fn accept(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -117,6 +127,8 @@ fn add_staged_fields(run: &mut Run, node_ref: NodeRunRef, result: &mut Activatio
     nesting::merge(result, fields.into()).ok()
 }
 
+/// Checks a result before anything of it is stored: its rows must be complete and continue the run's state, and its
+/// variables, joins and steps must exist in the WfSpec.
 fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(), String> {
     let state = run.history.activations.as_deref().and_then(|activations| activations.state.as_ref());
     let staged = run.nodes.get(&node_ref).and_then(|record| record.activation.as_deref()).map(|it| it.parts.len());
@@ -170,8 +182,10 @@ fn end(run: &mut Run, node_ref: NodeRunRef) {
     outcomes::set_idle(run, node_ref.thread);
 }
 
-/// Handles an activation that has used up its attempts or could not begin. Another one follows if workers have only
-/// handed it back.
+/// Handles an activation that has used up its attempts or could not begin.
+///
+/// If it has not timed out too often, as when workers have only handed it back, another activation follows. Otherwise,
+/// a migration is refused, and any other activation fails the run. So does an activation that never got a TaskRun.
 pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure) {
     if super::replay::holds(run, node_ref) {
         return outcomes::set_handled(run, node_ref);
@@ -191,6 +205,8 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
     activations_mut(run).failure = Some(ActivationFailure { arguments, ..Default::default() });
 }
 
+/// Ends the NodeRun of a reported activation, and commits its result. The result is discarded, and another activation
+/// becomes due, if a client has changed the run meanwhile or a delivered outcome has become void (see `retries`).
 fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     end(run, node_ref);
     let Some(record) = run.nodes.get_mut(&node_ref) else { return };
@@ -230,7 +246,8 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     );
 }
 
-/// Makes what the workflow has logged the log of the activation's attempt, without the masked variables (03/E-2605).
+/// Stores what the workflow has logged as the log of the activation's attempt. The values of masked variables are
+/// masked in the text (03/E-2605).
 fn store_log(run: &mut Run, node_ref: NodeRunRef, mut log: String) {
     let mut secrets = Secrets::default();
     for variable in run.variables.values() {
@@ -245,7 +262,10 @@ fn store_log(run: &mut Run, node_ref: NodeRunRef, mut log: String) {
     }
 }
 
-/// Applies the result of an activation. Returns false if it fails the run.
+/// Commits the result of an activation. Returns false if the result is a failure of the run.
+///
+/// A failure changes only the variables, and cancels operations. The state and the inbox stay as they were, so that a
+/// rescue can continue from them. `fail_run` ends the run afterwards.
 fn apply(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -286,7 +306,8 @@ fn apply(
     true
 }
 
-/// Makes the rows of an activation the state of the run.
+/// Makes the rows of an activation the state of the run. The variables that the activation has got no longer count as
+/// written; if any others remain, a further activation is due.
 pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
     let is_cancelled = run.history.cancellation.is_some();
     activation.tape.clone_from(&result.tape);
@@ -319,7 +340,8 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
 fn write_variables(run: &mut Run, node_ref: NodeRunRef, variables: Vec<ActivationVariable>, context: &mut Context<'_>) {
     for ActivationVariable { name, value, is_masked, .. } in variables {
         let value = value.map(value::type_notes::accept);
-        // The request had no room for what a client or a shortcut has written.
+        // The worker has not seen this write by a client or a shortcut, for which its request had no room. That value
+        // stays.
         if activations_mut(run).written.contains_key(&name) {
             continue;
         }
@@ -338,8 +360,10 @@ fn raise_step(failure: &ActivationFailure) -> BranchStep {
     }
 }
 
-/// Fails thread 0 with the failure of an activation, unless it must wait for its task first, which a rescue would
-/// otherwise execute twice. Returns whether it did.
+/// Moves thread 0 to `@raise` and fails it with the failure that an activation has reported. Returns whether it did.
+///
+/// If the task of thread 0 is still open, the failure waits for its end. A rescue would otherwise execute that task
+/// twice.
 pub(super) fn fail_run(run: &mut Run, context: &mut Context<'_>) -> bool {
     let Some(main) = run.current_node_ref(0) else { return false };
     if run.task(TaskRunRef::node(main)).is_some_and(|task_run| is_open(task_run.status())) {

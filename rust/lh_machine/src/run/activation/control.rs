@@ -1,4 +1,8 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
+//!
+//! A cancellation enters the inbox as an outcome, and the worker raises it in the workflow function. As in asyncio, the
+//! workflow's code then decides which operations are cancelled. A correction marks its variable as written, so the next
+//! request has the new value. Both discard the result of an activation that a worker has at that moment.
 
 use super::{
     MAIN_BRANCH, abandoned_children, activations_mut, blocked_tasks::old_logs, branch, has_mark, is_last, is_parked,
@@ -26,22 +30,24 @@ pub fn needs_cleanup(run: &Run) -> Option<bool> {
     })
 }
 
-/// Returns whether a run in ERROR may have branches with `finally` blocks, which its failure has left pending.
+/// Returns whether a run in ERROR may have other branches whose `finally` blocks have not run because of the failure.
 pub fn has_pending_cleanup(run: &Run) -> bool {
     let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
     let Some((failure, main)) = failure.zip(run.current_node_ref(0)) else { return false };
     let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;
-    // Workers of earlier releases name no blocks.
+    // Workers of earlier releases do not fill `pending_cleanup`, so any branch that has not ended counts too.
     let has_branches = run.wf_run.thread_runs.iter().any(|thread| !is_terminal(thread.status()));
     run.wf_run.status() == LhStatus::Error && is_from_worker && (has_branches || !failure.pending_cleanup.is_empty())
 }
 
-/// Returns whether thread 0 has reached its node by shortcuts. A worker learns of that only with the node's outcome.
+/// Returns whether thread 0 has reached its node by shortcuts. The stored state is then behind the thread, and a worker
+/// learns where the thread is only from the node's outcome.
 pub(super) fn is_in_shortcut(run: &Run) -> bool {
     branch(run, 0).is_some_and(|main| main.follows_shortcuts)
 }
 
-/// Has the workflow function cancelled. An operation that no step will cancel stops at once.
+/// Passes the cancellation of a run to its workflow function, through the shortcuts or the inbox. The operation of
+/// thread 0 is cancelled at once, unless that is left to a step of the next activation.
 pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     let Some(main) = run.current_node_ref(0).filter(|_| run.history.activations.is_some()) else { return };
     if outcomes::may_continue(run, main) {
@@ -67,7 +73,8 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Has the cleanup cancelled. As in asyncio, cancellations that the workflow has not got yet count as one.
+/// Interrupts the cleanup of a run with a further cancellation. As in asyncio, several cancellations that the workflow
+/// has not received yet count as one.
 pub(in crate::run) fn on_cancelled_again(run: &mut Run, context: &mut Context<'_>) {
     if cancels_by_steps(run, context.machine_version) && !has_undelivered_cancellation(run) && !super::is_ending(run) {
         on_cancelled(run, context);
@@ -79,7 +86,8 @@ pub(super) fn cancels_by_steps(run: &Run, version: MachineVersion) -> bool {
     version.is_at_least(BLOCKED_TASKS) && run.spec.is_resumable && !run.spec.is_standalone
 }
 
-/// Returns whether only a step cancels the operation of a thread. No worker knows where shortcuts have led.
+/// Returns whether the server leaves it to a step to cancel the operation of a thread. It cannot do so after shortcuts,
+/// because no worker knows of the operation to which they have led.
 fn is_left_to_workflow(run: &Run, thread: i32, version: MachineVersion) -> bool {
     match cancels_by_steps(run, version) {
         true => branch(run, thread).is_some_and(|branch| !branch.follows_shortcuts),
@@ -87,7 +95,8 @@ fn is_left_to_workflow(run: &Run, thread: i32, version: MachineVersion) -> bool 
     }
 }
 
-/// Returns the child runs that the cancellation of a run leaves to its workflow, or to the end of its cleanup.
+/// Returns the child runs that are not cancelled together with a run. Its workflow decides about them, and the end of
+/// its cleanup cancels those that remain.
 pub fn spared_children(run: &Run, version: MachineVersion) -> Vec<pb::WfRunId> {
     if run.is_terminal() || !run.spec.is_resumable {
         return Vec::new();
@@ -114,7 +123,8 @@ pub fn has_returned_first(run: &Run) -> bool {
         || is_in_shortcut(run) && shortcuts::has_postponed_cancellation(run)
 }
 
-/// Has the next activation bind a variable to its new value.
+/// Marks a corrected variable as written, so that the next activation gets its new value. That activation is due at
+/// once if the workflow waits for a condition, which the value may fulfil.
 pub fn on_corrected(run: &mut Run, thread: i32, name: &str) {
     let Some(activations) = run.history.activations.as_deref_mut().filter(|_| thread == 0) else { return };
     activations.written.insert(name.to_owned(), true);
@@ -122,8 +132,9 @@ pub fn on_corrected(run: &mut Run, thread: i32, name: &str) {
     discard_result(run);
 }
 
-/// Discards the result of an activation that a worker already has, because it could start operations without knowing of
-/// a client's command. A claim resets the mark.
+/// Marks the current activation and any replay as outdated, so that their results are discarded. The worker does not
+/// know of the client's command, and could start operations that the command should prevent. A later claim of the
+/// activation clears its mark, because that claim builds a new request.
 pub(crate) fn discard_result(run: &mut Run) {
     if let Some(replay) = &mut activations_mut(run).replay {
         replay.is_outdated = true;

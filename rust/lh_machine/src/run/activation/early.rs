@@ -1,7 +1,13 @@
 //! Lets the worker of a task execute the activation that follows it, and report both together (03/E-1180 to E-1182).
 //!
-//! The task carries a *preview* of that activation. The report carries the result of the *early activation* with the
-//! request that its worker has assumed. If the real request is the same, the activation is claimed and reported at once.
+//! Each `await` normally costs two round trips to a worker: one for the task, and one for the activation that gets its
+//! result. But the server can often predict the request of that activation, except for the result itself. It sends this
+//! *preview* with the task. The worker adds the task's result, executes the *early activation*, and reports its result
+//! together with the request that it has assumed.
+//!
+//! The server handles the task's report as usual, which schedules the real activation. If the real request equals the
+//! assumed request, the activation is claimed and reported in the same command. Otherwise, as when an event has arrived
+//! meanwhile, the early result is ignored, so a wrong prediction never changes what the run does.
 
 use prost::Message;
 
@@ -22,20 +28,24 @@ use crate::{
     version::EARLY_JOINS,
 };
 
-/// Maximum number of the branches of a run with previews. With more, one activation for many outcomes costs less.
+/// Maximum number of branches of a run that gets previews. With more branches, it is cheaper to give many outcomes to
+/// one activation.
 pub(super) const BRANCHES_MAX: usize = 9;
 
-/// Maximum size of the request in a preview, in bytes. The worker may not use it.
+/// Maximum size of the request in a preview, in bytes. A preview is kept small because the worker may never use it.
 const PREVIEW_BYTES_MAX: usize = 32 << 10;
 
-/// Minimum timeout of a task with a preview, in seconds. Its report waits for the activation.
+/// Minimum timeout of a task that gets a preview, in seconds, because the task's report waits for the early activation.
 const TIMEOUT_SECONDS_MIN: i32 = 5;
 
 /// Maximum difference between the time of an early activation and that of its report, in milliseconds.
 const CLOCK_DIFFERENCE_MS_MAX: u64 = 5_000;
 
-/// Returns the task of the activation that would follow the success of a claimed task now, if one would. Its outcome has
-/// no value. It has no rows if the `worker` that claims the task has written them.
+/// Returns the preview for a claimed task: the activation that would follow if the task succeeded now. Returns `None`
+/// if anything else is under way in the run, or if a shortcut may follow the task.
+///
+/// The task's outcome in the preview has no value. The rows are left out if the claiming `worker` has written them, and
+/// so probably still has them.
 pub fn preview(
     run: &Run,
     node_ref: NodeRunRef,
@@ -96,7 +106,8 @@ pub fn of_report(report: &pb::ReportTaskRun) -> Option<EarlyActivation> {
     Some(report.early_activation.as_slice()).filter(|it| !it.is_empty()).and_then(|it| EarlyActivation::decode(it).ok())
 }
 
-/// Ends the joins of a run if a report has an early activation, whose worker has already gone on with the result.
+/// Ends the joins of a run if a report has an early activation. The worker has already given the task's result to the
+/// workflow, so the real activation must not wait for the rest of a join.
 pub fn end_joins(run: &mut Run, report: &pb::ReportTaskRun, version: MachineVersion) {
     if !report.early_activation.is_empty()
         && version.is_at_least(EARLY_JOINS)
@@ -106,8 +117,9 @@ pub fn end_joins(run: &mut Run, report: &pb::ReportTaskRun, version: MachineVers
     }
 }
 
-/// Claims and reports the activation that the report of the task at `reported` has just scheduled, if its worker has
-/// assumed the right request. Otherwise, the activation stays in its queue.
+/// Claims and reports the activation that the report of the task at `reported` has just scheduled, using the early
+/// result in that report. If the worker has assumed another request than the real one, the activation stays in its
+/// queue.
 pub fn take(
     state: &mut State,
     stamp: &Stamp,
@@ -148,7 +160,8 @@ pub fn take(
     debug_assert!(outcome.is_ok(), "the attempt was just claimed");
 }
 
-/// Returns the queued activation of a run with its request, if that is the assumed one and ends with the report.
+/// Returns the NodeRun and the request of the run's queued activation, if the early activation can stand for it. The
+/// request must equal the one that the worker has assumed, and its last outcome must be that of the reported task.
 fn confirm(
     run: &Run,
     (report, reported): (&pb::ReportTaskRun, TaskRunRef),
@@ -189,7 +202,8 @@ fn confirm(
     (is_reported && is_assumed).then_some((node_ref, request))
 }
 
-/// Removes the value from the outcome of a task, and returns it if it is `output` or the stored encoding of `output`.
+/// Removes the value from the outcome of a task. Returns the value if it equals `output`, either as the worker has sent
+/// it or as the server has converted it to the task's return type.
 fn take_value_of(
     output: &pb::VariableValue,
     outcome: &mut OperationOutcome,

@@ -1,8 +1,13 @@
-//! Records the events whose handlers have failed, and retries the failed calls of those (03/E-2320 to E-2323).
+//! Records the event handlers that have failed, and lets a rescue continue them (03/E-2320 to E-2323).
 //!
-//! If the error of a task would end a handler, the worker does not give it to the workflow. The failure is *retained*: it
-//! stays among the postponed outcomes, and the handler waits as if the task were still being retried. For any other error,
-//! the worker *pauses* the branch before the code that would raise it. A handler that has ended is only recorded.
+//! An error in the handler of one event does not fail the run. But if the handler simply ended, its event would be
+//! lost. So the worker stops the handler just before the error, and a rescue can continue it from there:
+//!
+//! * If a task has failed, the worker does not raise the error in the handler. The failure is *retained* among the
+//!   postponed outcomes, and the handler is *blocked*: it waits as if the task were still being retried.
+//! * For any other error, the worker *pauses* the branch before the code that would raise the error.
+//!
+//! A handler that has ended with its error all the same is only recorded, so that people can see it.
 
 use super::{activations_mut, control, forced::kept_steps, retries};
 use crate::{
@@ -30,6 +35,7 @@ fn operation_of(pending: &PendingOutcome) -> u64 {
     pending.outcome.as_ref().map_or(0, |outcome| outcome.operation)
 }
 
+/// Returns whether a handler still waits for a rescue: its branch is paused, or its failure is still postponed.
 fn is_retained(history: &RunHistory, handler: &FailedHandler) -> bool {
     let mut postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
     handler.paused_branch != 0
@@ -71,7 +77,7 @@ pub(super) fn add_paused(request: &mut ActivationRequest, history: &RunHistory, 
     }
 }
 
-/// Returns how many further failures a run can hold.
+/// Returns how many further failures a run can retain.
 pub(super) fn free_capacity(history: &RunHistory) -> u32 {
     RETAINED_MAX.saturating_sub(retained(history).len()) as u32
 }
@@ -87,13 +93,15 @@ pub(crate) fn public(history: &RunHistory, status: LhStatus) -> impl Iterator<It
     })
 }
 
-/// Applies the result of an activation, whose postponed failures are in their place.
+/// Updates the list of failed handlers from the result of an activation. `rescue::consume` must already have moved the
+/// postponed failures out of the inbox.
 pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64) {
     activations_mut(run).dismissed_events.retain(|event| !result.finished_events.contains(event));
     if run.history.failed_handlers.is_empty() && result.handler_failures.is_empty() {
         return;
     }
-    // A handler may have several retained failures, as in `gather`.
+    // A handler may have several retained failures, as in `gather`. So a new failure replaces only the record of the
+    // same operation or branch, unless the handler has ended.
     let is_outdated = |handler: &FailedHandler| {
         let is_same = |failure: &HandlerFailure| {
             [(handler.operation, handler.paused_branch), (0, 0)].contains(&(failure.operation, failure.paused_branch))
@@ -120,7 +128,8 @@ pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64
     run.history.failed_handlers = handlers;
 }
 
-/// Records that the arguments of these operations are outdated, as far as their failures are retained (03/E-2325).
+/// Marks the retained failures of the `outdated` operations, whose arguments the new version computes in another way. A
+/// rescue then has a worker make these calls again, instead of retrying them with the old arguments (03/E-2325).
 pub(super) fn on_migrated(run: &mut Run, outdated: &[u64]) {
     for handler in &mut run.history.failed_handlers {
         handler.is_outdated |= outdated.contains(&handler.operation);
@@ -137,7 +146,8 @@ pub(super) fn inherit(run: &mut Run, earlier: &RunHistory) {
     run.history.failed_handlers = ended.collect();
 }
 
-/// Returns whether a rescue of a run concerns its failed handlers, because it does not continue the run itself.
+/// Returns whether a rescue applies to the failed handlers of a run. It does so unless the run itself has failed in a
+/// way that this rescue continues.
 pub(crate) fn are_rescued(run: &Run, is_forced: bool) -> bool {
     let status = run.wf_run.status();
     let continues_run = status == LhStatus::Error || (is_forced && status == LhStatus::Exception);
@@ -157,7 +167,8 @@ pub(crate) fn require_waiting(run: &Run) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Has an activation continue the paused branches of handlers whose records have been removed.
+/// Makes an activation due if any of these handlers is paused. Their records must have been removed, so that the
+/// request no longer lists their branches as paused.
 fn resume(run: &mut Run, handlers: &[FailedHandler]) {
     if handlers.iter().any(|handler| handler.paused_branch != 0) {
         activations_mut(run).is_due = true;
@@ -181,7 +192,8 @@ pub(crate) fn retry(run: &mut Run) {
     }
 }
 
-/// Returns those of these failures to the inbox that are retained. They are void there, after a late report (04/E-2812).
+/// Moves the retained failures of these operations back to the inbox, after late reports have overruled them. They are
+/// void there, so they are retried and the workflow never sees them (04/E-2812).
 pub(crate) fn release(run: &mut Run, operations: &[u64]) {
     let mut released = retained(&run.history);
     released.retain(|operation| operations.contains(operation));
@@ -193,7 +205,8 @@ pub(crate) fn release(run: &mut Run, operations: &[u64]) {
     activations_mut(run).inbox.extend(failures);
 }
 
-/// Has a worker execute the statement of a retained task again. The task keeps its key if its arguments stay the same.
+/// Has a worker execute the statement with a failed call again. The task keeps its idempotency key if its arguments
+/// stay the same.
 fn call_again(run: &mut Run, pending: PendingOutcome) {
     activations_mut(run).kept_steps.extend(pending.retry.as_ref().map(kept_steps::of_retry));
     if let Some(outcome) = pending.outcome {
@@ -201,7 +214,7 @@ fn call_again(run: &mut Run, pending: PendingOutcome) {
     }
 }
 
-/// Forgets all failed handlers. Those that wait get their failures, and so end.
+/// Forgets all failed handlers. The handlers that wait for a rescue get their errors now, and so end.
 pub(crate) fn dismiss(run: &mut Run) {
     let operations = if run.is_terminal() { Vec::new() } else { retained(&run.history) };
     if !run.is_terminal() && activations_mut(run).pauses_handlers {

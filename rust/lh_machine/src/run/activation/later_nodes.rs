@@ -1,7 +1,9 @@
 //! Records the nodes that have had effects since a failure, so that a refused rescue can name them (03/E-1963).
 //!
-//! When a workflow gets a further failure, it is not known which of them will end the run: the earlier one may have been
-//! caught long ago, or its cleanup may still be running. So each has a list, and the origin of the run's failure selects.
+//! The refusal says, for example, "Since its failure, the workflow has begun or cancelled refund". When a workflow gets
+//! a second failure, the server cannot know which of the two will end the run: the first may have been caught long ago,
+//! or its cleanup may still be running. So each of the latest failures has its own list of nodes, and the origin of the
+//! run's failure selects among them at the end.
 
 use std::mem::take;
 
@@ -18,7 +20,7 @@ pub const LATER_NODES_MAX: usize = 5;
 /// Number of lists that are kept for earlier failures.
 const HANDLED_FAILURES_MAX: usize = 2;
 
-/// Adds a node to a list, unless that has it or is full.
+/// Adds a node to a list, unless the list already has it or is full.
 pub(super) fn add(nodes: &mut Vec<String>, name: &str) {
     if nodes.len() < LATER_NODES_MAX && !nodes.iter().any(|it| it == name) {
         nodes.push(name.to_owned());
@@ -32,7 +34,7 @@ pub(super) fn clear(activations: &mut Activations) {
     activations.handled_failures.clear();
 }
 
-/// Begins a new list, because the workflow gets the failures of these nodes, a timeout or its cancellation.
+/// Begins a new list, because the workflow receives a timeout, its cancellation or the failures of the `failed` nodes.
 pub(super) fn begin<'a>(
     activations: &mut Activations,
     mut failed: impl Iterator<Item = &'a String>,
@@ -52,13 +54,15 @@ pub(super) fn begin<'a>(
     failed.for_each(|name| add(failed_nodes, name));
 }
 
-/// Forgets the failures that a rescue undoes. An earlier one ends the run again if its cleanup was rescued.
+/// Forgets the nodes whose failures a rescue undoes, but keeps the lists. If the rescued failure happened in the
+/// cleanup after an earlier failure, the earlier failure will end the run again.
 pub(super) fn on_rescue(activations: &mut Activations, version: MachineVersion) {
     begin(activations, std::iter::empty(), version);
     activations.failed_nodes.clear();
 }
 
-/// Returns the nodes since the failure that has ended a run; if that is unknown, since the last one that any followed.
+/// Returns the nodes that have had effects since the failure that has ended a run. If no list belongs to that failure,
+/// returns the latest list that is not empty.
 pub fn since_failure(run: &Run) -> Vec<String> {
     let Some(activations) = run.history.activations.as_deref() else { return Vec::new() };
     let mut lists: Vec<_> = activations.handled_failures.iter().map(|it| (&it.failed_nodes, &it.later_nodes)).collect();

@@ -1,4 +1,9 @@
-//! Has a worker move a run to another version of its workflow, whole and in one activation (03/E-1156, E-1157).
+//! Has a worker move a whole run to another version of its workflow, in one activation (03/E-1156, E-1157).
+//!
+//! The state of a Python workflow refers to the code of its version, and only a worker can translate it. While a
+//! migration is pending, the next activation therefore gets no outcomes, but the destination. The worker refuses, or
+//! returns a whole state for the new version with the new names of the nodes. The server then renames every reference
+//! to a node, while the open operations continue.
 
 use std::{collections::BTreeMap, mem::discriminant};
 
@@ -44,8 +49,8 @@ pub(super) fn is_due(run: &Run) -> bool {
         && run.wf_run.thread_runs.iter().all(is_known)
 }
 
-/// Ends a pending migration if another version has been deployed since, which may have withdrawn its destination
-/// (03/E-2411).
+/// Refuses a pending migration if another version has been deployed since the run accepted the plan. That deployment
+/// may have been meant to withdraw the destination (03/E-2411).
 pub(super) fn drop_if_superseded(run: &mut Run, context: &Context<'_>) {
     let Some(known) = run.history.latest_at_plan.as_deref() else { return };
     let latest = context.definitions.wf_spec(&run.tenant, &known.name, None, None);
@@ -54,7 +59,8 @@ pub(super) fn drop_if_superseded(run: &mut Run, context: &Context<'_>) {
     }
 }
 
-/// Moves a run without a worker if none of its code has been executed. Returns whether it did.
+/// Migrates a run without a worker if none of its code has been executed. Returns whether it has handled the migration,
+/// which it refuses if the new version requires a further input.
 pub fn move_if_not_begun(run: &mut Run, context: &mut Context<'_>) -> bool {
     let (Some(migration), Some(activations)) = (whole::pending(run), run.history.activations.as_deref()) else {
         return false;
@@ -62,7 +68,8 @@ pub fn move_if_not_begun(run: &mut Run, context: &mut Context<'_>) -> bool {
     let has_begun = activations.state.is_some()
         || branch(run, 0).is_some_and(|main| main.follows_shortcuts)
         || activations.inbox.iter().flat_map(|pending| &pending.outcome).any(|outcome| outcome.follows_shortcuts);
-    // A run that has wrapped an error has no failure, but a forced rescue needs its savepoint (03/E-2404).
+    // A run that has turned an error into a business exception has no `failure`. It must not move here either, because
+    // a forced rescue needs its savepoint (03/E-2404).
     let has_failed = activations.failure.is_some() || run.wf_run.status() == pb::LhStatus::Exception;
     if has_begun || has_failed || activations.current.is_some() || run.history.start.is_some() {
         return false;
@@ -93,7 +100,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     let entry = migration.plan.thread_migrations.get(&run.spec.wf_spec.entrypoint_thread_name);
     let pairs = entry.into_iter().flat_map(|entry| &entry.node_migrations);
     let main = run.current_node_ref(0).filter(|_| branch(run, 0).is_some_and(|it| it.follows_shortcuts && !it.is_idle));
-    // If the node has ended, thread 0 may be at this very activation.
+    // The inbox comes first: if the node after the shortcuts has ended, thread 0 may now be at this very activation.
     let ended = activations.inbox.iter().filter_map(|it| it.outcome.as_ref()).find(|it| it.follows_shortcuts).cloned();
     let shortcut = ended.or_else(|| main.map(|main| outcomes::outcome(run, main, Kind::Finished)));
     request.outcomes.clear();
@@ -137,7 +144,8 @@ pub(super) fn finish(
         refuse(run, &refusal);
         return false;
     }
-    // The repetition of a failed activation needs its corrections.
+    // A failed activation will be repeated, and needs the corrections of the variables that it assigns. Those variables
+    // therefore stay marked as written.
     let activations = activations_mut(run);
     let is_pinned =
         |name: &String| activations.assignments.contains_key(name) && activations.written.get(name) == Some(&true);
@@ -151,7 +159,7 @@ pub(super) fn finish(
     true
 }
 
-/// Returns the title of a step at which the run waits, unless all have a node of their kind in the new version.
+/// Returns the title of an open step that has no node of the same kind in the new version, if there is such a step.
 fn unpaired_step(run: &Run, nodes: &BTreeMap<String, String>) -> Option<String> {
     let destination = &whole::pending(run)?.destination;
     let kind = |node: Option<&pb::Node>| node.and_then(|node| node.node.as_ref()).map(discriminant);
@@ -162,15 +170,17 @@ fn unpaired_step(run: &Run, nodes: &BTreeMap<String, String>) -> Option<String> 
     })
 }
 
-/// Ends a migration, and leaves the run as it is.
+/// Ends a pending migration with a reason for the operator. The run stays on its version.
 pub(super) fn refuse(run: &mut Run, reason: &str) {
     run.history.migration_refusal = truncate_middle(reason, REFUSAL_BYTES_MAX).unwrap_or_else(|| reason.to_owned());
     migration::detach_plan(run);
-    // The workflow function may have lent its thread to the activation.
+    // If the activation has borrowed thread 0, another activation must move that thread back to where the workflow
+    // function waits.
     activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
 }
 
-/// Binds the run to the new version, and renames what refers to the old one.
+/// Binds the run to the new version, and translates the node names and call sites in its open steps, kept steps and
+/// waiting outcomes. The savepoints are dropped, because their states belong to the old version.
 fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
     let renamed = |name: &mut String| *name = answer.nodes.get(name).cloned().unwrap_or_default();
     let adapted = |step: &mut BranchStep| {

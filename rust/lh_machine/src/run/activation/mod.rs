@@ -1,22 +1,48 @@
-//! Executes runs of resumable WfSpecs, in which a worker chooses each thread's next node (03 section 14, decision 056).
+//! Executes runs of Python workflows, in which a worker chooses each thread's next node (03 section 14, decision 056).
 //!
-//! The workflow's asyncio tasks and timers are *branches*, and each branch that waits for the server has a thread. When
-//! an awaited node ends, its outcome goes to the run's inbox and its thread becomes idle. An *activation* is a task that
-//! gives the outcomes to a worker, and whose result has the changed rows of state and the next steps.
+//! The server cannot execute Python, so the edges of such a *resumable* WfSpec do not say what comes next. The server
+//! only executes *operations*, such as tasks and sleeps, and asks a worker what the workflow does with their
+//! *outcomes*. That question is an *activation*, a task with the stored state of the workflow and the new outcomes. For
+//! `receipt = await charge(total)`:
 //!
-//! `outcomes` fills the inbox · `request` builds the task · `commit` applies its result · `steps` moves threads ·
-//! `arguments` combines a step with its node · `control` cancels and corrects · `rescue` returns to a savepoint ·
-//! `retries` starts operations again · `rerun` restores an earlier moment · `migration` moves to another version ·
-//! `staging` takes large rows before the result · `resumption` orders what has happened during a stop ·
-//! `renewal` continues a run as new · `node_request` executes what a run requests of another one ·
-//! `early` takes an activation together with the report that causes it · `prediction` names the tasks that follow one ·
-//! `forced` rescues a run that has reacted to its failure ·
-//! `joins` waits for a whole `gather`, and feeds an `each` · `blocked_tasks` pauses tasks while the workflow lags ·
-//! `shortcuts` continues without a worker · `order` lets retries precede other outcomes ·
-//! `cancelled_children` lets a rescue continue child runs · `later_nodes` records what a refused rescue names ·
-//! `replay` has a worker execute a fix against the recorded steps ·
-//! `supplied_result` lets a rescue give a task its result · `abandoned_children` lets child runs clean up ·
-//! `failed_handlers` holds the failed calls of handlers for a rescue.
+//! ```text
+//! activation   gets the inputs        returns a state, and the step "branch 1 enters charge"
+//! charge       is an ordinary task    its outcome goes to the run's inbox, and its thread becomes idle
+//! activation   gets that outcome      returns the step "branch 1 enters @return"
+//! ```
+//!
+//! The workflow's asyncio tasks and timers are *branches*, and each branch that waits for the server has a thread. A
+//! *step* moves a branch to its next node, or cancels its operation. A run has one activation at a time, which borrows
+//! a free thread or gets a *spare* thread. Start reading at `schedule`.
+//!
+//! The path of an activation:
+//!
+//! * `outcomes` fills the inbox. `order` and `resumption` decide the order of the outcomes.
+//! * `request` builds the task, `staging` takes large rows before the result, and `commit` applies the result.
+//! * `steps` moves the threads, and `arguments` combines a step with its node.
+//!
+//! Saving time:
+//!
+//! * `shortcuts` continues without a worker, and `joins` waits for a whole `gather` and feeds an `each`.
+//! * `early` takes an activation together with the report that causes it.
+//! * `prediction` names the tasks that follow an activation, and `affinity` finds the worker that has the state.
+//!
+//! Cancellations and corrections:
+//!
+//! * `control` passes both to the workflow, and `blocked_tasks` keeps tasks waiting until the workflow has reacted.
+//! * `abandoned_children` lets the child runs clean up that the workflow leaves behind.
+//!
+//! Rescues, reruns and migrations:
+//!
+//! * `rescue` returns to the state before a failure, and `retries` starts operations again.
+//! * `forced` rescues a run that has reacted to its failure. `later_nodes` records what a refused rescue names.
+//! * `cancelled_children` lets a rescue continue child runs, and `supplied_result` lets it give a task its result.
+//! * `failed_handlers` keeps event handlers with errors waiting for a rescue.
+//! * `rerun` restores an earlier moment, `migration` moves a run to another version, and `replay` has a worker execute
+//!   a fix against the recorded steps.
+//!
+//! Besides, `renewal` continues a run as new, `node_request` executes what a run requests of another run, and
+//! `unfinished_events` tracks the events that the workflow has not finished with.
 
 pub(super) mod abandoned_children;
 pub mod affinity;
@@ -60,11 +86,12 @@ use crate::{
 /// The branch of the workflow function, which has thread 0.
 const MAIN_BRANCH: u64 = 1;
 
-/// The branch of a thread that only executes an activation, because no other one is free.
+/// The id of a branch that is not part of the workflow. Its thread only executes an activation when no other thread is
+/// free.
 const SPARE_BRANCH: u64 = 0;
 
-/// Number of timeouts of one activation at which the run fails. Its code may never end, and blocks a thread of a worker
-/// each time.
+/// Number of timeouts of one activation at which the run fails. The workflow's code may be in an endless loop, and each
+/// further attempt would then block another thread of a worker.
 const TIMEOUTS_MAX: usize = 3;
 
 /// Prepares a new run, before thread 0 enters its ENTRYPOINT node.
@@ -117,13 +144,15 @@ pub(super) fn is_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
     run.spec.is_resumable && branch(run, node_ref.thread).is_some() && has_mark(run, node_ref, extensions::AWAITED)
 }
 
-/// Returns whether only an activation can take an edge, which exists for the diagram.
+/// Returns whether an edge exists only for the diagram. Its condition is the literal `false`, so the server never takes
+/// it, and only the step of an activation can lead that way.
 pub fn is_drawn_only(edge: &pb::Edge) -> bool {
     let Some(pb::edge::EdgeCondition::Condition(condition)) = &edge.edge_condition else { return false };
     matches!(&condition.source, Some(Source::LiteralValue(pb::VariableValue { value: Some(Value::Bool(false)), .. })))
 }
 
-/// Returns whether a variable is no input, so that it can hold a value of any type, as in Python.
+/// Returns whether a variable is a local variable of the workflow function, and not an input. As in Python, a local
+/// variable can hold a value of any type.
 pub fn is_local(run: &Run, name: &str) -> bool {
     let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name).filter(|_| run.spec.is_resumable);
     thread.into_iter().flat_map(|thread| &thread.variable_defs).any(|definition| {
@@ -132,7 +161,8 @@ pub fn is_local(run: &Run, name: &str) -> bool {
     })
 }
 
-/// Adds to a new NodeRun that it is an activation, or the step that has chosen it.
+/// Completes the record of a new NodeRun. The record says that the NodeRun is an activation, or else which operation it
+/// executes and which step has led to it.
 pub(super) fn record_arrival(run: &Run, thread: i32, record: &mut NodeRecord) {
     let Some(branch) = run.spec.is_resumable.then(|| branch(run, thread)).flatten() else { return };
     let node_name = record.node_run.as_ref().map_or("", |node_run| &node_run.node_name);
@@ -144,7 +174,8 @@ pub(super) fn record_arrival(run: &Run, thread: i32, record: &mut NodeRecord) {
     if number != 0 || follows_shortcuts {
         record.operation = Some(Box::new(OperationRecord { number, follows_shortcuts, ..Default::default() }));
     }
-    // The node that waits for a child run has the call path of the one that has started it.
+    // The node that waits for a child run shares the call path of the node that started the child, but not its
+    // arguments.
     record.step = branch.step.as_ref().filter(|step| !step.node_name.is_empty()).map(|step| {
         let arguments = if step.node_name == node_name { step.arguments.clone() } else { Vec::new() };
         Box::new(BranchStep { arguments, node_name: node_name.to_owned(), ..step.clone() })
@@ -162,24 +193,29 @@ pub(super) fn step(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_
     is_activation.then(|| commit::progress(run, node_ref, context))
 }
 
-/// Returns whether a NodeRun follows the end of its branch's code. No state is stored for the end of the workflow
-/// function, so no activation may follow.
+/// Returns whether the code of a branch has ended at a NodeRun: the node is an EXIT, or continues the run as new. No
+/// state is stored for the end of the workflow function, so no activation may follow that end.
 fn is_last(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(node_type(run, node_ref), Some(NodeType::Exit(_))) || has_mark(run, node_ref, extensions::RENEWING)
 }
 
-/// Returns whether the workflow function has ended. After a rescue, thread 0 is idle at the node at which it had failed.
+/// Returns whether the workflow function has ended. After a rescue, thread 0 is idle at the node at which it had
+/// failed.
 fn is_ending(run: &Run) -> bool {
     run.current_node_ref(0).is_some_and(|main| is_last(run, main)) && branch(run, 0).is_some_and(|it| !it.is_idle)
 }
 
-/// Returns whether a NodeRun only shows where its branch waits for other branches.
+/// Returns whether a branch is *parked* at a NodeRun. Such a NodeRun has no operation, and only shows people where the
+/// branch waits for other branches.
 fn is_parked(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(node_type(run, node_ref), Some(NodeType::WaitForCondition(_)))
 }
 
-/// Begins an activation if one is due and none is running, or ends a run whose activation has failed (03/E-1102).
-/// Returns whether it did.
+/// Begins an activation if one is due and none is running. Returns whether the run has changed.
+///
+/// Several things come first: a replay, the failure that an earlier activation has reported (03/E-1102), and whatever
+/// the server can do without a worker. The activation then takes the spare thread if that exists, or else the thread of
+/// the oldest outcome or thread 0 if one of them is free, or else a new spare thread.
 pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     if let Some(has_changed) = replay::advance(run, context) {
         return has_changed;
@@ -227,6 +263,7 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
+/// Moves a thread to the node `@activation`, which schedules the task of the activation.
 fn begin_activation(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     steps::leave(run, thread, context);
     if let Some(branch) = branch_mut(run, thread) {
@@ -238,7 +275,8 @@ fn begin_activation(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     advance::activate(run, thread, ACTIVATION_NODE, context);
 }
 
-/// Returns whether the end of a task changes nothing but its own thread, the inbox and its join.
+/// Returns whether the end of a task changes nothing but its own thread, the inbox and its join. That is the case while
+/// an activation is already under way, or while the task belongs to a join.
 pub(super) fn only_fills_inbox(run: &Run, at: TaskRunRef) -> bool {
     let activation = run.history.activations.as_deref().and_then(|activations| activations.current).map(node_ref_of);
     let is_running = |thread: &pb::ThreadRun| thread.status() == LhStatus::Running;
@@ -250,7 +288,8 @@ pub(super) fn only_fills_inbox(run: &Run, at: TaskRunRef) -> bool {
         && is_awaited(run, at.node_run)
 }
 
-/// Returns whether a task gets no further attempt: nothing waits for it, or it is an activation that never ends.
+/// Returns whether a task gets no further attempt, because its NodeRun has ended or it is an activation that has timed
+/// out too often.
 pub fn gives_up(run: &Run, at: TaskRunRef) -> bool {
     let Some(record) = run.nodes.get(&at.node_run).filter(|_| run.spec.is_resumable && at.reminder.is_none()) else {
         return false;
@@ -259,6 +298,7 @@ pub fn gives_up(run: &Run, at: TaskRunRef) -> bool {
     is_left || record.activation.is_some() && has_timed_out(record)
 }
 
+/// Returns whether an activation has had `TIMEOUTS_MAX` timeouts, not counting the lost attempts that were excused.
 fn has_timed_out(activation: &NodeRecord) -> bool {
     let attempts = activation.task_run.iter().flat_map(|task_run| &task_run.attempts);
     let excused = activation.task_state.as_ref().map_or(0, |state| state.excused_losses as usize);

@@ -1,4 +1,8 @@
 //! Executes what a node of another run has requested, and returns the answer to that node (03/E-1162, E-1163).
+//!
+//! A workflow can start an independent run, or send an event to a run or a correlation key. The target may be in
+//! another shard, so the node sends a `NodeRequest` through the outbox and waits. The target's shard executes the
+//! request like the command of a client, and sends a `NodeAnswer` back.
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Stamp, State,
@@ -11,8 +15,8 @@ use crate::{
     version::DISTINCT_KEYS_AND_IDS,
 };
 
-/// Returns the key of the record of the run that a request concerns. It differs from its target if that is a key with
-/// several runs (03/E-1661).
+/// Returns the key of a further record that a request needs. If the id in the request is a key that has had several
+/// runs, the request goes to the latest of them (03/E-1661). Returns `None` in all other cases.
 pub(crate) fn receiver_record(state: &State, tenant: &str, request: &NodeRequest) -> Option<Vec<u8>> {
     let id = match request.target.as_ref()? {
         Target::Start(start) => pb::WfRunId { id: start.request.as_ref()?.id.clone()?, parent_wf_run_id: None },
@@ -45,7 +49,8 @@ pub(crate) fn on_request(state: &mut State, stamp: &Stamp, tenant: &str, request
     effects.pending_messages.push(PendingMessage { target_shard, tenant: tenant.to_owned(), message });
 }
 
-/// Returns the id of the latest run of the key of a start, unless that is its first run (03/E-1808).
+/// Returns the id of the latest run with the key that a start names, or `None` if that is the key's first run
+/// (03/E-1808).
 fn later_id(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<String> {
     let first = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };
     Some(key_runs::latest_id(state, tenant, &first).id).filter(|latest| *latest != first.id)
@@ -82,7 +87,8 @@ fn execute(
     }
 }
 
-/// Returns the outcome of a start whose id has a run already: it is accepted if the workflow is the same.
+/// Returns the answer to a start whose id already has a run, or `None` if it has none. The start counts as done if that
+/// run is of the same workflow, and is refused otherwise.
 fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Result<(), Rejection>> {
     let id = pb::WfRunId { id: start.id.clone()?, parent_wf_run_id: None };
     let run = state
@@ -92,8 +98,8 @@ fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Res
     Some(if run.spec.id.name == start.wf_spec_name { Ok(()) } else { Err(refusal()) })
 }
 
-/// Rejects an event for a run that can never take it. One in ERROR takes it after a rescue, unless another has taken
-/// over.
+/// Rejects an event for a run that can never take it. A run in ERROR can take the event after a rescue, unless the
+/// event is addressed by id and a rerun has taken over from that run.
 fn require_open(run: Option<&Run>, id: &pb::WfRunId, is_by_id: bool) -> Result<(), Rejection> {
     let reason = match run.filter(|run| !run.is_being_deleted() || run.history.renewal.is_some()) {
         None => "does not exist",
@@ -104,7 +110,7 @@ fn require_open(run: Option<&Run>, id: &pb::WfRunId, is_by_id: bool) -> Result<(
     Err(Rejection::not_found(format!("The event was not sent: run {} {reason}.", key::path(id).join("_"))))
 }
 
-/// Gives the answer to its NodeRun, unless that has stopped waiting.
+/// Gives an answer to the NodeRun that has sent the request, unless that NodeRun has stopped waiting.
 pub(crate) fn on_answer(state: &mut State, stamp: &Stamp, tenant: &str, answer: &NodeAnswer, effects: &mut Effects) {
     let (Some(sender), Some(delivery)) = (&answer.sender, &answer.delivery) else { return };
     let Some(id) = &sender.wf_run_id else { return };

@@ -1,4 +1,11 @@
 //! Handles the end of an operation: takes a shortcut, or adds the outcome to the inbox (03/E-1103 to E-1106).
+//!
+//! When a task, a sleep or another awaited node ends, the workflow's code must decide what comes next. If the compiler
+//! has turned that code into an edge, the server takes this shortcut. Otherwise, the outcome waits in the run's inbox
+//! for an activation, and the thread is idle until a step moves it.
+//!
+//! A failure is an outcome too, because the workflow may catch it. It enters the inbox together with its *retry*, the
+//! step that would start the operation again, so that a rescue can do that without a worker.
 
 use super::{
     activations_mut, arguments,
@@ -24,7 +31,9 @@ use crate::{
     version::{BLOCKED_TASKS, EVENT_ARRIVAL_ORDER, REPLAYED_FIXES, STANDALONE_CHILD_FAILURES, UNREAD_EVENT_RELEASE},
 };
 
-/// Returns whether the server may continue after a NodeRun without an activation.
+/// Returns whether the server may try shortcuts after a NodeRun. It may do so only in thread 0, if the latest
+/// activation has allowed shortcuts and nothing else waits for the workflow. During a cancellation, only a standalone
+/// run has shortcuts.
 pub(super) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
     let is_quiet = run.history.activations.as_deref().is_some_and(|activations| {
         let is_busy = activations.current.is_some() || activations.failure.is_some();
@@ -33,7 +42,9 @@ pub(super) fn may_continue(run: &Run, node_ref: NodeRunRef) -> bool {
     is_quiet && node_ref.thread == 0 && (run.history.cancellation.is_none() || run.spec.is_standalone)
 }
 
-/// Continues after an awaited NodeRun that has completed.
+/// Continues after an awaited NodeRun that has completed: takes a shortcut, or else adds the outcome to the inbox. The
+/// thread then becomes idle, except at a `@repeated` node, which it enters again to wait for the next event of a
+/// handler.
 pub(in crate::run) fn on_finished(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -86,7 +97,7 @@ pub(super) fn finished(
     PendingOutcome { outcome: Some(outcome), retry: None }
 }
 
-/// Returns the outcome of a NodeRun that has failed.
+/// Returns the outcome of a NodeRun that has failed, with the step that retries it.
 pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kind: Kind) -> PendingOutcome {
     let value = cause::node_failure_value(run, node_ref, failure);
     let outcome =
@@ -94,7 +105,8 @@ pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kin
     PendingOutcome { outcome: Some(outcome), retry: Some(retry_step(run, node_ref)) }
 }
 
-/// Adds the outcome of a NodeRun to the inbox.
+/// Adds the outcome of a NodeRun to the inbox, with the times that decide its order and the run's lag. The NodeRun
+/// records the kind and the number of its outcome, so that a rerun or a replay can rebuild the inbox.
 fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context: &Context<'_>) {
     if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(EVENT_ARRIVAL_ORDER))
     {
@@ -116,7 +128,8 @@ fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context
     }
 }
 
-/// Gives the failure of a NodeRun to an activation. Returns false if it ends its thread instead.
+/// Gives the failure of a NodeRun to the workflow, through a shortcut or the inbox. Returns false if the failure must
+/// end the thread instead, as when no code of the workflow would catch it.
 pub(in crate::run) fn on_failed(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -125,7 +138,7 @@ pub(in crate::run) fn on_failed(
 ) -> bool {
     let Some(record) = run.nodes.get(&node_ref).filter(|_| run.spec.is_resumable) else { return false };
     let node_type = record.node_run.as_ref().and_then(|node_run| node_run.node_type.as_ref());
-    // Only shortcuts wait for threads, which then follow the contract's rules.
+    // Only shortcuts lead to WAIT_FOR_THREADS. Its failure, like that of an EXIT, follows the contract's rules.
     if branch(run, node_ref.thread).is_none()
         || matches!(node_type, Some(NodeType::Exit(_) | NodeType::WaitForThreads(_)))
     {
@@ -167,7 +180,11 @@ pub(in crate::run) fn on_failed(
     true
 }
 
-/// Handles the failure of a NodeRun without an activation, if that is possible (03/E-1106, E-1190).
+/// Decides without an activation what becomes of the failure of a NodeRun, if that is possible (03/E-1106, E-1190).
+///
+/// The mark `@guarded` says that a failure of the node executes code of the workflow, such as an `except` block.
+/// Without the mark, the failure ends the run. With it, the shortcuts of a standalone run may handle the failure, and
+/// any other run needs an activation, for which the result is `Missing`.
 fn catch(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &mut Context<'_>) -> Shortcut {
     let is_server_error = || cause::of_node(run, node_ref, failure).classes.is_empty();
     let is_unguarded =
@@ -182,7 +199,8 @@ fn catch(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, context: &m
     shortcuts::take(run, node_ref, Some(caught), context)
 }
 
-/// Returns whether a NodeRun waits for a child whose start is outside of any `try`. The wait may be marked regardless.
+/// Returns whether a NodeRun waits for a child run that was started outside of any `try`. The mark of the starting node
+/// decides, because the waiting node may be marked as guarded regardless.
 fn awaits_unguarded_child(run: &Run, node_ref: NodeRunRef) -> bool {
     let Some(Node::WaitForChildWf(wait)) = run.node_of(node_ref).and_then(|it| it.node.as_ref()) else { return false };
     let start = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &wait.child_wf_run_source_node);
@@ -221,7 +239,8 @@ pub(super) fn outcome(run: &Run, node_ref: NodeRunRef, kind: Kind) -> OperationO
     }
 }
 
-/// Returns the step that starts the operation of a NodeRun again. For a child run, it waits for the same one.
+/// Returns the step that starts the operation of a NodeRun again. A task gets the same inputs. For a child run, the
+/// step waits for the same child, and does not start a new one.
 pub(super) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
     let Some(record) = run.nodes.get(&node_ref) else { return BranchStep::default() };
     let OperationOutcome { branch, operation, node_name, .. } = outcome(run, node_ref, Kind::Cancelled);
@@ -231,7 +250,8 @@ pub(super) fn retry_step(run: &Run, node_ref: NodeRunRef) -> BranchStep {
     match (chosen.as_ref().or(declared.and_then(|it| it.node.as_ref())), &record.task_run, node_type(run, node_ref)) {
         (Some(Node::Task(node)), Some(task_run), _) => {
             step.arguments = arguments::encode(Node::Task(arguments::with_inputs(node, task_run, &[])));
-            // Only runs from machine version 14 on have an incarnation. An older replica would not store the field.
+            // Only runs that were started from machine version 14 on have an incarnation, which serves as a test of the
+            // version here. An older replica would not store `replaced`.
             if run.history.incarnation != 0 {
                 step.replaced = crate::node::task_rescue::replaced_by_retry(record);
             }

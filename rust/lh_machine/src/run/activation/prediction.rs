@@ -25,7 +25,7 @@ struct EarlyOutline {
     result: Option<ResultOutline>,
 }
 
-/// The node of a `BranchStep`.
+/// The only field of a `BranchStep` that the prediction needs.
 #[derive(Message)]
 struct StepOutline {
     #[prost(string, tag = "4")]
@@ -40,7 +40,8 @@ fn next_node(join: &Join) -> Option<String> {
     }
 }
 
-/// Returns the queues that a report feeds; `None` if the edges of its node say that.
+/// Returns the task queues to which a report will probably add tasks, as pairs of tenant and TaskDef. Returns `None` if
+/// the caller should predict them from the edges of the task's node.
 pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) -> Option<Vec<(&'a str, &'a str)>> {
     let inbox = &run.history.activations.as_deref()?.inbox;
     let ends_joins = !report.early_activation.is_empty() && joins::are_open(run);

@@ -23,8 +23,9 @@ use crate::{
     version::UNFINISHED_EVENTS,
 };
 
-/// Number of the latest claimed events that the next generation keeps, and of the correlation keys whose latest event it
-/// keeps besides. By these, it recognises repeated events, knows its place in a series, and still has recent replies.
+/// Number of the latest claimed events that the next generation keeps. It also keeps the latest event of up to this
+/// many correlation keys. With these events, it recognises repeated events, knows its position in a series, and still
+/// has the recent replies.
 const KEPT_EVENTS_MAX: usize = 512;
 
 /// Checks the inputs of the next generation, and begins to remove the history.
@@ -58,13 +59,14 @@ pub fn begin(
     Ok(())
 }
 
-/// Returns the events that nodes have claimed and the workflow has not read, at the NodeRun with which it ends.
+/// Returns the events that nodes have claimed but the workflow has not read. `last` is the NodeRun at which the
+/// workflow ends, whose step lists the events that have reached the worker.
 pub(in crate::run) fn unread(run: &Run, last: NodeRunRef) -> Vec<UnreadEvent> {
     let step = run.nodes.get(&last).and_then(|record| record.step.as_deref());
     step.into_iter().flat_map(|step| step.unread.iter().cloned()).chain(undelivered(run)).collect()
 }
 
-/// Returns the events that nodes have claimed and no activation has got.
+/// Returns the claimed events that are still in the inbox.
 fn undelivered(run: &Run) -> impl Iterator<Item = UnreadEvent> {
     let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
     let outcomes = inbox.filter_map(|pending| pending.outcome.as_ref()).filter(|it| it.kind() == Kind::Finished);
@@ -107,7 +109,8 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     start::start_thread(&mut run, entrypoint, pb::ThreadType::Entrypoint, None, request.variables, context);
     masking::mask_inputs(&mut run, 0, &command.masked_inputs, context);
     if old.history.title.is_none() {
-        // The run keeps its start time, and searches expect no title before that of machine version 18 (07/E-2612).
+        // The run keeps its start time, and searches assume that runs from before machine version 18 have no title
+        // (07/E-2612).
         run.history.title = None;
     }
     run.threads.entry(0).or_default().limits = old.threads.get_mut(&0).and_then(|thread| thread.limits.take());
@@ -117,11 +120,12 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run
 }
 
-/// Gives the next generation the events that the workflow has not read, in their order, and the latest other ones.
+/// Gives the next generation the events that the workflow has not read, in their order and unclaimed again, and the
+/// latest of the claimed events.
 fn pass_events(old: &Run, unread: Vec<UnreadEvent>, run: &mut Run, context: &Context<'_>) {
     let mut released = BTreeSet::new();
     let unread = unread.into_iter().enumerate().map(|(index, UnreadEvent { name, key, content, event })| {
-        // It keeps its id, by which its sender follows it (03/E-1800).
+        // The event keeps its id, because its sender uses the id to follow it (03/E-1800).
         if let Some(original) = unfinished_events::claimed(old, &event).filter(|_| released.insert(event)) {
             let created_at = Some(timestamp(context.now_ms));
             return (pb::ExternalEvent { claimed: false, created_at, ..original.clone() }, key);

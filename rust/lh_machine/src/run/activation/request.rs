@@ -1,4 +1,7 @@
-//! Builds the request that a worker gets with the task of an activation (03/E-1102). It is never stored.
+//! Builds the request that a worker gets with the task of an activation (03/E-1102).
+//!
+//! The request is built at each claim and is never stored, so an attempt gets all that has arrived while the task was
+//! queued. The NodeRun only records how many outcomes and which variables the attempt has got.
 
 use prost::Message;
 
@@ -14,11 +17,11 @@ use crate::{
     version::{DROPPED_EVENT_RECORDS, EARLY_JOINS, JOINS},
 };
 
-/// Size of the variables and outcomes at which a request takes no further one, in bytes. The first may have the size of
-/// any value, and the request still fits into one message.
+/// Total size of the variables and outcomes in a request, in bytes, beyond which it takes no more. The first value is
+/// always taken, because even the largest value fits into one message.
 const VALUES_BYTES_MAX: usize = 512 << 10;
 
-/// Maximum size of the rows in a request, in bytes. A worker that lacks earlier ones reads them.
+/// Maximum size of the rows in a request, in bytes. A worker that needs earlier rows reads them with `ReadRows`.
 const ROWS_BYTES_MAX: usize = 16 << 10;
 
 /// Adds the request to a claimed task if it is an activation, and records what it delivers.
@@ -107,8 +110,10 @@ pub(super) fn variable(run: &Run, name: &str, is_corrected: bool) -> ActivationV
     ActivationVariable { name: name.to_owned(), value, is_masked, is_partly_masked, is_corrected }
 }
 
-/// Adds the written variables, and then the outcomes, as far as they fit. A failure does not follow other outcomes,
-/// because a rescue could not undo what those start.
+/// Adds the written variables, and then the outcomes, as far as they fit.
+///
+/// A failure is left to the next request if the request begins with another kind of outcome. The earlier outcomes may
+/// start operations, and a rescue could not return to the state before an activation that has done so.
 fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activations) {
     let mut total = 0;
     let mut fits = |bytes: usize| {
@@ -146,7 +151,8 @@ fn add_values(request: &mut ActivationRequest, run: &Run, activations: &Activati
     }
 }
 
-/// Adds the latest changes that are small and in the record of the run.
+/// Adds the changes that make up the state `next`, newest first. It stops at a change that is too large or whose
+/// NodeRun has been spilled, and sets `older` to where the worker can read the rest.
 pub(super) fn add_changes<'a>(request: &mut ActivationRequest, run: &'a Run, mut next: Option<&'a StoredState>) {
     let mut total = 0;
     while let Some(state) = next {

@@ -1,7 +1,17 @@
 //! Restores what the activations of a run knew when it entered a step, so that a rerun continues there (03/E-1153).
 //!
-//! A *decision* is the end of an activation, or the retries of a rescue. A rerun begins with the state that the latest
-//! decision before its step has left, and with the outcomes of the operations that had begun.
+//! A rerun copies the NodeRuns before its step. But the workflow also needs its state and its inbox as they were at
+//! that moment, while other branches were in the middle of their operations. So each activation, and each rescue with
+//! its retries, records a *decision*: the state and the waiting outcomes that it has left, and which NodeRuns it has
+//! begun. NodeRuns are counted over all threads, and the number of a NodeRun is its *arrival*.
+//!
+//! ```text
+//! arrival    4             5          6         7
+//! NodeRun    activation    reserve    charge    notify       its decision: arrivals_before 4, arrivals_after 7
+//! ```
+//!
+//! A rerun from `charge` takes the state of that decision, and executes `charge` and `notify` again. `reserve` had
+//! begun before, so it keeps its result, or begins again if it has none. `Past::continuation` has these rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +33,15 @@ use crate::{
     state::{Context, Definitions},
 };
 
-/// Maximum number of waiting outcomes that a decision lists. Otherwise, a large fan-out would need quadratic space.
+/// Maximum number of waiting outcomes that a decision lists. Without a maximum, each activation of a large fan-out
+/// would list most of its results, which needs quadratic space.
 const LISTED_OUTCOMES_MAX: usize = 256;
 
-/// Completes a decision after its steps, and adds it to a NodeRun.
+/// Completes a decision after its steps have been executed, and stores it in a NodeRun. Waiting outcomes are listed
+/// without their values, which their own NodeRuns have. An activation that was not committed leaves no state.
 pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision: Decision, is_committed: bool) {
     decision.arrivals_after = run.history.arrivals;
-    // A replay must know which events a state has got, however long the run is.
+    // A run of this length cannot be rerun. But if it has handlers, a replay must know which events each state has got.
     if decision.arrivals_before > NODE_RUNS_MAX as u64 && !activations_mut(run).pauses_handlers {
         return;
     }
@@ -75,7 +87,8 @@ pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
     }
 }
 
-/// Records the steps that the server has repeated since thread 0 was at `main` and the run had this many NodeRuns.
+/// Records the operations that the server has started again as a decision. Before these retries, thread 0 was at `main`
+/// and the run had `arrivals_before` NodeRuns.
 pub(super) fn record_retries(run: &mut Run, main: NodeRunRef, arrivals_before: u64) {
     record_decision(run, main, Decision { arrivals_before, ..Default::default() }, true);
 }
@@ -89,8 +102,8 @@ pub fn arrivals_at_end(record: &NodeRecord) -> Option<u64> {
     record.activation.as_ref().and(decisions(record).next()).map(|decision| decision.arrivals_before)
 }
 
-/// Returns the NodeRun at which a rerun from a step begins: the start of a child run for the node that waits for it,
-/// and the activation that has chosen the step if that is no operation.
+/// Returns the NodeRun at which a rerun from `step` really begins. For the wait for a child run, that is the start of
+/// the child. For a step that is no operation, such as a `return`, it is the activation that has chosen the step.
 pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> NodeRunRef {
     let Some(record) = nodes.get(&step) else { return step };
     let number = |record: &NodeRecord| record.operation.as_ref().map(|operation| operation.number);
@@ -112,7 +125,8 @@ pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) ->
     found.map_or(step, |(at, _)| *at)
 }
 
-/// Returns the NodeRun at which a step has failed, if it is a task or a child run.
+/// Returns the failed NodeRun of a step that is a task or a child run. For the start of a child run, that is the next
+/// NodeRun, which waits for the child.
 pub fn failed_work(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<NodeRunRef> {
     let node_run = |at: NodeRunRef| nodes.get(&at)?.node_run.as_ref();
     let is_start = matches!(node_run(step)?.node_type, Some(NodeType::RunChildWf(_)));
@@ -121,8 +135,9 @@ pub fn failed_work(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -
     matches!(node_run.node_type, Some(NodeType::Task(_) | NodeType::WaitForChildWf(_))).then_some(at)
 }
 
-/// Returns the activation that has got the error of [`failed_work`], if that has failed a run with branches. A rerun
-/// from the step begins there instead, so that it keeps what the other branches had done by then (03/E-1414).
+/// Returns the activation that has received the error of `work`, if that error has failed a run with several branches.
+/// `work` is the result of [`failed_work`]. A rerun from the step begins at this activation instead, so that it keeps
+/// what the other branches had done by then (03/E-1414).
 pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, work: NodeRunRef) -> Option<NodeRunRef> {
     let record = nodes.get(&work).filter(|record| record.task_run.is_some() || run.migration.is_none())?;
     let operation = record.operation.as_deref()?;
@@ -135,7 +150,8 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, w
         let waiting = left.inbox.iter().chain(&left.postponed).filter_map(|pending| pending.outcome.as_ref());
         waiting.map(|outcome| outcome.operation).any(|number| number == operation.number)
     };
-    // A rescue may have undone its delivery, and retried other operations.
+    // A rescue may have put the error back into the inbox and retried other operations. Only the activations after the
+    // last such rescue count.
     let repairs = nodes.values().filter(|record| record.activation.is_none()).flat_map(decisions);
     let undone = repairs.filter(|it| it.left.as_ref().is_some_and(is_left)).map(|it| it.arrivals_before).max();
     let mut later: Vec<_> = nodes
@@ -154,34 +170,35 @@ pub fn failing_activation(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, w
 pub struct RerunRules {
     /// A task that has succeeded while its thread was halted keeps its result, and a failed child run is replaced.
     pub spares_work: bool,
-    /// The run has failed, so the new one gets the events that it has not used (03/E-1572).
+    /// The old run has failed, so the rerun gets the events that the old run has not used (03/E-1572).
     pub takes_events: bool,
-    /// The thread of the step, if that is [`failed_work`].
+    /// The thread of the step, if the step is [`failed_work`].
     pub failed_thread: Option<i32>,
     /// The step is a [`failing_activation`], whose fatal errors are retried instead of being delivered.
     pub retries_errors: bool,
-    /// The new run records that it has begun among the steps of a decision.
+    /// If the rerun begins among the steps of a decision, its copy of that decision is marked as split.
     pub marks_split_decision: bool,
 }
 
 /// What a rerun does with the node at which a branch was.
 pub enum Continuation {
-    /// It has ended, or a step leaves it.
+    /// The node does not continue: its operation has ended, or a step moves the branch away from it.
     Closed,
-    /// It begins again with this step.
+    /// The operation begins again with this step.
     Restarted(BranchStep),
 }
 
 /// The activations of a run at an earlier moment.
 #[derive(Default)]
 pub struct RestoredActivations {
-    /// Their state.
+    /// The state, the inbox and the written variables at that moment.
     pub activations: Activations,
     /// The branch of each thread that had not ended.
     pub branches: BTreeMap<i32, Branch>,
-    /// The current NodeRuns of other branches than that of the step, unless the contract's rules apply to them.
+    /// What becomes of the current NodeRun of each branch other than that of the step. A NodeRun is absent if the rules
+    /// for ordinary WfSpecs apply to it.
     pub current: BTreeMap<NodeRunRef, Continuation>,
-    /// As in `RerunStart`; `None` if an edge leads to the step.
+    /// The first steps of the rerun, as in `RerunStart`; `None` if a shortcut leads to the step.
     pub steps: Option<Vec<PendingOutcome>>,
 }
 
@@ -192,9 +209,11 @@ struct Past<'a> {
     step: NodeRunRef,
     arrival: u64,
     decision: Decision,
-    /// Operations of the decision that an earlier rerun has left to a worker, such as timers.
+    /// Operations that the decision has chosen, but that an earlier rerun has left for a worker to start, such as
+    /// timers.
     outdated: Vec<PendingOutcome>,
-    /// Number of the outcomes that count whatever they are, because the step may depend on them.
+    /// Number of the outcomes that the run had when it chose the step. The rerun keeps all of them, even failures,
+    /// because the step may depend on them.
     known_outcomes: u64,
     rules: RerunRules,
 }
@@ -249,8 +268,10 @@ pub fn restore(
     Ok(restored)
 }
 
-/// Returns the latest decision before an arrival, with the steps that reruns have split off from it. Those that have no
-/// NodeRun are returned as outdated outcomes.
+/// Returns the latest committed decision before the NodeRun with this arrival, and its operations that have no NodeRun.
+///
+/// If the run is itself a rerun that began among the steps of a decision, the remaining steps are in the following
+/// decision, and both count as one. Those steps that were left for a worker to start are returned as outdated outcomes.
 fn decision_before(run: &Run, arrival: u64) -> (Decision, Vec<PendingOutcome>) {
     let mut committed: Vec<_> = run.nodes.values().flat_map(|record| decisions(record)).collect();
     committed.retain(|it| it.left.is_some());
@@ -288,6 +309,8 @@ impl Past<'_> {
         self.run.nodes.get(&node_ref).map_or(u64::MAX, |record| history::arrival(node_ref, record))
     }
 
+    /// Builds the activations for the moment before the step. It starts from what the decision has left, decides how
+    /// each branch in `open` continues, and adds the outcomes and variables that have arrived since the decision.
     fn build(&self, open: &[NodeRunRef]) -> RestoredActivations {
         let run = self.run;
         let first = Activations { allows_shortcuts: true, ..Default::default() };
@@ -329,8 +352,8 @@ impl Past<'_> {
         restored
     }
 
-    /// Returns the step and the later ones of the decision that has chosen it. A timer has no retry, so that a worker
-    /// starts it with its whole duration.
+    /// Returns the steps that the rerun executes first: the step itself, and the later steps of the same decision. A
+    /// timer gets no retry, so that a worker starts it again with its whole duration.
     fn chosen_steps(&self) -> Vec<PendingOutcome> {
         let is_of_join = self.run.nodes[&self.step].step.as_ref().is_some_and(|step| step.predecessor != 0);
         let last = self.decision.arrivals_after.max(if is_of_join { self.arrival } else { 0 });
@@ -354,8 +377,8 @@ impl Past<'_> {
             && self.run.nodes[&node_ref].step.iter().any(|step| !step.arguments.is_empty())
     }
 
-    /// Returns the step that replaces the child run for which a NodeRun waits, if that has an error or was cancelled.
-    /// It belongs to the old run, so it can never continue (03/E-1571).
+    /// Returns the step that starts a new child run in place of the child for which a NodeRun waits, if that child has
+    /// an error or was cancelled. The child belongs to the old run, so it can never continue for the rerun (03/E-1571).
     fn new_child(&self, at: NodeRunRef) -> Option<BranchStep> {
         let run = Some(self.run).filter(|run| self.rules.spares_work && run.migration.is_none())?;
         let NodeType::WaitForChildWf(waiting) = node_type(run, at)? else { return None };
@@ -370,7 +393,12 @@ impl Past<'_> {
         Some(BranchStep { operation: self.operation(at).number, ..outcomes::retry_step(run, start) })
     }
 
-    /// Decides about the current NodeRun of a branch. `unfinished` gets an outcome that the old run lacks.
+    /// Decides what the rerun does with the current NodeRun of another branch. Returns `None` if the rules for ordinary
+    /// WfSpecs apply.
+    ///
+    /// An operation is closed if it has a result, was cancelled before the step, or has a failure that the workflow has
+    /// handled. Other operations begin again. Where the rerun needs an outcome that the old run never had, as for a
+    /// timer that a worker must start again, that outcome is added to `unfinished`.
     fn continuation(&self, at: NodeRunRef, unfinished: &mut Activations) -> Option<Continuation> {
         let (run, operation) = (self.run, self.operation(at));
         let restarted = || Some(Continuation::Restarted(outcomes::retry_step(run, at)));
@@ -384,7 +412,7 @@ impl Past<'_> {
         let has_succeeded = run.nodes[&at].task_run.as_ref().is_some_and(|it| it.status() == TaskStatus::TaskSuccess);
         match node_type(run, at) {
             _ if at.position == 0 || run.nodes[&at].activation.is_some() => Some(Continuation::Closed),
-            // Thread 0 was rescued.
+            // Thread 0 had failed at this node, and was rescued.
             Some(NodeType::Exit(_)) if at.thread == 0 => Some(Continuation::Closed),
             Some(NodeType::Exit(_)) => restarted(),
             _ if is_parked(run, at) || has_mark(run, at, REPEATED) => restarted(),
@@ -410,7 +438,8 @@ impl Past<'_> {
         }
     }
 
-    /// Returns whether the workflow has lived with a failure: it has neither ended the run nor been retried.
+    /// Returns whether the workflow has handled the failure of an operation: the failure has not ended the run, and the
+    /// operation was not retried.
     fn was_handled(&self, at: NodeRunRef, number: u64) -> bool {
         let is_final = self.run.is_terminal() && self.run.wf_run.status() != LhStatus::Completed && {
             let origin = self.run.threads.get(&0).and_then(|main| main.origin.as_deref());
@@ -425,8 +454,9 @@ impl Past<'_> {
         !is_final && !self.run.nodes.iter().any(|(other, record)| is_retry((other, record)))
     }
 
-    /// Gives the listed outcomes their values, and appends those that operations before the step have got since, unless
-    /// they are `replaced`.
+    /// Fills the restored inbox. The outcomes that the decision lists get their values back from their NodeRuns. The
+    /// later outcomes of operations that began before the step are appended, except for the `replaced` operations and
+    /// those that begin again.
     fn add_outcomes(&self, restored: &mut RestoredActivations, open: &[NodeRunRef], replaced: &[u64]) {
         let whole = |listed: PendingOutcome| {
             let outcome = listed.outcome.as_ref()?;
@@ -435,7 +465,8 @@ impl Past<'_> {
                 return Some(listed);
             }
             let mut whole = self.outcome_of(at).filter(|_| self.arrival_of(at) < self.arrival)?;
-            // A migration has renamed only the listed one.
+            // After a migration, only the listed outcome has the new node name, so a retry with the old name is
+            // dropped.
             whole.retry.take_if(|retry| retry.node_name != outcome.node_name);
             let value = whole.outcome.take()?.value;
             Some(PendingOutcome { outcome: Some(OperationOutcome { value, ..outcome.clone() }), ..whole })
@@ -489,7 +520,8 @@ impl Past<'_> {
     }
 }
 
-/// Removes from the copy of a NodeRun what was decided from the step on, which has this place among all NodeRuns.
+/// Removes the decisions that the rerun will make again from the copy of a NodeRun. `arrival` is that of the rerun's
+/// step. A decision with steps on both sides of it is cut short.
 pub fn forget_later_decisions(record: &mut NodeRecord, arrival: u64, rules: RerunRules) {
     let Some(operation) = record.operation.as_deref_mut() else { return };
     operation.decisions.retain(|decision| decision.arrivals_before < arrival);

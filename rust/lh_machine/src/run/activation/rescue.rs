@@ -1,7 +1,19 @@
 //! Rescues a run by returning to the state before the activation that received its failure (03/E-1112).
 //!
-//! The *savepoint* has that state and everything that was delivered since. It is given up when an operation begins,
-//! because the workflow would start that again.
+//! Retrying the failed task is not enough, because the exception has already unwound the workflow's frames. So whenever
+//! an activation receives a failure or a timeout, the run keeps a *savepoint*: the state before that activation, and
+//! the outcomes and variables that are delivered from then on.
+//!
+//! ```text
+//! state 7    charge fails; the savepoint is state 7
+//! state 8    the TaskGroup cancels reserve, and waits for it to stop
+//! ERROR      the workflow raises the error
+//! rescue     returns to state 7, and starts charge and reserve again
+//! ```
+//!
+//! Any other outcomes since the savepoint are delivered again. The savepoint is given up as soon as the workflow begins
+//! an operation, because the restored state would know nothing of that operation, and could start it a second time.
+//! Only a forced rescue (see `forced`) is possible after that.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +49,7 @@ fn failure_of(pending: &PendingOutcome) -> Option<&OperationOutcome> {
     pending.outcome.as_ref().filter(|outcome| outcome.kind() == Kind::Failed)
 }
 
-/// Returns the savepoint, which is the current state if there was none.
+/// Returns the savepoint of a run. If the run has none, its current state becomes the savepoint.
 pub(super) fn savepoint_now(run: &mut Run, version: MachineVersion) -> &mut Savepoint {
     if activations_mut(run).savepoint.is_none() {
         let mut savepoint = Savepoint { greatest_thread: run.wf_run.greatest_threadrun_number, ..Default::default() };
@@ -51,8 +63,12 @@ pub(super) fn savepoint_now(run: &mut Run, version: MachineVersion) -> &mut Save
     activations_mut(run).savepoint.get_or_insert_default()
 }
 
-/// Removes the outcomes that an activation has committed from the inbox, before its state is stored. Failures that it
-/// no longer postpones return to the inbox (03/E-1151).
+/// Removes the outcomes that a committed activation has received from the inbox. The activation's state must not have
+/// been stored yet, because a failure or a timeout makes the previous state the savepoint.
+///
+/// The outcomes and `variables` are added to the savepoint, if there is one. A failure that the worker has *postponed*
+/// has not been raised in the workflow, so it is set aside instead. It returns to the inbox when a result no longer
+/// postpones it (03/E-1151).
 pub(super) fn consume(
     run: &mut Run,
     outcomes: usize,
@@ -86,7 +102,7 @@ pub(super) fn consume(
     }
 }
 
-/// Keeps the variables that a failing activation has got, because it overwrites them.
+/// Adds the variables that a failing activation has got to the savepoint, because its result overwrites them.
 pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>, version: MachineVersion) {
     let activations = activations_mut(run);
     for variable in &variables {
@@ -95,7 +111,8 @@ pub(super) fn keep_variables(run: &mut Run, variables: Vec<ActivationVariable>, 
     savepoint_now(run, version).variables.extend(variables);
 }
 
-/// Gives the savepoint up, because a node has done something that cannot be undone.
+/// Gives up the savepoint, because a node has done something that a rescue cannot undo. The node is recorded for the
+/// message of the refusal, and the savepoint is kept for a forced rescue.
 pub(super) fn record_effect(run: &mut Run, node_name: &str) {
     let activations = activations_mut(run);
     let savepoint = activations.savepoint.take_if(|_| !mutants::is_on(Mutant::RescueForgetsEffect));
@@ -107,7 +124,8 @@ pub(super) fn record_effect(run: &mut Run, node_name: &str) {
     }
 }
 
-/// Does the same for a cancelled child that cannot continue, which rules out a forced rescue too.
+/// Gives up the savepoint like `record_effect`, and rules out a forced rescue too. This is for a cancelled child run
+/// that cannot continue.
 pub(super) fn record_final_effect(run: &mut Run, node_name: &str) {
     record_effect(run, node_name);
     passed_savepoints::clear(activations_mut(run));
@@ -134,7 +152,7 @@ pub(super) fn keep_user_task(run: &mut Run, node_ref: NodeRunRef, context: &Cont
     }
 }
 
-/// Records an operation that was cancelled without an outcome, which a rescue starts again.
+/// Adds an operation that was cancelled without an outcome to the savepoint, so that a rescue starts it again.
 pub(super) fn record_left(run: &mut Run, cancelled: PendingOutcome, version: MachineVersion) {
     if activations_mut(run).failure.is_some() {
         savepoint_now(run, version);
@@ -151,7 +169,8 @@ pub fn applies(run: &Run) -> bool {
         && run.history.activations.as_ref().is_some_and(|it| it.failure.is_some())
 }
 
-/// Returns the outcomes that the workflow has not got, or will not have got after a rescue.
+/// Returns the outcomes that a rescue can still retry or deliver: those that the workflow has not received, and those
+/// in the savepoint of a failed or cancelled run.
 fn undone(run: &Run) -> impl Iterator<Item = &PendingOutcome> {
     run.history.activations.as_deref().into_iter().flat_map(move |activations| {
         let saved = activations.savepoint.iter().filter(move |it| applies(run) || it.precedes_cancellation);
@@ -160,7 +179,8 @@ fn undone(run: &Run) -> impl Iterator<Item = &PendingOutcome> {
     })
 }
 
-/// Returns the outcomes that have caused the failure of the run; `None` for one whose delivery a rescue cannot undo.
+/// Returns the outcome of each operation that has caused the failure of the run. An item is `None` if a rescue can no
+/// longer undo the delivery of that outcome.
 fn causes(run: &Run) -> impl Iterator<Item = Option<&PendingOutcome>> {
     let failure = run.history.activations.as_deref().and_then(|activations| activations.failure.as_ref());
     failure.into_iter().flat_map(|failure| &failure.operations).map(move |operation| {
@@ -173,7 +193,7 @@ pub(super) fn first_cause(run: &Run) -> Option<&PendingOutcome> {
     causes(run).next()?
 }
 
-/// Returns the child run whose failure is the first cause of that of the run.
+/// Returns the child run whose failure is the first cause of this run's failure.
 pub fn causing_child(run: &Run) -> Option<pb::WfRunId> {
     let child = retries::awaited_child(first_cause(run)?)?;
     Some(child).filter(|id| id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref())
@@ -184,7 +204,7 @@ pub fn awaited_children(run: &Run) -> Vec<pb::WfRunId> {
     if applies(run) { children_of_waits(run) } else { Vec::new() }
 }
 
-/// Returns the child runs whose waits are open, or have failed without the workflow having got that for good.
+/// Returns the run's own children for which it still waits, or whose failure or cancellation a rescue could still undo.
 pub(super) fn children_of_waits(run: &Run) -> Vec<pb::WfRunId> {
     let current = run.wf_run.thread_runs.iter().filter_map(|thread| run.node_run(NodeRunRef::current(thread)));
     let open = current.filter(|node_run| !is_terminal(node_run.status())).filter_map(|it| match &it.node_type {
@@ -200,9 +220,10 @@ pub(super) fn children_of_waits(run: &Run) -> Vec<pb::WfRunId> {
 pub enum ChildRescue {
     /// The parent has failed because of the child, and is rescued with it.
     WithParent,
-    /// The workflow has not got the failure, and never will.
+    /// The parent has not received the child's failure, or its own rescue would undo that. It can wait for the child
+    /// again.
     Alone,
-    /// It has got it for good.
+    /// The parent has received the child's failure, and an ordinary rescue cannot undo that.
     TooLate,
 }
 
@@ -225,10 +246,10 @@ pub fn of_child(run: &Run, child: &str, waiting: NodeRunRef) -> ChildRescue {
     }
 }
 
-/// Checks that a rescue would be exact.
+/// Checks that a rescue can return to the moment before the failure.
 ///
 /// # Errors
-/// Why it would not.
+/// The reason why it cannot, as a message for the operator.
 pub fn check(run: &Run) -> Result<(), String> {
     if run.history.activations.as_ref().is_some_and(|activations| activations.needs_replay) {
         return Err("The rerun has not begun, so only a rescue that migrates it can start it.".to_owned());
@@ -244,7 +265,7 @@ pub fn check(run: &Run) -> Result<(), String> {
     Err(too_late(run, &later_nodes::since_failure(run), failed))
 }
 
-/// Returns why a run cannot be rescued after these nodes have followed the failure of another one.
+/// Returns the message that refuses a rescue because `later_nodes` have followed the failure of `failed_node`.
 pub fn too_late(run: &Run, later_nodes: &[String], failed_node: &str) -> String {
     let mut later: Vec<&str> = later_nodes.iter().map(|name| title_of(name)).collect();
     later.dedup();
@@ -254,7 +275,8 @@ pub fn too_late(run: &Run, later_nodes: &[String], failed_node: &str) -> String 
     };
     let start = match key::path(&run.id()).as_slice() {
         [root, _, ..] => format!("of {root} from the step that has led to its child run of {}", run.spec.id.name),
-        // Only the user knows whether they are compensations, so 03/E-1743 takes them for such.
+        // Only the user knows whether the later steps have undone earlier steps. A rerun assumes that they have, and so
+        // needs force (03/E-1743).
         _ => format!(
             "from the first step that these have undone. If they have undone none, start it from {}, with force if \
              they have completed",
@@ -282,7 +304,17 @@ pub fn child_is_gone(node_name: &str) -> String {
     format!("The child WfRun of {step} has been deleted. Start a rerun from {step}, or skip that step.")
 }
 
-/// Returns to the savepoint, and retries or skips the failed operations. Thread 0 must have been revived.
+/// Returns to the savepoint, and retries the failed operations, or skips them if `skips` is set. The caller must have
+/// revived thread 0.
+///
+/// Each outcome since the savepoint or in the inbox is treated in one of these ways:
+///
+/// * A failure that has caused the run's failure is retried or skipped. If a migration is pending, the retry waits for
+///   it.
+/// * A timer whose expiry has caused the failure is left for a worker to start again.
+/// * A void outcome (see `retries`) is retried.
+/// * If the workflow's own code has failed and nothing has changed since, the errors that it had caught are retried.
+/// * Any other outcome is delivered again, except for a cancellation of the run that this rescue undoes.
 pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     replay::discard(run, context);
     let is_replayed = std::mem::take(&mut activations_mut(run).is_replayed);
@@ -291,17 +323,17 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
     let was_cancelled = cancelled_children::is_prepared(run);
     let failure = activations_mut(run).failure.take().unwrap_or_default();
     super::migration::drop_if_superseded(run, context);
-    // The workflow function has ended, so only the renewal remains (03/E-1167).
+    // The workflow function has ended, and only continuing as new has failed. That step is repeated (03/E-1167).
     if has_mark(run, main, RENEWING) && !is_replayed {
         let step = outcomes::retry_step(run, main);
         return steps::enter(run, step, false, context);
     }
     let is_from_worker = matches!(node_type(run, main), Some(NodeType::Exit(_))) && !failure.is_from_shortcut;
-    // What the rescue itself ends or begins does not belong to the earlier savepoints.
+    // The operations that the rescue itself ends or begins must not be recorded in the passed savepoints.
     let passed = std::mem::take(&mut activations_mut(run).passed_savepoints);
     kept_steps::set_aside(run, &[failure.operations.as_slice(), &failure.further_operations].concat(), context);
     let savepoint = activations_mut(run).savepoint.take().filter(|_| is_from_worker || was_cancelled || is_replayed);
-    // Otherwise the code that has failed may not be executed again.
+    // `assignments` applies only if the next activation repeats exactly the code that has failed.
     if !failure.operations.is_empty() || savepoint.as_ref().is_some_and(|it| it.outcomes.iter().any(was_delivered)) {
         activations_mut(run).assignments.clear();
     }
@@ -317,7 +349,7 @@ pub fn rescue(run: &mut Run, skips: bool, context: &mut Context<'_>) {
         (activations.is_rescued, activations.allows_shortcuts, activations.needs_cleanup) = (true, false, true);
     }
     outcomes::set_idle(run, 0);
-    // Other failed tasks may have done their work too, so they stay failed.
+    // A supplied result is for one task. Other failed tasks may have done their work too, so they are not retried.
     let supplied = activations_mut(run).supplied_result.as_ref().map(|supplied| supplied.operation);
     let mut retried = Vec::new();
     for mut pending in undone {
@@ -358,25 +390,27 @@ fn is_unchanged(run: &mut Run) -> bool {
     whole::pending(run).is_none() && !activations_mut(run).written.values().any(|is_corrected| *is_corrected)
 }
 
-/// Ends a rescue. One that `is_complete` also retries the earlier failures that would end the run again.
+/// Completes a rescue. If `is_complete` is set, the errors that the rescue has not retried are recorded, so that each
+/// of them is retried once if it would end the run again.
 fn prepare_next_activation(run: &mut Run, was_cancelled: bool, is_complete: bool) {
-    // An operation of a shortcut has no number, and may have ended despite the cancellation.
+    // An operation that shortcuts have begun has the number 0. It may have ended despite the cancellation.
     activations_mut(run).uncancelled.retain(|operation| *operation != 0 || !was_cancelled);
     activations_mut(run).earlier_failures.clear();
     if is_complete {
         retries::record_earlier_failures(run);
     }
-    // An operation that begins again after the migration has had its retry.
+    // An operation that begins again after the migration gets its retry that way, and must not get a second one.
     if run.history.latest_at_plan.is_some() {
         let activations = activations_mut(run);
         activations.earlier_failures.retain(|operation| !activations.uncancelled.contains(operation));
     }
-    // The workflow function says where it waits.
+    // An idle thread 0 needs an activation, which tells where the workflow function waits.
     activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
 }
 
-/// Returns to the savepoint of a failed run that is cancelled, and has everything since then delivered again. The
-/// workflow then fails in the same way, but its other branches clean up (03/E-2420). Thread 0 must have been revived.
+/// Lets a failed run that is being cancelled execute its pending `finally` blocks (03/E-2420). The run returns to its
+/// savepoint, and gets all outcomes since then again. The workflow fails in the same way, but this time its other
+/// branches clean up. The caller must have revived thread 0.
 pub fn repeat_failure(run: &mut Run, message: String, context: &mut Context<'_>) {
     replay::discard(run, context);
     let activations = activations_mut(run);
@@ -396,7 +430,8 @@ pub fn repeat_failure(run: &mut Run, message: String, context: &mut Context<'_>)
     outcomes::set_idle(run, 0);
 }
 
-/// Turns the result of a task into a failure if it is among the causes, which means that it was unreadable (03/E-1373).
+/// Turns the result of a task into a failure if it is among the `causes`. A result fails a run only if the workflow
+/// could not read it, and the task must then be retried (03/E-1373).
 fn fail_unreadable(run: &Run, pending: &mut PendingOutcome, causes: &[u64]) {
     let Some(outcome) = &mut pending.outcome else { return };
     let node_ref = NodeRunRef::new(outcome.thread_run_number, outcome.position);
@@ -404,7 +439,7 @@ fn fail_unreadable(run: &Run, pending: &mut PendingOutcome, causes: &[u64]) {
     let is_task = matches!(node.and_then(|it| it.node.as_ref()), Some(pb::node::Node::Task(_)));
     if is_task && outcome.kind() == Kind::Finished && causes.contains(&outcome.operation) {
         outcome.set_kind(Kind::Failed);
-        // Without a step, the worker makes the call again.
+        // If the NodeRun is not in memory, there is no retry, and a worker makes the call again.
         pending.retry = run.resident_node(node_ref).map(|_| outcomes::retry_step(run, node_ref));
     }
 }
@@ -413,8 +448,8 @@ fn was_delivered(pending: &PendingOutcome) -> bool {
     pending.outcome.as_ref().is_some_and(|outcome| outcome.kind() != Kind::Cancelled)
 }
 
-/// Makes the state of a savepoint the current one, and returns the outcomes since then. The children that it has
-/// cancelled continue, unless they are `skipped`.
+/// Makes the state of a savepoint the current state, and returns the outcomes that were delivered since. Threads that
+/// were started since then end. The children that were cancelled since then continue, unless they are `skipped`.
 fn return_to(
     run: &mut Run,
     mut savepoint: Savepoint,
@@ -448,7 +483,8 @@ fn restore_variables(run: &mut Run, variables: Vec<ActivationVariable>, context:
     }
 }
 
-/// Keeps the retry of the operation, because the workflow may fail for the lack of its result.
+/// Gives the workflow a `Skipped` outcome in place of a failure, through a shortcut or the inbox. The outcome keeps its
+/// retry, because the workflow may fail without the result, and the next rescue can then retry the operation.
 fn skip(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
     let PendingOutcome { outcome: Some(mut outcome), retry } = pending else { return };
     outcome.set_kind(Kind::Skipped);

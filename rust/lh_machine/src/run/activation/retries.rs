@@ -1,4 +1,12 @@
 //! Starts operations again whose outcomes the workflow must not get (03/E-1112, E-1152).
+//!
+//! A failed or cancelled outcome is stored with its *retry*, the step that starts its operation again. The retry has
+//! the same operation number, so the workflow just keeps waiting and never learns of the first try.
+//!
+//! A rescue retries the causes of its failure directly. Other outcomes become *void* while they are in the inbox, such
+//! as the failure of a child run that has been rescued since. Void outcomes are replaced by their retries before the
+//! next activation. If only a worker can compute the arguments, the workflow gets an `Outdated` outcome instead, and
+//! makes the call again.
 
 use std::collections::BTreeSet;
 
@@ -28,8 +36,12 @@ pub(super) fn awaited_child(pending: &PendingOutcome) -> Option<pb::WfRunId> {
     }
 }
 
-/// Returns whether a rescue has made an outcome *void*: it is the failure of a child run that has continued, or the end of
-/// an operation that the workflow no longer has cancelled. So is a timeout that a late report has overruled.
+/// Returns whether an outcome is void, so that its operation must begin again. The outcome needs a retry, and is one of
+/// these:
+///
+/// * the timeout of a task that a late report has overruled,
+/// * the failure of a child run that has been rescued since,
+/// * a cancellation that a rescue has undone, so that its operation is listed in `uncancelled`.
 pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
     let Some(outcome) = pending.outcome.as_ref().filter(|_| pending.retry.is_some()) else { return false };
     let wait = NodeRunPosition { thread_run_number: outcome.thread_run_number, position: outcome.position };
@@ -46,7 +58,7 @@ pub(super) fn is_void(run: &Run, pending: &PendingOutcome) -> bool {
     }
 }
 
-/// Returns whether one of the first outcomes in the inbox is void.
+/// Returns whether any of the first `outcomes` entries of the inbox is void.
 pub(super) fn has_void(run: &Run, outcomes: usize) -> bool {
     let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
     inbox.take(outcomes).any(|pending| is_void(run, pending))
@@ -66,7 +78,7 @@ pub(super) fn retry_void(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
-/// Returns the value of an outcome that only stands for a technical error until it is retried.
+/// Returns a placeholder for the value of a technical error, for an outcome that a rescue is about to retry or skip.
 pub(super) fn any_error() -> pb::VariableValue {
     let error =
         serde_json::json!({"name": "TASK_FAILURE", "message": "The step has failed.", "classes": [], "fields": {}});
@@ -80,12 +92,14 @@ pub(super) fn is_error(pending: &PendingOutcome) -> bool {
     object["name"].as_str().is_some_and(|name| failure::status_of(name) == LhStatus::Error)
 }
 
-/// Returns whether an outcome is a technical error of an operation that can begin again, which a child run cannot.
+/// Returns whether an outcome is a technical error of an operation that can begin again. A child run cannot: it needs
+/// its own rescue.
 pub(super) fn is_retriable_error(pending: &PendingOutcome) -> bool {
     is_error(pending) && pending.retry.is_some() && awaited_child(pending).is_none()
 }
 
-/// Records the errors that a rescue leaves to the workflow: those in the inbox, and those of halted threads.
+/// Records the errors that a rescue has not retried: those that wait in the inbox or are postponed, and those of the
+/// failed tasks at which threads have halted. `void_earlier_failures` uses this list.
 pub(super) fn record_earlier_failures(run: &mut Run) {
     let current = run.wf_run.thread_runs.iter().filter_map(|thread| run.current_node(thread));
     let failed = current.filter(|record| {
@@ -101,7 +115,9 @@ pub(super) fn record_earlier_failures(run: &mut Run) {
     activations.earlier_failures = found.into_iter().collect();
 }
 
-/// Makes the outcomes void with which an activation would fail the run, if all are older than its rescue (03/E-1412).
+/// Makes the errors void with which an activation would fail the run, if all of its causes date from before the latest
+/// rescue (03/E-1412). One outage often fails several tasks, and the run would otherwise need a rescue for each of
+/// them. Each error is retried only once in this way.
 pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) {
     if run.history.cancellation.is_some() {
         return;
@@ -124,7 +140,8 @@ pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) 
     activations.uncancelled.extend(fatal);
 }
 
-/// Drops the retries of the outcomes in the inbox for which, by these steps, their branches no longer wait.
+/// Drops the retries of the outcomes in the inbox whose branches these steps move to other nodes. Such a branch no
+/// longer waits for the operation, so it must not begin again.
 pub(super) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
     let moved: BTreeSet<u64> = steps.iter().filter(|it| it.action() == Action::Enter).map(|it| it.branch).collect();
     for pending in &mut activations_mut(run).inbox {
@@ -132,7 +149,10 @@ pub(super) fn forget_moved(run: &mut Run, steps: &[BranchStep]) {
     }
 }
 
-/// Starts the operation of an outcome again, with corrected variables.
+/// Starts the operation of an outcome again, with the corrected values of the variables that its arguments read.
+///
+/// A task whose arguments are unchanged keeps its idempotency key, and a form gets its owner and its draft back. If the
+/// server cannot compute the step, a worker makes the call again.
 pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Context<'_>) {
     let Some(outcome) = pending.outcome else { return };
     activations_mut(run).uncancelled.retain(|operation| *operation != outcome.operation);
@@ -159,7 +179,8 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     }
 }
 
-/// Returns the arguments of a step as [`corrected`] writes them. A migration has removed the options of a task.
+/// Returns the arguments of a step in the encoding that [`corrected`] gives them, so that the two can be compared. It
+/// adds the options of a task that a migration has removed.
 fn complete_arguments(run: &Run, step: &BranchStep, context: &Context<'_>) -> Vec<u8> {
     let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
     let declared = declared.filter(|_| context.machine_version.is_at_least(REPAIR_OPTIONS));
@@ -169,7 +190,8 @@ fn complete_arguments(run: &Run, step: &BranchStep, context: &Context<'_>) -> Ve
     }
 }
 
-/// Starts the operation of an outcome again once the run has moved to another version, or has refused to (03/E-1204).
+/// Starts the operation of an outcome again after the pending migration has been made or refused (03/E-1204). The
+/// outcome is made void for that, because void outcomes are not retried while a migration is due.
 pub(super) fn retry_later(run: &mut Run, mut pending: PendingOutcome) {
     let (activations, Some(outcome)) = (activations_mut(run), &mut pending.outcome) else { return };
     outcome.set_kind(Kind::Cancelled);
@@ -177,13 +199,14 @@ pub(super) fn retry_later(run: &mut Run, mut pending: PendingOutcome) {
     activations.inbox.push(pending);
 }
 
-/// Has a worker start an operation again.
+/// Gives the workflow an `Outdated` outcome, on which a worker evaluates the arguments and starts the operation again.
 pub(super) fn set_outdated(run: &mut Run, outcome: OperationOutcome) {
     let outcome = OperationOutcome { kind: Kind::Outdated as i32, value: None, is_masked: false, ..outcome };
     activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
 }
 
-/// Evaluates the arguments of a step again that read a corrected variable. Returns `None` if only a worker can do that.
+/// Returns a step with new values for those arguments that read a corrected variable. The server can evaluate only the
+/// inputs of tasks. Returns `None` if another argument is affected or the evaluation fails, so that a worker is needed.
 fn corrected(run: &Run, mut step: BranchStep, context: &Context<'_>) -> Option<BranchStep> {
     let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name)?;
     let written = &run.history.activations.as_deref()?.written;

@@ -1,6 +1,12 @@
 //! Continues thread 0 without a worker, by the edges of an awaited node (03/E-1105, E-1190 to E-1193).
 //!
-//! The shortcuts of a *standalone* WfSpec also catch and raise exceptions, and clean up after a cancellation.
+//! In `await ship(await pack(order))`, the code between the two tasks only passes a value on. The compiler turns such
+//! code into an edge with a condition and mutations, a *shortcut*, which saves an activation. The stored state then
+//! falls behind the thread. The next activation catches up from the variables that the shortcuts have written, and from
+//! an outcome with `follows_shortcuts`.
+//!
+//! The shortcuts of a *standalone* WfSpec also catch and raise exceptions, and clean up after a cancellation. For that,
+//! the server and the edges share the variables `_@exception`, `_@cancelling` and `_@timeout`.
 
 use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, node_type, outcomes};
 use crate::{
@@ -19,7 +25,8 @@ use crate::{
     value,
 };
 
-/// Stands for a failed operation after which the workflow has begun others, so that no rescue can retry it.
+/// An operation number that matches no outcome. It is the cause of a failure if the workflow has begun other operations
+/// since the failed one, so that a rescue is refused.
 const EARLIER_OPERATION: u64 = u64::MAX;
 
 /// The message of an operation whose timeout has expired.
@@ -49,7 +56,8 @@ fn number(run: &Run, name: &str) -> Option<i64> {
     }
 }
 
-/// Takes the first edge whose condition holds. `caught` is the failure of the node, as in 03/E-1001.
+/// Takes the first edge of a NodeRun whose condition holds. If the node has failed, `caught` is its failure as a JSON
+/// object (03/E-1001), which the edges read from `_@exception`.
 pub(in crate::run) fn take(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -71,7 +79,7 @@ pub(in crate::run) fn take(
         if caught.is_some_and(|caught| caught.value == raised.value) {
             return Shortcut::Uncaught;
         }
-        // A rescue takes the shortcut again, so its mutations must not count twice.
+        // After an error, a rescue takes the shortcut again, so the mutations are left out or they would count twice.
         if raise(run, node_ref, raised) == LhStatus::Exception {
             edge::write_all(run, node_ref, written, context);
         }
@@ -93,8 +101,10 @@ pub(in crate::run) fn take(
     Shortcut::Taken
 }
 
-/// Applies the mutations of an edge, and passes NOP nodes without NodeRuns. Returns the node to enter, which is a NOP if
-/// no edge leaves it, if that raises, or if the slice has ended.
+/// Applies the mutations of an edge, and follows further edges through NOP nodes without creating NodeRuns for them.
+///
+/// Returns the node to enter. That is a NOP only if none of its edges applies, if its edge raises an exception, or if
+/// the command has used up its slice.
 fn follow(run: &mut Run, left: NodeRunRef, mut edge: (String, VariableWrites), context: &mut Context<'_>) -> String {
     let limit = context.work.limit();
     loop {
@@ -152,7 +162,7 @@ pub(super) fn repeat(run: &mut Run, context: &mut Context<'_>) -> bool {
     shortcut != Shortcut::Missing
 }
 
-/// Leaves the cancellation of the run to the next shortcuts.
+/// Sets `_@cancelling` to 0, which tells the next shortcuts to raise the cancellation of the run.
 pub(super) fn cancel(run: &mut Run, context: &mut Context<'_>) {
     activations_mut(run).written.insert(CANCELLING.to_owned(), false);
     edge::write(run, VariableWriter::Other, location(CANCELLING), value::of(Value::Int(0)), context);

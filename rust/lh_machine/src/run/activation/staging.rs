@@ -1,4 +1,7 @@
 //! Executes StageRows: stores a part of the rows of an activation before its report (03/E-1121).
+//!
+//! A large state does not fit into one report. The worker sends its first parts ahead, and the result says how many
+//! there were. The parts stay in the NodeRun, and become the run's state only if that result is committed.
 
 use prost::Message;
 

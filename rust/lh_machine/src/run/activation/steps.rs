@@ -21,7 +21,8 @@ use crate::{
     state::Context,
 };
 
-/// Executes a step of a committed activation.
+/// Executes a step of a committed activation, which cancels the operation of a branch or moves the branch to a node.
+/// Both are recorded for a rescue. A step that cancels an operation that has already ended cancels nothing.
 pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) {
     let known = activations_mut(run).threads.get(&step.branch).copied();
     if step.action() == Action::Cancel {
@@ -53,7 +54,8 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
     }
 }
 
-/// Moves the thread of a branch to the node of a step. `follows_shortcuts` is set if no worker knows of the step.
+/// Moves the thread of a branch to the node of a step, and starts a thread if the branch has none. Beginning an
+/// operation gives up the savepoint. `follows_shortcuts` is set if no worker knows of the step.
 pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, context: &mut Context<'_>) {
     let known = activations_mut(run).threads.get(&step.branch).copied();
     let is_end = step.node_name == END_NODE && step.branch != MAIN_BRANCH;
@@ -96,7 +98,8 @@ pub(super) fn cancel(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<
     abandonment::abandon(run, node_ref, None, context);
 }
 
-/// Returns the thread of a branch. A new one is a child of thread 0, and has its ThreadSpec but no variables.
+/// Returns the thread of a branch, and starts one if there is none. A new thread is a child of thread 0 with the same
+/// ThreadSpec, but without variables of its own.
 pub(super) fn thread_of(run: &mut Run, id: u64, context: &mut Context<'_>) -> i32 {
     if let Some(thread) = activations_mut(run).threads.get(&id) {
         return *thread;
@@ -112,7 +115,8 @@ pub(super) fn thread_of(run: &mut Run, id: u64, context: &mut Context<'_>) -> i3
     thread
 }
 
-/// Ends the current NodeRun of a thread. Its operation is cancelled, and a worker that has its task is not waited for.
+/// Ends the current NodeRun of a thread, so that the thread can enter another node. An open operation is cancelled
+/// without an outcome, and the thread does not wait for a worker that still has the task.
 pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
     let Some(node_ref) = run.current_node_ref(thread) else { return };
     let Some(node_run) = run.node_run(node_ref).filter(|node_run| !is_terminal(node_run.status())) else { return };
@@ -131,7 +135,8 @@ pub(super) fn leave(run: &mut Run, thread: i32, context: &mut Context<'_>) {
         PendingOutcome { outcome, retry: Some(outcomes::retry_step(run, node_ref)) },
         context.machine_version,
     );
-    // Only a failing run leaves a child without having cancelled it, and its rescue waits for the child again.
+    // Only a failing run leaves a child run without having cancelled it. The child goes on, because a rescue will wait
+    // for it again.
     if !is_child {
         rescue::keep_user_task(run, node_ref, context);
         abandonment::abandon(run, node_ref, None, context);

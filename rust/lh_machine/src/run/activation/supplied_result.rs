@@ -19,7 +19,9 @@ use crate::{
     version::SUPPLIED_THREAD_RESULTS,
 };
 
-/// Returns the task that has failed a run with activations, or else this thread, as a result without a value.
+/// Identifies the task for which a result can be supplied, as a `SuppliedResult` without a value. In a run with
+/// activations, that is the first cause of the run's failure. In any other run, it is the task that has failed
+/// `thread`.
 pub fn failed_task(run: &Run, thread: i32, version: MachineVersion) -> Option<SuppliedResult> {
     if rescue::applies(run) {
         let outcome = rescue::first_cause(run)?.outcome.as_ref()?;
@@ -76,7 +78,8 @@ pub fn keep(run: &mut Run, supplied: Option<SuppliedResult>) {
     activations_mut(run).supplied_result = supplied;
 }
 
-/// Returns the result for a task that begins. Only the next task of the branch can get it.
+/// Returns the supplied result for a task that begins, if there is one. Only the next task of the rescued branch can
+/// get it, and the result is dropped if that task has another TaskDef.
 pub fn take(
     run: &mut Run,
     node_ref: NodeRunRef,

@@ -1,7 +1,8 @@
-//! Records the events that nodes have claimed and a Python workflow has not taken yet (03/E-1671).
+//! Records the events that nodes have claimed but a Python workflow has not finished with (03/E-1671).
 //!
-//! Such an event is in the inbox, was put aside by the workflow's code, or has a handler that has not finished. It is
-//! lost if the run ends like this.
+//! For the contract, an event is consumed once a node claims it. But it may then still be in the inbox, wait in the
+//! workflow's state for a `receive`, or have a handler that has not finished. If the run ends at that point, the event
+//! is lost, and its sender should be able to see that. Events are identified by labels of the form NAME/GUID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ fn in_inbox(history: &RunHistory) -> impl Iterator<Item = &String> {
     inbox.filter_map(|pending| pending.outcome.as_ref()).map(|it| &it.event).filter(|event| !event.is_empty())
 }
 
-/// Returns NAME/GUID of all of these events.
+/// Returns the labels of all unfinished events.
 pub(crate) fn all(history: &RunHistory) -> impl Iterator<Item = &String> {
     history.events_in_handlers.iter().chain(&history.unread_events).chain(in_inbox(history))
 }
@@ -55,7 +56,8 @@ pub(super) fn claimed<'a>(run: &'a Run, label: &str) -> Option<&'a pb::ExternalE
     run.events.external(name, guid).filter(|event| event.claimed)
 }
 
-/// Records in a rerun or a next generation which of its claimed events the earlier run has not taken (03/E-1800).
+/// Copies the lists of unfinished events from an earlier run to its rerun or next generation, as far as these events
+/// are claimed there too (03/E-1800).
 pub(crate) fn inherit(run: &mut Run, earlier: &RunHistory) {
     let mut activations = run.history.activations.take();
     let outcomes = activations.iter_mut().flat_map(|it| &mut it.inbox).filter_map(|pending| pending.outcome.as_mut());
@@ -73,7 +75,9 @@ fn still_claimed(run: &Run, labels: &[String]) -> Vec<String> {
     labels.iter().filter(|it| claimed(run, it).is_some() && !undelivered.contains(it)).cloned().collect()
 }
 
-/// Applies the result of an activation, whose outcomes have left the inbox. Unread events are the latest of their names.
+/// Updates the lists from the result of an activation, whose outcomes must already have left the inbox. The result has
+/// only the names of the unread events. Events are read in order, so the unread events are the latest ones with each
+/// name.
 pub(super) fn on_committed(run: &mut Run, result: &ActivationResult) {
     let changed: BTreeSet<_> = result.begun_events.iter().chain(&result.finished_events).collect();
     run.history.events_in_handlers.retain(|it| !changed.contains(it)); // a rescue may begin one again

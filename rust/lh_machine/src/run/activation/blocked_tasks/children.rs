@@ -1,6 +1,8 @@
 //! Lets the workflows of a tree catch up from the top (03/E-4460, decision 112).
 //!
-//! A child that went first could complete although its parent is about to give it up, and so would never clean up.
+//! Suppose that a parent's timeout around a child run has expired while no worker was there. If the child's activation
+//! came first, the child could complete although its parent is about to cancel it, and so would never clean up. The
+//! activations and shortcuts of a run therefore wait while one of its ancestors lags.
 
 use super::{ancestor_keys, lag};
 use crate::{
@@ -11,7 +13,8 @@ use crate::{
     version::BLOCKED_TASKS,
 };
 
-/// Returns whether the workflow of a run waits while an ancestor lags. The lag may in turn wait for a cancelled run.
+/// Returns whether the activations of a run wait while an ancestor lags. Those of a replay do not. Nor do those of a
+/// cancelled run, because the ancestor's lag may last until that run has reacted.
 pub(super) fn follows_ancestors(run: &Run) -> bool {
     run.history.cancellation.is_none() && run.history.activations.as_deref().is_some_and(|it| it.replay.is_none())
 }
@@ -21,13 +24,14 @@ pub(super) fn lagging_ancestor<'a>(run: &Run, now_ms: i64, find: impl Fn(&[u8]) 
     ancestor_keys(run).find(|key| find(key).is_some_and(|ancestor| lag::is_lagging(ancestor, now_ms)))
 }
 
-/// Returns whether the activation that a report carries must be dropped.
+/// Returns whether the early activation in a report must be dropped, because an ancestor of the run lags.
 pub(in crate::run) fn blocks_early_activation(run: &Run, state: &State, stamp: &Stamp) -> bool {
     MachineVersion::from_stamp(stamp).is_at_least(BLOCKED_TASKS)
         && lagging_ancestor(run, stamp.now_ms, |key| state.run(key)).is_some()
 }
 
-/// Returns whether the outcome of a NodeRun must wait for an activation. A standalone run may have no worker.
+/// Returns whether a run must not take a shortcut after a NodeRun, because an ancestor lags. The outcome then waits for
+/// an activation. A standalone run is exempt, because it may have no worker for activations.
 pub(in crate::run) fn holds_shortcut(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> bool {
     context.machine_version.is_at_least(BLOCKED_TASKS)
         && !run.spec.is_standalone

@@ -1,8 +1,9 @@
 //! Tracks the time of the oldest outcome to which a workflow has not reacted (03/E-4400, E-4401).
 //!
-//! A run lags only while an activation or a timer is on its way. Timers are never blocked, and neither are the activations
-//! of the topmost lagging run or of a cancelled run. So nothing that delays an activation until a task has ended, such
-//! as a join or the retries of a rescue, can cause a deadlock.
+//! A run *lags* when that outcome is older than `GRACE_MS`. Its tasks are then blocked, which must not cause a
+//! deadlock. So a run lags only while an activation or a timer is due, and those can always proceed: timers are never
+//! blocked, and neither are the activations of the topmost lagging run or of a cancelled run. A run whose activation
+//! waits for a task, as in a join or during the retries of a rescue, does not lag for the outcomes in its inbox.
 
 use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
@@ -18,10 +19,10 @@ use crate::{
     state::Context,
 };
 
-/// Time for which an outcome may wait without holding anything, in milliseconds. Healthy workers need far less.
+/// Time for which an outcome may wait before tasks are blocked, in milliseconds. Healthy workers need far less.
 const GRACE_MS: i64 = 1_000;
 
-/// The time from which the cancellation of a run counts, so that it has no grace.
+/// The time that stands for the cancellation of a run, so that a cancellation blocks tasks without a grace period.
 const LONG_AGO_MS: i64 = 0;
 
 pub(super) fn is_overdue(since_ms: i64, now_ms: i64) -> bool {
@@ -43,7 +44,8 @@ pub(super) fn is_lagging(run: &Run, now_ms: i64) -> bool {
         && is_running(run)
 }
 
-/// After an outage of the server, claims may precede the timers that it has missed.
+/// Returns whether a timer should have fired more than the grace period ago. After an outage of the server, claims may
+/// be executed before the timers that it has missed.
 fn has_overdue_timer(run: &Run, now_ms: i64) -> bool {
     let is_missed = |timer: &Deadline| {
         matches!(timer.kind, Some(deadline::Kind::Sleep(_) | deadline::Kind::Abandon(_)))
@@ -52,8 +54,8 @@ fn has_overdue_timer(run: &Run, now_ms: i64) -> bool {
     is_overdue(run.armed_ms, now_ms) && run.deadlines.iter().any(is_missed)
 }
 
-/// Returns whether a run in ERROR has a timer that its workflow will get only after a rescue. Until then, the tasks of
-/// its other branches run to their end.
+/// Returns whether a run in ERROR has an expired timer, which its workflow will see only after a rescue. The timer may
+/// then cancel tasks, so they must not begin. Without such a timer, the tasks of the other branches run to their end.
 pub(super) fn has_failed_with_expired_timer(run: &Run, now_ms: i64) -> bool {
     let failed = run.history.activations.as_deref().filter(|_| run.wf_run.status() == LhStatus::Error);
     let Some(activations) = failed else { return false };
@@ -69,10 +71,11 @@ pub(super) fn has_failed_with_expired_timer(run: &Run, now_ms: i64) -> bool {
         || run.wf_run.thread_runs.iter().any(has_expired)
 }
 
-/// Gives the outcome of a NodeRun the time from which it counts, before it enters the inbox.
+/// Sets `happened_ms`, the time from which an outcome counts towards the lag, before the outcome enters the inbox.
 ///
 /// A late workflow may need several activations to catch up: it cancels a task, learns that the task has stopped, and
-/// only then leaves a TaskGroup, which cancels further tasks. Such an outcome continues the lag that has caused it.
+/// only then leaves a TaskGroup, which cancels further tasks. The outcome of a cancelled operation therefore keeps the
+/// time at which the present lag began.
 pub(in crate::run) fn record(run: &mut Run, node_ref: NodeRunRef, outcome: &mut OperationOutcome, now_ms: i64) {
     let lag_ms = since_ms(run).unwrap_or(now_ms);
     let time_of = |time: Option<prost_types::Timestamp>| time.as_ref().map_or(now_ms, milliseconds);
@@ -90,14 +93,15 @@ pub(in crate::run) fn record(run: &mut Run, node_ref: NodeRunRef, outcome: &mut 
         _ => now_ms,
     };
     outcome.happened_ms = Some(happened_ms);
-    // No pass follows the report of a task during an activation.
+    // During an activation, the report of a task does not advance the whole run, so `update` may not follow.
     let activations = activations_mut(run);
     if activations.current.is_some() && activations.replay.is_none() {
         activations.lags_since_ms = Some(lag_ms.min(happened_ms));
     }
 }
 
-/// Computes the lag of a run that has come to rest, so that a claim need not read its inbox.
+/// Computes and stores `lags_since_ms` after a run has been advanced, so that a claim need not read the inbox. An
+/// overdue lag continues until the child runs that the workflow has cancelled have reacted.
 pub(super) fn update(run: &mut Run, context: &Context<'_>) {
     let Some(activations) = run.history.activations.as_deref() else { return };
     let expects_activation = activations.current.is_some() && activations.replay.is_none()
@@ -125,7 +129,8 @@ fn is_cancelling_child(run: &Run) -> bool {
     })
 }
 
-/// Tells the parent of a run whether the workflow has reacted to a cancellation.
+/// Records in the parent of a run whether the run's workflow has reacted to a cancellation. A parent with a lag is
+/// advanced again, because its lag may have waited for this.
 pub(super) fn report_cancellation(run: &Run, related_runs: &mut RelatedRuns) {
     let Some(id) = &run.wf_run.id else { return };
     let Some(parent) = related_runs.parent(&run.tenant, id) else { return };

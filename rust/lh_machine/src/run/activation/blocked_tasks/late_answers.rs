@@ -1,4 +1,7 @@
-//! Refuses the answer to a form whose deadline has passed, although no worker has cancelled it yet (03/E-4404).
+//! Refuses the answer to a form whose deadline has passed, although no worker has cancelled the form yet (03/E-4404).
+//!
+//! A timeout around a form takes effect only in an activation. While no worker is there, a person could still complete
+//! the form, and would believe that the answer counts.
 
 use super::lag::is_overdue;
 use crate::{
@@ -32,8 +35,9 @@ pub(crate) fn require_in_time(run: &Run, form: NodeRunRef, context: &Context<'_>
     Err(Rejection::new(RejectionCode::FailedPrecondition, text))
 }
 
-/// Returns whether a cancellation or the deadline of an ancestor is on its way to a run. The workflow may shield its
-/// form from these, so healthy workers get the time to decide.
+/// Returns whether a run should have been cancelled more than the grace period ago: the run or an ancestor has a
+/// cancellation in its inbox, or a parent's timeout around one of them has expired. The workflow may shield its form
+/// from these, so healthy workers get the grace period to decide.
 fn is_cancellation_overdue(run: &Run, context: &Context<'_>) -> bool {
     let parent_of = |child: &Run| context.related_runs.parent(&child.tenant, &child.id());
     let mut lineage = std::iter::successors(Some(run), |child| parent_of(child));
@@ -50,7 +54,8 @@ fn inbox(run: &Run) -> impl Iterator<Item = &OperationOutcome> {
     activations.flat_map(|activations| &activations.inbox).flat_map(|pending| &pending.outcome)
 }
 
-/// Returns the `linked_operations` of the step of a NodeRun.
+/// Returns the `linked_operations` of the step of a NodeRun: for a form or a child run, the timers that cancel it when
+/// they expire, and for a timer, the operations that it cancels.
 pub(super) fn links_of(run: &Run, node_ref: NodeRunRef) -> &[u64] {
     let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
     step.map_or(&[], |step| &step.linked_operations)
@@ -61,7 +66,8 @@ fn open_operation(run: &Run, node_ref: NodeRunRef) -> Option<u64> {
     Some(run.nodes.get(&node_ref)?.operation.as_deref()?.number)
 }
 
-/// Returns the earliest time at which a timeout cancels an open NodeRun. The rescue of a failed run may renew it.
+/// Returns the earliest time at which a timer cancels an open NodeRun. A failed run has no such deadline, because its
+/// rescue may start the timers again.
 fn deadline_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
     let operation = open_operation(run, node_ref).filter(|_| !run.is_terminal())?;
     let is_linked = |timer: u64, links: &[u64]| links.contains(&operation) || links_of(run, node_ref).contains(&timer);

@@ -1,11 +1,16 @@
-//! Holds attempts back while a workflow lags behind something that may make it cancel them (03/E-4400, decision 098).
+//! Blocks tasks while a workflow has not reacted to something that may make it cancel them (03/E-4400, decision 098).
 //!
-//! Only the workflow knows what a timeout, a failure or an event cancels, so the server waits for its answer. The claim
-//! is the only gate: an attempt stays in its queue, in its backoff or behind its limit, and is withdrawn only when a
-//! worker would get it. The cost thus depends on the number of the blocked attempts, and not on the size of their run.
+//! Take `await asyncio.wait_for(charge(), 60)`, with no worker for an hour. The timer expires, but only an activation
+//! can turn that into the cancellation of `charge`. When the workers return, `charge` could begin first, an hour too
+//! late. Only the workflow knows what a timeout, a failure or an event cancels, so the server blocks the tasks of the
+//! run and of its descendants until the workflow has caught up.
 //!
-//! `lag` says since when a workflow lags · `late_answers` does the same job for forms · `children` does it for the
-//! workflows of child runs · `old_logs` has the earlier rule.
+//! Attempts are blocked only when they are claimed. Until a worker would get it, an attempt stays in its queue, in its
+//! backoff or behind its limit. The cost thus depends on the number of blocked attempts, and not on the size of their
+//! run.
+//!
+//! `lag` says since when a workflow lags · `late_answers` refuses late answers to forms · `children` blocks the
+//! workflows of child runs · `old_logs` has the rule of machine version 19.
 
 pub(in crate::run) mod children;
 pub(in crate::run) mod lag;
@@ -27,7 +32,8 @@ fn ancestor_keys(run: &Run) -> impl Iterator<Item = Vec<u8>> {
     lineage.skip(1).map(|id| key::run(&run.tenant, id))
 }
 
-/// Returns whether a thread with this status waits for a task that is no activation.
+/// Returns whether a task is the current node of a thread with this status, and is neither a reminder nor an
+/// activation.
 fn may_block(run: &Run, at: TaskRunRef, status: LhStatus) -> bool {
     let is_waiting = |thread: &pb::ThreadRun| thread.status() == status && NodeRunRef::current(thread) == at.node_run;
     at.reminder.is_none()
@@ -41,7 +47,8 @@ fn due_activation(run: &Run) -> Option<TaskRunRef> {
     (run.thread(node_ref.thread)?.status() == LhStatus::Running).then(|| TaskRunRef::node(node_ref))
 }
 
-/// Withdraws the attempt whose queue entry has this `sequence` if its run or an ancestor lags. Returns whether it did.
+/// Blocks an attempt that is about to be claimed, if its run or an ancestor lags, or if its run has failed with an
+/// expired timer. `sequence` is that of its queue entry. Returns whether the attempt was withdrawn.
 pub(crate) fn block(
     run: &mut Run,
     (sequence, at): (u64, TaskRunRef),
@@ -79,11 +86,13 @@ pub(crate) fn block(
     true
 }
 
+/// Notes in a lagging ancestor that a run waits for it, so that `release_descendants` finds the run.
 fn add_blocked_run(ancestor: &mut Run, id: pb::WfRunId) {
     ancestor.history.held_runs.insert(key::path(&id).join("/"), id);
 }
 
-/// Schedules the blocked attempts of a run that has come to rest, unless a lag remains. Returns whether it did.
+/// Updates the lag of a run that has been advanced, and schedules its blocked attempts unless a lag remains. Returns
+/// whether it has scheduled any.
 pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool {
     let (now_ms, version) = (context.now_ms, context.machine_version);
     if version.is_before(BLOCKED_TASKS) {
@@ -107,12 +116,14 @@ pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool 
         blocked.extend(tasks.filter(|at| may_block(run, *at, LhStatus::Running)));
     }
     blocked.retain(|at| task::is_suspended(run, *at) && !withdrawal::is_withheld(run, *at, version));
-    // They have had their turn. From the back of a long queue, they could meet the next lag again and again.
+    // These attempts had reached the front of their queues. From the back of a long queue, they could meet the next lag
+    // again and again.
     blocked.iter().rev().for_each(|at| withdrawal::reinstate(run, *at, QueueEnd::Front, context));
     !blocked.is_empty()
 }
 
-/// Tells the relatives of a run that has been advanced if its workflow has caught up.
+/// Tells the relatives of a run that its workflow has caught up, if it has: the descendants that are blocked for the
+/// run, and the parent that has cancelled it.
 pub(in crate::run) fn notify_relatives(run: &mut Run, context: &mut Context<'_>) {
     if context.machine_version.is_before(BLOCKED_TASKS) {
         return;
@@ -123,7 +134,7 @@ pub(in crate::run) fn notify_relatives(run: &mut Run, context: &mut Context<'_>)
     lag::report_cancellation(run, &mut context.related_runs);
 }
 
-/// Has later commands advance the runs whose attempts are blocked for this run.
+/// Sends a message to each run whose attempts are blocked for this run, so that a later command advances it.
 pub(crate) fn release_descendants(run: &mut Run, context: &mut Context<'_>) {
     for id in std::mem::take(&mut run.history.held_runs).into_values() {
         inherited_variables::send_recheck(&run.tenant, id, context);

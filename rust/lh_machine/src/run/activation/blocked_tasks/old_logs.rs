@@ -1,5 +1,7 @@
-//! Replays logs of machine version 19, in which a cancellation withdrew the attempts of all branches at once, and
-//! nothing else blocked any. Steps with `is_shielded` were spared.
+//! Replays the rule by which logs of machine version 19 blocked attempts.
+//!
+//! In that version, the cancellation of a run withdrew the attempts of all branches at once, except for steps with
+//! `is_shielded`. Nothing else blocked an attempt.
 
 use crate::{
     MachineVersion,
@@ -26,7 +28,8 @@ pub fn is_shielded(run: &Run, thread: i32) -> bool {
     branch(run, thread).and_then(|it| it.step.as_ref()).is_some_and(|step| step.is_shielded)
 }
 
-/// Returns whether an upgrade may have come while this rule blocked attempts, so that the present rule must release them.
+/// Returns whether the old rule may have blocked attempts of a run when the server was upgraded. The old rule did not
+/// mark the run, but the present rule must release those attempts.
 pub(super) fn has_unmarked_blocks(run: &Run) -> bool {
     run.history.cancellation.is_some() && run.spec.is_resumable
 }

@@ -1,7 +1,9 @@
-//! Lets operations that a repair has undone stand for the same calls afterwards, so that none is done twice (03/E-2403).
+//! Keeps the results of the steps that a forced rescue has undone, so that no work is done twice (03/E-2403).
 //!
-//! After a forced rescue, the workflow has forgotten the steps since its failure. It never gets to most of them again,
-//! such as an alert. But other branches make the same calls once more, and so does a `finally` block.
+//! After a forced rescue, the workflow has forgotten the steps that it took after its failure. It never reaches some of
+//! them again, such as an alert in an `except` block. But other branches make the same calls once more, and so does a
+//! `finally` block. If such a call has the same call site and arguments as a *kept step*, it gets the earlier outcome
+//! instead of being executed. If the earlier task had no result, the new task gets its idempotency key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +22,12 @@ use crate::{
     state::Context,
 };
 
-/// Stands for the operation of an event that no operation waits for. A worker keeps it for the next `receive`.
+/// The operation number for an event whose `receive` was undone. No operation waits for this number, so the worker
+/// keeps the event for the next `receive`.
 pub(super) const NO_OPERATION: u64 = u64::MAX;
 
-/// Returns what identifies the call of a step. The options of a task are no part of it.
+/// Returns what identifies the call of a step: its call site and a digest of its arguments. The options of a task, such
+/// as its timeout, are left out.
 pub(super) fn describe(step: &BranchStep) -> LaterStep {
     let arguments_digest = match pb::Node::decode(step.arguments.as_slice()).ok().and_then(|node| node.node) {
         Some(Node::Task(task)) => task_rescue::digest("", task.variables.iter().map(literal_in)),
@@ -38,7 +42,7 @@ pub(super) fn describe(step: &BranchStep) -> LaterStep {
     }
 }
 
-/// Returns the value of an argument, which a mask may enclose.
+/// Returns the literal value of an argument, also if a call such as `masked` encloses it.
 fn literal_in(argument: &pb::VariableAssignment) -> Option<&pb::VariableValue> {
     match argument.source.as_ref()? {
         Source::LiteralValue(value) => Some(value),
@@ -51,7 +55,7 @@ fn declared<'a>(run: &'a Run, node_name: &str) -> Option<&'a Node> {
     run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, node_name)?.node.as_ref()
 }
 
-/// Returns whether others can see what a node does.
+/// Returns whether a node has effects outside its run: it starts a task, a child run or a form, or sends an event.
 pub(super) fn is_work(run: &Run, node_name: &str) -> bool {
     matches!(
         declared(run, node_name),
@@ -59,7 +63,7 @@ pub(super) fn is_work(run: &Run, node_name: &str) -> bool {
     )
 }
 
-/// Returns the NodeRuns of the operations since a savepoint that have not ended.
+/// Returns the current NodeRuns of the threads that still execute an operation that began after the savepoint.
 pub(super) fn open_nodes(run: &Run, savepoint: &Savepoint) -> Vec<NodeRunRef> {
     let later: BTreeSet<u64> = savepoint.later_steps.iter().map(|step| step.operation).collect();
     let is_later = |thread: &&pb::ThreadRun| {
@@ -69,8 +73,12 @@ pub(super) fn open_nodes(run: &Run, savepoint: &Savepoint) -> Vec<NodeRunRef> {
     run.wf_run.thread_runs.iter().filter(is_later).map(NodeRunRef::current).collect()
 }
 
-/// Ends the operations that have begun since the savepoint of a forced rescue, and turns their outcomes into kept steps.
-/// `retried` has the operations that the rescue retries.
+/// Ends the operations that have begun since the savepoint of a forced rescue, and turns their outcomes into kept
+/// steps. `retried` has the operations that the rescue retries.
+///
+/// The restored workflow knows nothing of these operations, so their outcomes are removed from the savepoint and the
+/// inbox. Only events stay there, to be delivered again. A kept step remembers its branch only if that is the main
+/// branch or the branch of a retried operation, because only those may have been handling the failure.
 pub(in crate::run::activation) fn set_aside(run: &mut Run, retried: &[u64], context: &mut Context<'_>) {
     let savepoint = run.history.activations.as_deref().and_then(|activations| activations.savepoint.as_ref());
     let Some(savepoint) = savepoint.filter(|savepoint| !savepoint.later_steps.is_empty()) else { return };
@@ -117,8 +125,8 @@ pub(in crate::run::activation) fn set_aside(run: &mut Run, retried: &[u64], cont
     }
 }
 
-/// Leaves the open NodeRun of a halted thread, and returns its outcome. Work that has ended meanwhile puts its outcome
-/// into the inbox instead.
+/// Ends the open NodeRun of a halted thread, and returns a `Cancelled` outcome with its retry. If the operation has
+/// ended meanwhile, its real outcome goes to the inbox as usual, and the result is `None`.
 pub(in crate::run::activation) fn close(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -139,7 +147,8 @@ pub(in crate::run::activation) fn close(
     None
 }
 
-/// Keeps the outcome of an operation only if it is a result or a business exception.
+/// Removes the outcome from a kept step, unless it is a result or a business exception. The same call then gets only
+/// the retry. The failure of a child run is always removed, so that the call waits for the child again.
 fn without_void_outcome(mut pending: PendingOutcome) -> PendingOutcome {
     let is_answer = match pending.outcome.as_ref().map(OperationOutcome::kind) {
         Some(Kind::Finished) => true,
@@ -150,13 +159,17 @@ fn without_void_outcome(mut pending: PendingOutcome) -> PendingOutcome {
     pending
 }
 
-/// Keeps the idempotency key of a task whose statement a worker executes again, in case its arguments are the same.
+/// Returns a kept step without an outcome, for a task whose statement a worker executes again. If the new call has the
+/// same arguments, it gets the idempotency key of the failed task.
 pub(in crate::run::activation) fn of_retry(retry: &BranchStep) -> KeptStep {
     let key = BranchStep { replaced: retry.replaced.clone(), ..Default::default() };
     KeptStep { step: Some(describe(retry)), result: Some(PendingOutcome { outcome: None, retry: Some(key) }) }
 }
 
-/// Executes a step of an activation with what was kept for its call. Returns false if nothing was.
+/// Executes a step of an activation by means of the kept step for the same call. Returns false if there is none.
+///
+/// A kept outcome goes straight to the inbox, and a kept child run is awaited again. Any other operation begins as
+/// usual, but with the earlier idempotency key.
 pub(in crate::run::activation) fn apply(run: &mut Run, step: &BranchStep, context: &mut Context<'_>) -> bool {
     if activations_mut(run).kept_steps.is_empty() || !is_work(run, &step.node_name) {
         return false;
@@ -185,10 +198,11 @@ pub(in crate::run::activation) fn apply(run: &mut Run, step: &BranchStep, contex
     true
 }
 
-/// Removes what was kept for a call, and returns it.
+/// Removes the kept step for a call, and returns its result.
 ///
-/// A branch that begins other work has left the way that it took after the failure. Its kept steps are dropped then, or
-/// they would swallow the alert for a later failure.
+/// If a branch makes a call at a call site for which it has no kept step, it has left the path that it took after the
+/// failure. Its kept steps are dropped then. Otherwise, the kept alert for the first failure would stand in for the
+/// alert for a later failure. If the main branch is the only branch left, all kept steps are dropped.
 fn take(activations: &mut Activations, call: &LaterStep) -> Option<PendingOutcome> {
     let is_same_call_site = |step: &LaterStep| {
         // A step that shortcuts have reached has no call path.

@@ -1,7 +1,17 @@
 //! Lets an operator rescue a run that has reacted to its failure, with steps or an exception of its own (03/E-2402).
 //!
-//! [`reopen`] joins the `passed_savepoints` since the failure to one savepoint, so that an ordinary rescue can follow.
-//! That rescue sets the steps since the failure aside as `kept_steps`.
+//! ```text
+//! try:
+//!     await charge(order)      # fails during an outage
+//! except Exception:
+//!     await alert(order)       # gives up the savepoint, so an ordinary rescue is refused
+//!     raise
+//! ```
+//!
+//! Only a person can tell whether `charge` may be retried after such a reaction, so this rescue must be *forced*. The
+//! savepoints that a run has given up stay for a while as `passed_savepoints`. [`reopen`] merges those since the
+//! failure into one savepoint, so that an ordinary rescue can follow. That rescue sets the steps since the failure
+//! aside as `kept_steps`.
 
 pub(super) mod kept_steps;
 pub(super) mod passed_savepoints;
@@ -22,7 +32,8 @@ pub(super) fn savepoints(activations: &Activations) -> impl Iterator<Item = &Sav
     activations.passed_savepoints.iter().chain(&activations.savepoint)
 }
 
-/// Returns the operation whose technical error a run has wrapped in the business exception that ends it (03/E-2404).
+/// Returns the operation whose technical error the workflow has caught and turned into the business exception that has
+/// ended the run (03/E-2404). If the operation is a child run, the child may have done that instead.
 pub fn wrapped_error(run: &Run) -> Option<u64> {
     let origin = run.threads.get(&0)?.origin.as_deref()?;
     let failed = NodeRunRef::new(origin.thread_run_number.unwrap_or(0), origin.position);
@@ -36,7 +47,8 @@ pub fn wrapped_error(run: &Run) -> Option<u64> {
     Some(pending.outcome.as_ref()?.operation).filter(|_| is_wrapped_below || retries::is_error(pending))
 }
 
-/// Returns a copy of a failed run that an ordinary rescue can continue; `None` if it needs none, or there is none.
+/// Returns a copy of a failed run that has the savepoint of its failure again, so that an ordinary rescue can continue
+/// it. Returns `None` if the run needs no force, or if force does not help because that savepoint is gone.
 pub fn reopen(run: &Run) -> Option<Run> {
     let activations = run.history.activations.as_deref().filter(|_| !run.is_cancelled())?;
     let mut failure = match run.wf_run.status() {
@@ -63,6 +75,8 @@ pub fn reopen(run: &Run) -> Option<Run> {
     rescue::check(&reopened).is_ok().then_some(reopened)
 }
 
+/// Merges two consecutive savepoints. The result has the state of the earlier savepoint, and all that both have
+/// recorded.
 fn join(mut earlier: Savepoint, later: Savepoint) -> Savepoint {
     earlier.outcomes.extend(later.outcomes);
     earlier.variables.extend(later.variables);
@@ -72,8 +86,9 @@ fn join(mut earlier: Savepoint, later: Savepoint) -> Savepoint {
     earlier
 }
 
-/// Returns the operations that have failed at the same node as a cause, and whose branches have reacted in the same way
-/// so far. The same outage would end the run once for each of them.
+/// Returns the other operations that the rescue should retry: they have failed at the same node as one of the `causes`,
+/// and their branches have so far reacted in the same way. Without a retry, each of them would end the run once more
+/// for the same outage.
 fn failed_alike(activations: &Activations, savepoint: &Savepoint, causes: &[u64]) -> Vec<u64> {
     let mut reactions: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
     for step in &savepoint.later_steps {
@@ -99,7 +114,8 @@ pub fn later_work(run: &Run) -> impl Iterator<Item = &String> {
     names.filter(|name| kept_steps::is_work(run, name))
 }
 
-/// Returns why a reopened run cannot be rescued yet: a running task could be neither kept nor repeated.
+/// Returns why a reopened run cannot be rescued yet: a worker still executes a task that began after the failure. That
+/// task has no result to keep, and it must not be started a second time.
 pub fn refusal(run: &Run) -> Option<String> {
     let is_running = |node_ref: &NodeRunRef| {
         run.task(TaskRunRef::node(*node_ref)).is_some_and(|task_run| task_run.status() == TaskStatus::TaskRunning)

@@ -1,7 +1,8 @@
 //! Keeps savepoints for a while after they were given up, so that a forced rescue can return to one (03/E-2401).
 //!
-//! A *passed* savepoint goes on recording until the next savepoint begins. Together they have all outcomes and steps
-//! since each of the latest failures. Most failures are caught for good, so the record is small and soon dropped.
+//! Such a *passed* savepoint goes on recording outcomes and steps until the next savepoint begins. Together, the passed
+//! savepoints thus have everything that has happened since the oldest of them. Most failures are caught and never
+//! rescued, so a passed savepoint is dropped after a limited number of steps.
 
 use prost::Message;
 
@@ -12,17 +13,18 @@ use crate::{
     run::Run,
 };
 
-/// Number of later steps, for each branch at a savepoint, after which it is dropped. The handling of a failure takes a
-/// few, and other branches continue meanwhile.
+/// Number of later steps after which a passed savepoint is dropped, for each branch that the run had at the savepoint.
+/// Handling a failure takes only a few steps, but the other branches continue meanwhile.
 const STEPS_PER_BRANCH_MAX: usize = 24;
 
-/// Number of later steps after which any savepoint is dropped. An operator could not confirm more.
+/// Number of later steps after which any passed savepoint is dropped. An operator could not review more steps.
 const STEPS_MAX: usize = 500;
 
 /// Maximum size of the passed savepoints, in bytes. They are written with each change of the run.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Returns the greatest number of the operations that are open, or whose outcomes the workflow has not got.
+/// Returns the greatest number among the operations that are open, or whose outcomes the workflow has not received.
+/// Operations that begin later have greater numbers.
 pub(in crate::run::activation) fn greatest_operation(run: &Run) -> u64 {
     let branches = run.threads.values().filter_map(|thread| thread.branch.as_ref());
     let open = branches.filter_map(|branch| branch.step.as_ref()).map(|step| step.operation);
@@ -45,10 +47,11 @@ pub(in crate::run::activation) fn add(activations: &mut Activations, savepoint: 
     }
 }
 
-/// Records the step of an activation. It must have given up the savepoint if it begins an operation.
+/// Adds a step to the latest passed savepoint if the step has begun a new operation. The step must already have been
+/// executed, because that is what gives up the current savepoint.
 pub(in crate::run::activation) fn record_step(activations: &mut Activations, step: &BranchStep) {
     let Some(latest) = activations.passed_savepoints.last_mut() else { return };
-    // Otherwise it is no operation, or an earlier timer that begins again.
+    // A step with a lower number starts no operation, or starts an earlier timer again.
     if step.operation > latest.greatest_operation {
         latest.later_steps.push(kept_steps::describe(step));
     }
@@ -67,7 +70,7 @@ pub(in crate::run::activation) fn trim(activations: &mut Activations) {
     }
 }
 
-/// Drops all of them, because something has happened that they do not record.
+/// Drops all passed savepoints, because something has happened that a forced rescue could not undo.
 pub(in crate::run::activation) fn clear(activations: &mut Activations) {
     while !activations.passed_savepoints.is_empty() {
         drop_oldest(activations);

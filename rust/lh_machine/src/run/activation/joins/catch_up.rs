@@ -1,8 +1,11 @@
-//! Lets the state of a workflow follow the calls that the server has begun for it (03/E-2702).
+//! Lets the stored state of a workflow catch up with the calls that the server has begun for it (03/E-2702).
 //!
-//! The next activation gets the inbox up to the last result with a successor, and nothing else. So none of the user's
-//! code runs: `each` makes the calls that were announced, and they get the numbers that the server has given them. The
-//! server drops their steps. A worker therefore needs to know nothing of all this, and may be of an earlier release.
+//! While a join is open, the server begins the next calls of an `each` by itself, and the state knows nothing of them.
+//! The next activation therefore gets the inbox only up to the last result that has a successor. With these results,
+//! none of the user's code runs: `each` just makes the calls that it had announced, and they get the operation numbers
+//! that the server has given them. The server then drops the steps for these calls, since it has already taken them.
+//!
+//! A worker thus needs no special code for catching up, and may be of an earlier release.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +21,18 @@ pub fn outcomes(activations: &Activations) -> usize {
     last.map_or(0, |place| place + 1)
 }
 
-/// Returns whether a migration must wait until the state has caught up. If that has failed, the fix comes first.
+/// Returns whether a migration must wait until the state has caught up. If the run has failed or has just been rescued,
+/// the migration comes first, because the new version may have the fix.
 pub fn precedes_migration(run: &Run) -> bool {
     let Some(activations) = run.history.activations.as_deref() else { return false };
     activations.failure.is_none() && !activations.is_rescued && outcomes(activations) > 0
 }
 
-/// Drops the steps that the server has already taken from the result of an activation with `delivered` outcomes.
+/// Removes the steps that the server has already taken from the result of an activation that has got `delivered`
+/// outcomes.
 ///
 /// # Errors
-/// The workflow has made other calls, which would get the results of those steps.
+/// The workflow has not made a call that the server has begun, so another call could get its result.
 pub fn drop_repeated_steps(run: &Run, delivered: usize, steps: &mut Vec<BranchStep>) -> Result<(), String> {
     let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
     let mut branches_by_operation = BTreeMap::new();
@@ -51,7 +56,8 @@ pub fn drop_repeated_steps(run: &Run, delivered: usize, steps: &mut Vec<BranchSt
     }
 }
 
-/// Returns the successor of the result of a NodeRun if it was among the first `arrivals` NodeRuns of the run; otherwise 0.
+/// Returns the operation that the server began after the result of `operation` at a NodeRun. Returns 0 if there is none
+/// among the first `arrivals` NodeRuns of the run.
 pub fn successor_until(run: &Run, at: NodeRunRef, operation: u64, arrivals: u64) -> u64 {
     let mut later = run.nodes.range(NodeRunRef::new(at.thread, at.position + 1)..NodeRunRef::new(at.thread + 1, 0));
     let next = later.find(|(_, record)| record.activation.is_none());

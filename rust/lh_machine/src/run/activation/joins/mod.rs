@@ -1,12 +1,16 @@
 //! Waits for a whole `gather`, and begins the next calls of an `each`, without activations (03/E-2700 to E-2703).
 //!
-//! A *join* is a set of open operations whose results the workflow only collects. Such a result is *quiet*: it stays in
-//! the inbox and causes no activation. The last result of a join, or any other outcome, ends all joins, and the next
-//! activation gets the whole inbox in its order. For the workflow, that is the same as a worker that comes late. The
-//! thread of a quiet result ends at once, so that people see which branches are left.
+//! A `gather` of 1,000 tasks could need 1,000 activations, although the workflow does nothing until it has the last
+//! result. So the worker declares a *join*: a set of open operations whose results the workflow only collects.
 //!
-//! The join of an `each` also has the calls that come next. After a result, the server begins the first of them in the
-//! same branch, as that result's *successor*. `catch_up` lets the state of the workflow follow.
+//! Such a result is *quiet*: it stays in the inbox and causes no activation. The last result of a join, or any other
+//! outcome, ends all joins, and the workflow then gets the whole inbox in its order. For the workflow, that is the same
+//! as if its worker had come late. The thread of a quiet result ends at once, so that people see which branches are
+//! left.
+//!
+//! The join of an `each` also lists the calls that come next. After a result, the server begins the first of these
+//! calls in the same branch, as the *successor* of that result. `catch_up` later brings the state of the workflow up to
+//! date.
 
 pub(super) mod catch_up;
 
@@ -24,7 +28,8 @@ use crate::{
     state::Context,
 };
 
-/// Maximum size of the quiet outcomes of a run, in bytes. Each flush writes them again, and one request should take all.
+/// Maximum total size of the quiet outcomes of a run, in bytes. Each flush writes them again, and they should all fit
+/// into one request.
 const QUIET_BYTES_MAX: u64 = 256 << 10;
 
 /// What a result in the inbox leads to.
@@ -50,7 +55,7 @@ pub(super) fn check(run: &Run, declared: &Joins) -> Result<(), String> {
     Ok(())
 }
 
-/// Adopts the joins of an activation whose steps have been executed.
+/// Opens the joins that an activation has declared, after its steps have been executed.
 pub(super) fn open(run: &mut Run, declared: Option<Joins>) {
     let (Some(mut declared), Some(activations)) = (declared, run.history.activations.as_deref()) else { return };
     if activations.allows_shortcuts || catch_up::outcomes(activations) > 0 {
@@ -77,13 +82,14 @@ pub(in crate::run) fn of_node(run: &Run, node_ref: NodeRunRef) -> Option<&Join> 
     remaining.joins.iter().find(|join| join.operations.contains(&operation))
 }
 
-/// Returns the number of the first outcomes in the inbox that no other may precede, because the server has acted on them.
+/// Returns how many outcomes at the head of the inbox must keep their positions, because the server has already acted
+/// on them.
 pub(super) fn fixed_outcomes(activations: &Activations) -> usize {
     activations.joins.as_ref().map_or_else(|| catch_up::outcomes(activations), |joins| joins.quiet_outcomes as usize)
 }
 
-/// Returns whether the server may begin calls by itself. A rescue must know every step since its savepoint from a
-/// worker, and a run with few branches has early activations instead.
+/// Returns whether the server may begin the calls of a join by itself. It may not while a rescue could need its
+/// records, which have only the steps that workers have chosen. A run with few branches uses early activations instead.
 pub(super) fn may_begin_calls(run: &Run) -> bool {
     let Some(activations) = run.history.activations.as_deref() else { return false };
     activations.threads.len() > early::BRANCHES_MAX
@@ -114,7 +120,8 @@ pub(in crate::run) fn take_results(run: &mut Run, context: &mut Context<'_>) -> 
     has_moved
 }
 
-/// Takes the first new outcome; `None` if there is none, or no join.
+/// Gives the first outcome that the joins have not seen to its join, and returns what must happen next. Returns `None`
+/// if there is no such outcome, or no join.
 fn take_next(run: &mut Run) -> Option<Reaction> {
     let activations = run.history.activations.as_deref()?;
     let place = activations.joins.as_ref()?.quiet_outcomes as usize;
@@ -123,7 +130,7 @@ fn take_next(run: &mut Run) -> Option<Reaction> {
     if thread.is_some_and(|thread| !is_free_branch(run, thread)) {
         return Some(Reaction::Activate);
     }
-    // The worker would also mask the text of a masked result in the arguments of later calls.
+    // After a masked result, only a worker may begin the next call: it masks the result's text in later arguments.
     let may_begin = thread.is_some() && !outcome.is_masked && may_begin_calls(run);
 
     let Activations { joins: Some(joins), inbox, .. } = activations_mut(run) else { return None };
@@ -148,7 +155,7 @@ fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) 
         return Reaction::Activate;
     };
     join.operations.retain(|operation| *operation != result.operation);
-    // None of the user's code runs before the last result, so the others can cancel nothing.
+    // None of the user's code runs before the last result, so an earlier result can cancel nothing and causes no lag.
     if !join.operations.is_empty() {
         result.happened_ms = None;
     }
@@ -178,8 +185,8 @@ fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) 
     })
 }
 
-/// Enters a node and executes it, which ends the thread, or fails a task with invalid inputs. Returns false if the branch
-/// has ended before.
+/// Moves a branch to the node of a step and advances its thread once. That ends the thread at `@end`, or fails a task
+/// whose inputs are invalid. Returns false if the branch no longer has a thread.
 fn take_step(run: &mut Run, step: BranchStep, context: &mut Context<'_>) -> bool {
     let Some(thread) = activations_mut(run).threads.get(&step.branch).copied() else { return false };
     steps::enter(run, step, false, context);

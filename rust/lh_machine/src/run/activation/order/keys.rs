@@ -1,8 +1,9 @@
-//! Gives an event with a correlation key its place by the time at which its key has stored it (03/E-2904).
+//! Orders an event with a correlation key by the time at which the key has stored it (03/E-2904).
 //!
-//! Such an event stays at the shard of its key until a `receive` asks for it, so the run cannot know that it exists.
-//! The end of any other *wait*, which is a timer, an event or a user task, therefore begins a request of its own, and
-//! only after the awaited keys have sent what they have.
+//! Such an event stays at the shard of its key until a `receive` asks for it, so the run cannot know that it exists. It
+//! might be older than the end of any other *wait*, which is a timer, an event or a user task. In a workflow with
+//! correlation keys, the end of a wait therefore begins a new request. That request is sent only after the awaited keys
+//! have been asked for the events that they have.
 
 use crate::{
     admin::OperationOutcome,
@@ -10,7 +11,8 @@ use crate::{
     run::{NodeRunRef, Run, activation::node_type, milliseconds},
 };
 
-/// Returns the `wait_end_ms` for the outcome of a NodeRun that has completed.
+/// Returns the time at which the wait of a completed NodeRun has ended. Returns `None` for other nodes than waits, and
+/// in a workflow without correlation keys.
 pub(in crate::run::activation) fn wait_end_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
     if run.spec.keyed_events.is_empty() {
         return None;
@@ -24,13 +26,14 @@ pub(in crate::run::activation) fn wait_end_ms(run: &Run, node_ref: NodeRunRef) -
     stored_ms(run, node_ref).or(time.as_ref().map(milliseconds))
 }
 
-/// Returns when the event that a NodeRun has claimed was stored by its key, if it has one.
+/// Returns when the correlation key stored the event that a NodeRun has claimed, or `None` if the event has no key.
 pub(in crate::run::activation) fn stored_ms(run: &Run, node_ref: NodeRunRef) -> Option<i64> {
     let NodeType::ExternalEvent(waiting) = node_type(run, node_ref)? else { return None };
     run.events.posted(waiting.external_event_id.as_ref()?)?.stored_at_key_ms
 }
 
-/// Returns whether an event that is still at its key may lie between two outcomes. Those of a fan-out stay together.
+/// Returns whether an event that is still at its key may have happened between two outcomes. Outcomes of the same node,
+/// as in a fan-out, are never separated.
 pub(super) fn may_lie_between(first: &OperationOutcome, second: &OperationOutcome) -> bool {
     second.wait_end_ms.is_some() && first.node_name != second.node_name
 }

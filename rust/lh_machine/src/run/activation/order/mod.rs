@@ -1,6 +1,11 @@
-//! Gives the outcome of a retried task the place of its failure, before what has happened in the outage (03/E-1574).
+//! Inserts outcomes into the inbox in the order in which the workflow should see them (03/E-1574).
 //!
-//! `events` gives an event its place by the time of its arrival, and `keys` does so for one with a correlation key.
+//! Usually that is the end of the inbox. `events` and `keys` let an event overtake what has happened after it, and this
+//! file lets the retries of a rescue overtake.
+//!
+//! Suppose that a task races with other work, and fails during an outage. The other work ends before the rescue, so the
+//! outage would decide the race. If a failure has such rivals, no activation begins until the retried tasks have ended,
+//! and their outcomes take the position that their errors had in the inbox.
 
 pub(super) mod events;
 pub(in crate::run) mod keys;
@@ -12,14 +17,16 @@ use crate::{
     run::{NodeRunRef, Run, milliseconds},
 };
 
-/// Has the next activation wait for the retry of an error. `place` is that of the error in the inbox.
+/// Makes the next activation wait for the retry of a failed operation. `place` is the index in the inbox at which the
+/// outcome of the first such retry is inserted.
 pub(super) fn put_first(run: &mut Run, failed: &PendingOutcome, place: usize, now_ms: i64) {
     let Some(outcome) = failed.outcome.as_ref().filter(|_| retries::is_retriable_error(failed)) else { return };
     let first = RetriesFirst { operations: Vec::new(), place: place as u32, since_ms: now_ms, until_ms: 0 };
     activations_mut(run).retries_first.get_or_insert(first).operations.push(outcome.operation);
 }
 
-/// Ends that wait after a timeout, which only a worker can start again (03/E-1822). 0 is none.
+/// Limits the wait for the retries to `timeout_ms` from now; 0 means no limit. The workflow has a timeout of this
+/// length beside the retried tasks, but only an activation can start its timer again (03/E-1822).
 pub(super) fn limit(run: &mut Run, timeout_ms: i64, now_ms: i64) {
     let activations = activations_mut(run);
     activations.rescued_ms = 0;
@@ -28,13 +35,13 @@ pub(super) fn limit(run: &mut Run, timeout_ms: i64, now_ms: i64) {
     }
 }
 
-/// Returns the time at which the wait ends at the latest.
+/// Returns the time at which the wait for the retries ends at the latest.
 pub(in crate::run) fn until_ms(run: &Run) -> Option<i64> {
     Some(run.history.activations.as_deref()?.retries_first.as_ref()?.until_ms).filter(|until_ms| *until_ms > 0)
 }
 
-/// Returns whether no activation may begin, because such a retry is open. Other operations than tasks may wait for the
-/// other branches.
+/// Returns whether the next activation must still wait for a retried task. It does not wait for other retried
+/// operations, because those may end only after other branches have continued.
 pub(super) fn is_waiting(run: &Run, now_ms: i64) -> bool {
     let Some(first) = run.history.activations.as_deref().and_then(|it| it.retries_first.as_ref()) else { return false };
     let is_retrying = |number: i32| {
@@ -47,7 +54,8 @@ pub(super) fn is_waiting(run: &Run, now_ms: i64) -> bool {
         && run.wf_run.thread_runs.iter().any(|thread| is_retrying(thread.number))
 }
 
-/// Adds the outcome of a NodeRun to the inbox. A timer that has expired since the repair ends the wait.
+/// Adds the outcome of a NodeRun to the inbox, at its proper position. A timer that has expired since the rescue or
+/// rerun also ends the wait for the retries.
 pub(super) fn insert(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcome) {
     let expiry_ms = match node_type(run, node_ref) {
         Some(NodeType::Sleep(sleep)) => sleep.maturation_time.as_ref().map(milliseconds),

@@ -21,15 +21,16 @@ use crate::{
     },
 };
 
-/// Maximum size of a report, in bytes. It is written with each change of its run, and our workers stay below it.
+/// Maximum size of the report of a replay, in bytes. The report is written with each change of its run. Our workers
+/// stay below this size.
 const REPORT_BYTES_MAX: usize = 64 << 10;
 
-/// Why a repair is refused whose run has been corrected, cancelled, deleted or rescued in another way.
+/// The refusal for a run that was corrected, cancelled, deleted or rescued in another way during its replay.
 pub const HAS_CHANGED: &str = "The run has changed meanwhile.";
 
 /// The checked result of a replay.
 pub struct ReplayAnswer {
-    /// What clients see. Unless it has a refusal, the result can be installed.
+    /// The report that clients see. The result can be installed unless the report has a refusal.
     pub report: ReplayReport,
     pub(super) migration: Migration,
     pub(super) result: ActivationResult,
@@ -63,6 +64,8 @@ pub fn of(run: &Run, definitions: &Definitions) -> Result<ReplayAnswer, String> 
     Ok(ReplayAnswer { report, migration, result, replay })
 }
 
+/// Checks that the result of a replay can be installed. It needs a whole state and at most one operation for each
+/// branch. An adopted operation must continue an open NodeRun of the same kind, which no other operation continues.
 fn check(run: &Run, spec: &CompiledWfSpec, result: &ActivationResult, replay: &ReplayResult) -> Result<(), String> {
     if result.change.as_ref().is_none_or(|change| !change.base.is_empty()) {
         return Err("it has no whole state".to_owned());

@@ -1,7 +1,12 @@
-//! Gives a run the state and the version of its replay (03/E-3003).
+//! Gives a run the state and the version that its replay has produced (03/E-3003).
 //!
-//! Nothing begins here. A failed run becomes one that has failed *on the new version*, at the calls that replace the
-//! failed ones. An ordinary rescue follows, which deals with parents, children, limits, skips and supplied results.
+//! The answer lists the operations for which the new state waits. An operation is *adopted* if an open NodeRun already
+//! executes the same call, and that NodeRun continues. All other operations are put into the inbox with their retries,
+//! and the remaining threads of the old version end.
+//!
+//! No operation begins here. A failed run now looks as if it had failed *on the new version*, at the calls that replace
+//! the failed calls. An ordinary rescue follows, so parents, children, limits, skips and supplied results need no
+//! second implementation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,12 +69,16 @@ pub fn install(run: &mut Run, answer: ReplayAnswer, context: &mut Context<'_>) {
     rerun::record_decision(run, node_ref, Decision { arrivals_before, ..Default::default() }, true);
 }
 
+/// Returns the open NodeRun that an adopted operation continues, with the operation's step.
 fn with_node(operation: ReplayedOperation) -> Option<(NodeRunRef, BranchStep)> {
     let earlier = operation.earlier?;
     Some((NodeRunRef::new(earlier.thread_run_number, earlier.position), operation.step?))
 }
 
-/// Returns activations in whose inbox these operations wait to begin: as the causes of the failure, or as void outcomes.
+/// Returns the run's new `Activations`, whose inbox has an outcome with a retry for each operation that must begin.
+///
+/// In a failed run, an operation that replaces a failed call appears as a cause of the failure, so the rescue retries
+/// or skips it. Any other operation appears as a void outcome, which `retries` starts.
 fn next_activations(run: &Run, operations: Vec<ReplayedOperation>) -> Activations {
     let Some(old) = run.history.activations.as_deref() else { return Activations::default() };
     let (has_rivals, timeout_ms) = old.failure.as_ref().map_or((false, 0), |old| (old.has_rivals, old.timeout_ms));
@@ -145,7 +154,7 @@ fn end_other_branches(
     }
 }
 
-/// Ends the threads that shortcuts have started, because branches now do their work.
+/// Ends the threads that shortcuts have started for a fan-out. In the replayed state, branches do their work.
 pub(super) fn end_fan_outs(run: &mut Run, context: &Context<'_>) {
     for number in run.wf_run.thread_run_queue.clone() {
         halt::halt(run, number, Reason::HaltedByParent(pb::HaltedByParentNodeHaltReason::default()));
@@ -163,7 +172,8 @@ pub(super) fn end_fan_outs(run: &mut Run, context: &Context<'_>) {
     }
 }
 
-/// Binds the threads to the new version, including a failed thread 0.
+/// Binds the threads to the new version. A failed thread 0 is set to RUNNING first, because `whole::rebind` leaves
+/// ended threads out.
 fn rebind(run: &mut Run, adopted: &BTreeMap<NodeRunRef, BranchStep>, context: &mut Context<'_>) {
     let new_name = |at: NodeRunRef| {
         let name = &run.node_run(at)?.node_name;
@@ -176,7 +186,7 @@ fn rebind(run: &mut Run, adopted: &BTreeMap<NodeRunRef, BranchStep>, context: &m
     whole::rebind(run, &nodes, context);
 }
 
-/// Lets the thread of an open NodeRun serve the branch and the operation of a step.
+/// Makes an open NodeRun the operation of a step of the new version, and its thread the thread of the step's branch.
 fn adopt(run: &mut Run, at: NodeRunRef, mut step: BranchStep) {
     activations_mut(run).threads.insert(step.branch, at.thread);
     if let Some(operation) = operation_mut(run, at) {

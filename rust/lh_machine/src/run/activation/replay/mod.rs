@@ -1,9 +1,15 @@
-//! Has a worker execute another version against the recorded steps of a run, which stays as it is meanwhile (03/E-3000).
+//! Has a worker execute another version against the recorded steps of a run (03/E-3000).
 //!
-//! A *replay* is an activation in a spare thread, also of a failed run. Its NodeRun keeps the answer until
-//! `command/rescue_thread_run/replayed.rs` has those of all runs of the repair, and applies all of them or none.
+//! A fix may change code that the run has already passed, so the current state may already have a wrong value. In a
+//! *replay*, a worker executes the new version from an earlier point of the run, and answers its calls with the
+//! recorded outcomes. It returns the resulting state, and a report of how the calls differ. The run stays as it is
+//! meanwhile.
 //!
-//! `record` = what the worker reads · `answer` = checks and masks its result · `installation` = applies the result.
+//! A replay is an activation in the spare thread, which even a failed run can have. One rescue may need the replays of
+//! several runs of a tree. Each answer therefore stays in its NodeRun until `command/rescue_thread_run/replayed.rs` has
+//! all answers, and applies all of them or none.
+//!
+//! `record` describes the steps for the worker · `answer` checks and masks the result · `installation` applies it.
 
 pub mod answer;
 pub mod installation;
@@ -53,7 +59,8 @@ pub(super) fn holds(run: &Run, node_ref: NodeRunRef) -> bool {
     node_of(run).is_some() && !matches!(node_type(run, node_ref), Some(NodeType::Exit(_)))
 }
 
-/// Requests a replay, which begins when no other activation is running. `owner` is told of its end.
+/// Requests a replay, which begins when no other activation is running. The run `owner` gets a message when the replay
+/// has ended.
 pub fn request(run: &mut Run, owner: pb::WfRunId, to: &Migration, choices: ReplayRequest, definitions: &Definitions) {
     let entry = to.plan.thread_migrations.get(&run.spec.wf_spec.entrypoint_thread_name);
     let pairs = entry.into_iter().flat_map(|entry| &entry.node_migrations);
@@ -69,7 +76,8 @@ pub fn request(run: &mut Run, owner: pb::WfRunId, to: &Migration, choices: Repla
     activations_mut(run).replay = Some(Box::new(replay));
 }
 
-/// Begins a replay, or reports its end. Returns whether anything has changed; `None` if the run continues as usual.
+/// Begins a requested replay, or tells its owner that it has ended. Returns whether the run has changed, or `None` if
+/// no replay holds the run, which then continues as usual.
 pub(super) fn advance(run: &mut Run, context: &mut Context<'_>) -> Option<bool> {
     let replay = pending(run)?;
     if run.history.cancellation.is_some() || run.wf_run.status() == LhStatus::Completed {
@@ -84,7 +92,7 @@ pub(super) fn advance(run: &mut Run, context: &mut Context<'_>) -> Option<bool> 
         }
         return Some(false);
     }
-    // The results for which a join waits would keep the inbox from becoming empty.
+    // The replay of an open run waits for an empty inbox, and quiet results would stay there until their join ends.
     activations_mut(run).joins = None;
     let activations = run.history.activations.as_deref()?;
     let is_busy = activations.failure.is_some() || !activations.inbox.is_empty();
@@ -106,7 +114,8 @@ fn tell_owner(run: &Run, context: &mut Context<'_>) {
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
 }
 
-/// Turns the request of an activation into that of its replay.
+/// Turns the request of an activation into the request for a replay, if the activation is one. It then has no outcomes
+/// and variables, because the worker reads the recorded steps instead.
 pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     let Some(mut migration) = node_of(run).and(pending(run)).and_then(|replay| replay.request.clone()) else { return };
     let Some(activations) = run.history.activations.as_deref() else { return };
@@ -127,7 +136,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     request.migration = Some(migration);
 }
 
-/// Drops the replay of a run that continues in another way, so that its repair is refused.
+/// Drops the replay of a run that continues in another way. The owner is notified, and refuses the rescue or rerun.
 pub fn discard(run: &mut Run, context: &mut Context<'_>) {
     tell_owner(run, context);
     end(run, context);
@@ -158,11 +167,13 @@ pub fn end(run: &mut Run, context: &mut Context<'_>) {
     steps::end(run, SPARE_BRANCH, context);
 }
 
-/// Leaves the first steps of a rerun to its replay, and keeps their idempotency keys (03/E-3010).
+/// Prepares a rerun on another version, whose first steps its replay will choose (03/E-3010). The open NodeRuns are
+/// closed instead of being restarted. The idempotency keys of their tasks are kept for the same calls of the new code.
 pub fn start_rerun(run: &mut Run, start: RerunStart, context: &mut Context<'_>) {
     activations_mut(run).allows_shortcuts = false;
     let restarted: BTreeSet<NodeRunRef> = start.restarted.into_iter().map(node_ref_of).collect();
-    // The start of a child run is no step of its own, and leads to the wait that has its result.
+    // The start of a child run stays open unless it is restarted, because it only leads to the wait that has the
+    // child's result.
     for node_ref in whole::open_nodes(run) {
         let is_start = matches!(node_type(run, node_ref), Some(NodeType::RunChildWf(_)));
         if is_start && !restarted.contains(&node_ref) {
@@ -170,7 +181,7 @@ pub fn start_rerun(run: &mut Run, start: RerunStart, context: &mut Context<'_>) 
         }
         run.nodes.get_mut(&node_ref).into_iter().for_each(|record| rerun::close(record));
         outcomes::set_idle(run, node_ref.thread);
-        // A thread that was about to end is no longer listed, and the replay must end it.
+        // `threads` no longer lists a thread that was about to end. It is listed again, so that the replay ends it.
         if let Some(id) = branch(run, node_ref.thread).map(|branch| branch.id) {
             activations_mut(run).threads.insert(id, node_ref.thread);
         }

@@ -1,4 +1,9 @@
 //! Describes the input, the corrections and the NodeRuns of a run for the worker that replays it (03/E-3002).
+//!
+//! The worker executes new code, and looks up each of its calls in this *record* of the run. A task `charge(119)` that
+//! has returned a receipt, for example, becomes a `RecordedStep` with the target `charge`, the input 119 and the
+//! receipt as its outcome. Nothing is stored for the record: each step is derived from a NodeRun when the worker reads
+//! it, page by page. Masked values are only flagged, because the code needs their content.
 
 use crate::{
     MachineVersion,
@@ -31,7 +36,8 @@ fn variable(name: &str, value: Option<&pb::VariableValue>, is_masked: bool) -> A
     }
 }
 
-/// Returns the input and the corrections, with one value in each step, so that pages can end between them.
+/// Returns the steps that describe the input and the corrections. The first step has no value, and only says that the
+/// input is known. Each other step has one value, so that a page can end between any two values.
 pub fn variables(run: &Run) -> Vec<RecordedStep> {
     let step = |kind: Kind, name: &str, value| {
         let is_masked = run.variables.get(&VariableRef::new(0, name)).is_some_and(|stored| stored.masked);
@@ -52,7 +58,8 @@ pub fn variables(run: &Run) -> Vec<RecordedStep> {
     beginning.chain(given).chain(corrections).collect()
 }
 
-/// Describes a NodeRun that is in memory; `None` if it means nothing to a replay.
+/// Describes a NodeRun that is in memory, with the outcome that a workflow would get from it. Returns `None` if a
+/// replay has no use for the NodeRun, such as an ENTRYPOINT.
 pub fn step(run: &Run, at: NodeRunRef, definitions: &Definitions) -> Option<RecordedStep> {
     let record = run.nodes.get(&at)?;
     let node_run = record.node_run.as_ref()?;
@@ -86,7 +93,8 @@ pub fn step(run: &Run, at: NodeRunRef, definitions: &Definitions) -> Option<Reco
     Some(step)
 }
 
-/// Adds what depends on the kind of a node, and returns that kind.
+/// Fills in the fields of a step that depend on the kind of its node, and returns that kind. `failure` is updated if
+/// the task or the child run has ended in another way than the NodeRun shows.
 fn describe(
     step: &mut RecordedStep,
     failure: &mut Option<pb::Failure>,
@@ -105,7 +113,8 @@ fn describe(
             let has_output =
                 attempts.any(|attempt| matches!(attempt.result, Some(pb::task_attempt::Result::Output(_))));
             step.has_late_result = failure.is_some() && has_output;
-            // A failed run withholds the next attempt, so a fix can still replace the task.
+            // A failed run does not begin a pending attempt, so the task is not running, and a fix can still replace
+            // it.
             let is_pending = record.task_run.iter().any(|task_run| task_run.status() == TaskStatus::TaskPending);
             if is_pending && !has_output && run.wf_run.status() == LhStatus::Error {
                 step.is_running = false;
@@ -139,7 +148,8 @@ fn describe(
     })
 }
 
-/// Returns `None` for an activation that has stored no state.
+/// Adds the state and the recorded values of an activation, and which outcomes it had received. Returns `None` for an
+/// activation that has stored no state.
 fn describe_activation(step: &mut RecordedStep, record: &NodeRecord) -> Option<()> {
     let activation = record.activation.as_deref().filter(|activation| !activation.state.is_empty())?;
     step.began_ms = milliseconds(record.task_run.as_ref()?.attempts.last()?.start_time.as_ref()?);
@@ -157,7 +167,9 @@ fn describe_activation(step: &mut RecordedStep, record: &NodeRecord) -> Option<(
     Some(())
 }
 
-/// A task may have ended after its thread was halted or had left it. Its work counts all the same.
+/// Adds the name, the inputs and the idempotency key of a task. A task may have ended after its thread was halted or
+/// had left the node. Its work was done all the same, so the step then has the end of the task, and not that of the
+/// NodeRun.
 fn describe_task(step: &mut RecordedStep, failure: &mut Option<pb::Failure>, record: &NodeRecord) {
     let Some(task_run) = &record.task_run else { return };
     step.target = task::task_def_name(task_run).to_owned();
@@ -175,6 +187,8 @@ fn describe_task(step: &mut RecordedStep, failure: &mut Option<pb::Failure>, rec
     }
 }
 
+/// Adds what the run knows of a child run. The child `is_final` if no rescue of this run can continue it: it has not
+/// completed and belongs to the run from which this rerun was started, or it was cancelled for good.
 fn describe_child(step: &mut RecordedStep, failure: &mut Option<pb::Failure>, run: &Run, id: &pb::WfRunId) {
     step.child = Some(id.clone());
     let Some(child) = history::child_result(run, id) else { return step.is_lost = true };
