@@ -24,9 +24,9 @@ pub(super) struct Graph<'a> {
     entrypoint: &'a str,
     position: &'a str,
     reachable: Nodes<'a>,
-    /// Nodes that lead to the position within one round of every loop.
+    /// Nodes from which a path leads to the position without beginning another round of a loop.
     behind: Nodes<'a>,
-    /// Nodes that lead to the position at all.
+    /// Nodes from which any path leads to the position, also through further rounds of loops.
     preceding: Nodes<'a>,
 }
 
@@ -65,7 +65,8 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// Returns the nodes that can be reached from `starts`, including those at which the search ends.
+/// Returns the nodes that can be reached from `starts`. A node for which `ends_at` is true is included, but its edges
+/// are not followed.
 pub(super) fn reach<'a>(
     thread: &'a pb::ThreadSpec,
     starts: impl IntoIterator<Item = &'a str>,
@@ -80,6 +81,7 @@ pub(super) fn successors<'a>(thread: &'a pb::ThreadSpec, node: &str) -> impl Ite
     edges.map(|edge| edge.sink_node_name.as_str())
 }
 
+/// Returns `starts` and all nodes that repeated calls of `next` lead to.
 fn closure<'a, Next: Iterator<Item = &'a str>>(
     starts: impl IntoIterator<Item = &'a str>,
     next: impl Fn(&'a str) -> Next,

@@ -1,9 +1,22 @@
-//! Migrates ThreadRuns to another version of their WfSpec, each at a node for which the plan has an entry, and preserves
-//! what they have done (02/M-17 to M-25).
+//! Migrates ThreadRuns to another version of their WfSpec, and preserves what they have done (02/M-17 to M-25).
 //!
-//! `pairs` = which nodes correspond · `graph` = what lies ahead of a node · `obstacles` = why a thread cannot migrate ·
-//! `moves` = the migration of one thread · `results` = its executed steps and their outputs · `waits` = its current wait ·
-//! `whole` = all threads of a resumable WfSpec, to which the others do not apply.
+//! A *plan* maps nodes of the old version to nodes of the new version. Each thread migrates by itself when it reaches a
+//! node of the plan, so the threads of one run may be bound to different versions for a while.
+//!
+//! ```text
+//! old version    1-reserve    2-approval    3-charge
+//! new version    1-check      2-reserve     3-approval    4-charge
+//! ```
+//!
+//! A thread that waits at `2-approval` continues the same wait as `3-approval`. Its output of `1-reserve` becomes that
+//! of `2-reserve`, because node names contain positions and so change between versions. If the new version would repeat
+//! or skip a step, or needs a result that the thread lacks, such as that of `1-check`, the migration is refused.
+//!
+//! * `pairs` says which nodes correspond, and `graph` says what lies ahead of a node.
+//! * `obstacles` finds the reasons why a thread cannot migrate, and `moves` migrates one thread.
+//! * `results` carries over the executed steps and their outputs, and `waits` carries over the current wait.
+//! * `whole` moves all threads of a Python workflow at once. A worker decides that migration, so the comparisons above
+//!   do not apply (see `activation/migration.rs`).
 
 mod graph;
 mod moves;
@@ -45,7 +58,8 @@ pub struct MigrationState {
     pub left_versions: Vec<internal::PreviousVersion>,
     /// Steps that ThreadRuns had executed when they migrated, or have executed while they wait to do so, by number.
     pub visited: BTreeMap<i32, internal::VisitedSteps>,
-    /// Number of the first NodeRun, in the order of arrival, that began after the last change by a migration; 0 = unknown.
+    /// The first NodeRun from which a rerun can start, counted in the order of arrival: the first that began after the
+    /// last change by a migration. 0 = unknown.
     pub restorable_from: u64,
 }
 
@@ -90,12 +104,13 @@ impl MigrationState {
         }
     }
 
-    /// Returns the position of the first NodeRun that a ThreadRun has of its present version.
+    /// Returns the position of the first NodeRun that a ThreadRun has executed in its present version.
     pub fn first_position(&self, thread: i32) -> i32 {
         self.left_versions.iter().filter(|it| it.thread_run_number == thread).map(|it| it.node_runs).sum()
     }
 
-    /// Replaces the steps of a ThreadRun. Earlier states of one that has migrated before depend on the replaced ones.
+    /// Replaces the visited steps of a ThreadRun. If the thread has migrated before, its earlier states can be restored
+    /// only with the replaced steps, so `restorable_from` moves past all NodeRuns so far.
     fn set_visited(&mut self, thread: i32, visited: internal::VisitedSteps, arrivals: u64) {
         if self.restorable_from > 0 && self.first_position(thread) > 0 {
             self.restorable_from = arrivals + 1;
@@ -138,7 +153,7 @@ pub(super) fn is_planned_at(run: &Run, number: i32, node_name: &str) -> bool {
     plan_entry(run, number).is_some_and(|(_, entry)| entry.node_migrations.contains_key(node_name))
 }
 
-/// Returns the pairs of steps for a ThreadRun that has not migrated yet.
+/// Returns which old and new nodes correspond, for a ThreadRun that has not migrated yet.
 fn step_pairs(run: &Run, number: i32) -> Option<StepPairs<'_>> {
     let (migration, entry) = plan_entry(run, number)?;
     let old = ThreadVersion::of(run.spec_of(number), &run.thread(number)?.thread_spec_name)?;
@@ -157,7 +172,8 @@ fn is_wait(node: &Node) -> bool {
     )
 }
 
-/// Finishes the migration once no live ThreadRun is bound to the old version (02/M-21).
+/// Removes the plan from a run once no thread can still migrate (02/M-21). A Python workflow keeps its plan until it
+/// has moved or has ended for good.
 pub(super) fn finish_migration(run: &mut Run) {
     let Some(migration) = run.migration.as_ref().and_then(|migration_state| migration_state.migration.as_ref()) else {
         return;
@@ -177,7 +193,7 @@ pub(super) fn finish_migration(run: &mut Run) {
     }
 }
 
-/// Removes the plan from a run, and the state of migrations if none has changed it.
+/// Removes the plan from a run. The rest of the migration state is removed too, unless a migration has changed the run.
 pub(crate) fn detach_plan(run: &mut Run) {
     run.wf_run.workflow_migration_plan_id = None;
     run.wf_run.migration_variables.clear();

@@ -1,5 +1,7 @@
-//! Moves a ThreadRun to the new version: when it enters a node, while it waits at one, or when it has finished one
-//! (02/M-17, M-19).
+//! Moves a ThreadRun to the new version of its WfSpec (02/M-17, M-19).
+//!
+//! A thread can move at three moments: before it enters a node, while it waits at a node, and when it has finished a
+//! node but not yet taken an edge. In the last two cases, its current NodeRun normally moves with it.
 
 use std::sync::Arc;
 
@@ -26,8 +28,9 @@ use crate::{
     version::SAFE_MIGRATIONS,
 };
 
-/// Returns the node of the new version, if a ThreadRun can migrate at this point now: the threads that its new ThreadSpec
-/// depends on exist (02/M-18), and its past is preserved (02/M-23, M-24).
+/// Returns the node of the new version at which a ThreadRun continues, if it can migrate at this point now. The threads
+/// that its new ThreadSpec depends on must exist (02/M-18), and the new version must neither repeat nor skip a step,
+/// nor need a value that the thread lacks (02/M-23, M-24).
 fn target(run: &Run, number: i32, point: MigrationPoint<'_>, context: &Context<'_>) -> Option<String> {
     let (migration, entry) = plan_entry(run, number)?;
     let (MigrationPoint::At(name) | MigrationPoint::After(name)) = point;
@@ -85,7 +88,7 @@ pub fn migrate_at_current_node(run: &mut Run, node_ref: NodeRunRef, context: &mu
         }
         return true;
     }
-    // The progress of these nodes changes nothing, so the next step finds it again.
+    // Checking the progress of these nodes has no side effects, so the thread's next step gets the same answer.
     let is_finished = preserves
         && matches!(node::progress(run, node_ref, context), NodeProgress::Finished { .. } | NodeProgress::Handled);
     let target = is_finished.then(|| target(run, node_ref.thread, MigrationPoint::After(&name), context)).flatten();
@@ -121,7 +124,8 @@ fn rebind(run: &mut Run, node_ref: NodeRunRef, old: &Node, target: String, conte
     }
 }
 
-/// Ends a wait that the plan replaces by another step, and enters that step, even if the wait finishes now.
+/// Ends a wait that the plan replaces by another step, and enters that step. The thread enters it even if the wait has
+/// just finished, but a wait that has just failed fails as usual.
 fn leave_wait(run: &mut Run, node_ref: NodeRunRef, name: &str, context: &mut Context<'_>) {
     match node::progress(run, node_ref, context) {
         NodeProgress::Failed(failure) => {
@@ -155,7 +159,8 @@ fn abandon(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     });
 }
 
-/// Binds a ThreadRun to the version that the migration leads to, from the NodeRun `first` on.
+/// Binds a ThreadRun to the destination of the migration, and renames its outputs and visited steps. `first` is its
+/// first NodeRun that belongs to the new version.
 fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
     let number = first.thread;
     let pairs = step_pairs(run, number).filter(|_| context.machine_version.is_at_least(SAFE_MIGRATIONS));
@@ -183,7 +188,8 @@ fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
     record_change(run, context);
 }
 
-/// Records that the state at all NodeRuns so far lacks a change by the migration.
+/// Records that a migration has just changed the run. That change cannot be undone, so a rerun cannot start from any
+/// NodeRun so far.
 pub(super) fn record_change(run: &mut Run, context: &Context<'_>) {
     if let Some(state) = run.migration.as_mut().filter(|_| context.machine_version.is_at_least(SAFE_MIGRATIONS)) {
         state.restorable_from = run.history.arrivals + 1;
@@ -207,14 +213,15 @@ pub(super) fn switch_version(
         run.wf_run.old_wf_spec_versions.extend(old);
         run.wf_run.wf_spec_id = Some(destination.id.clone());
         crate::run::history::inputs::keep_defaults(run);
-        // Index entries with unchanged keys contain the version.
+        // The index entries contain the version, so they must be written again even if their keys are unchanged.
         run.stored.rewrites_index = true;
     }
     let threads = run.wf_run.thread_runs.iter().map(|thread| thread.number).chain(run.queued_threads.keys().copied());
     let others: Vec<i32> = threads.filter(|other| *other != number).collect();
     if let Some(migration_state) = &mut run.migration {
         if number == 0 {
-            // The other threads keep their version.
+            // The version of thread 0 is the run's version, so the other threads now need entries that keep them on
+            // theirs.
             let before = std::mem::replace(&mut run.spec, destination.clone());
             for other in others {
                 migration_state.specs.entry(other).or_insert_with(|| before.clone());

@@ -1,4 +1,9 @@
 //! Decides whether a thread can migrate without repeating a step, skipping one, or lacking a result (02/M-23, M-24).
+//!
+//! Suppose that the old version is `charge, approval, ship`, and the new version is `ship, approval, charge`. A thread
+//! that migrates at `approval` would charge twice and never ship. To find such cases, each step of the plan is located
+//! relative to the thread in both versions (see `graph`), and compared with the steps that the thread has executed. The
+//! values that the new version may still read are checked in the same way.
 
 use super::{
     graph::{self, Graph, NodeLocation, Nodes},
@@ -21,14 +26,15 @@ const NAMED_STEPS_MAX: usize = 10;
 /// The node of the old version at which a thread migrates.
 #[derive(Clone, Copy)]
 pub(super) enum MigrationPoint<'a> {
-    /// The thread enters the node's target, or waits there.
+    /// The thread is about to enter the node, or waits at it. It enters or waits at the node's *target*, which is the
+    /// node of the new version that the plan pairs with it.
     At(&'a str),
-    /// The thread has finished the node, and takes an edge of its target.
+    /// The thread has finished the node, and continues with an edge of the node's target.
     After(&'a str),
 }
 
-/// Returns why the migration that is attached to the run must be refused: a thread could not migrate at one of the
-/// nodes at which it may do so next.
+/// Returns why the migration that is attached to the run must be refused, if it must. That is the case if any thread
+/// has an obstacle at any of the points where it may migrate next.
 pub fn refusal(run: &Run) -> Option<String> {
     let mut living = run.wf_run.thread_runs.iter().filter(|thread| !is_terminal(thread.status()));
     living.find_map(|thread| {
@@ -39,7 +45,8 @@ pub fn refusal(run: &Run) -> Option<String> {
     })
 }
 
-/// Returns where a thread may migrate next, and the nodes that it may finish until then.
+/// Returns the points at which a thread may migrate next, one for each path from its node, and the nodes that it may
+/// finish on the way there.
 fn next_points<'a>(
     run: &'a Run,
     node_ref: NodeRunRef,
@@ -69,7 +76,8 @@ fn next_points<'a>(
     Some((points.into_iter().map(MigrationPoint::At).collect(), on_the_way))
 }
 
-/// Returns why a thread cannot migrate at this point. The results of the nodes `on_the_way` count as present.
+/// Returns why a thread cannot migrate at this point, as a sentence for the operator; `None` if it can. The thread will
+/// have executed the nodes `on_the_way` by then, so their results count as present.
 pub(super) fn obstacle<'a>(
     run: &'a Run,
     number: i32,
@@ -154,7 +162,8 @@ impl<'a> Comparison<'a, '_> {
         self.has_executed(old) || self.visited.is_none_or(|visited| visited.is_partial) && self.old.can_precede(old)
     }
 
-    /// Returns whether the new version would execute a finished step sooner than the old one, if that does at all.
+    /// Returns whether the new version would repeat a step that the thread may have executed. In the old version, the
+    /// step would never come again, or only in a later round of a loop than in the new version.
     fn repeats(&self, old: &str, new: &str) -> bool {
         let locations = (self.old.location(old), self.new.location(new));
         matches!(
@@ -164,25 +173,28 @@ impl<'a> Comparison<'a, '_> {
         ) && self.may_have_executed(old)
     }
 
-    /// Returns whether the new version has a step behind the thread that the thread has still to execute.
+    /// Returns whether the new version would skip a step: the step does not lie ahead of the thread there, although the
+    /// thread still has to execute it.
     fn skips(&self, old: &str, new: &str) -> bool {
         match (self.old.location(old), self.new.location(new)) {
             (_, NodeLocation::Ahead) => false,
             (NodeLocation::Ahead, _) => true,
             _ if self.has_executed(old) => false,
             (NodeLocation::NextRound, NodeLocation::Past) => true,
-            // A step of a branch that the thread has not taken is now executed by every run.
+            // The step was in a branch that the thread has not taken, but in the new version every run executes it.
             _ => self.new.must_precede(new) && !self.old.must_precede(old),
         }
     }
 
-    /// Returns whether a new node is in a branch that the thread has not taken, as a run of the new version might not have.
+    /// Returns whether a node of the new version lies in a branch that the thread has not taken. A run that began on
+    /// the new version could have bypassed it too, so its missing result is no obstacle.
     fn is_in_other_branch(&self, new: &'a str) -> bool {
         let sources = self.pairs.result_sources(new);
         !sources.is_empty() && sources.iter().all(|old| !self.may_have_executed(old)) && !self.new.must_precede(new)
     }
 
-    /// Returns the new nodes behind the thread whose results it may need and does not have.
+    /// Returns the nodes of the new version that lie behind the thread, and whose results the thread lacks but may read
+    /// before it executes them.
     fn lacking_results(&self, has_result: impl Fn(&str) -> bool) -> Vec<&'a str> {
         if mutants::is_on(Mutant::OutputsByNodeName) {
             return Vec::new();
@@ -199,8 +211,9 @@ impl<'a> Comparison<'a, '_> {
         self.pairs.new.spec.nodes.keys().map(String::as_str).filter(is_lacking).collect()
     }
 
-    /// Returns the new variables that the thread may read, and that would be NULL because they are required inputs or
-    /// an edge behind it sets them.
+    /// Returns the variables of the new version that the thread may read while they are still NULL. A run that began on
+    /// the new version would have a value for each, because it is a required input or an edge behind the thread sets
+    /// it.
     fn lacking_variables(&self, has_value: impl Fn(&str) -> bool) -> Vec<&'a str> {
         let thread = self.pairs.new.spec;
         let sets = |edge: &pb::Edge, name: &str| {
@@ -230,7 +243,8 @@ impl<'a> Comparison<'a, '_> {
         names.filter(is_lacking).collect()
     }
 
-    /// Returns the variables whose type changes, and whose values do not have the new one. Other threads may read them.
+    /// Returns the variables whose type changes, and whose present values do not fit the new type. They count even if
+    /// this thread never reads them, because other threads may.
     fn retyped_variables<'v>(&self, kept_value: impl Fn(&str) -> Option<&'v pb::VariableValue>) -> Vec<&'a str> {
         let is_retyped = |new: &&'a pb::VariableDef| {
             let wanted = types::var_def_type(new);
@@ -242,7 +256,8 @@ impl<'a> Comparison<'a, '_> {
         variables.filter(is_retyped).map(|it| it.name.as_str()).collect()
     }
 
-    /// Returns what the thread may read in the new version before it has finished one of these nodes.
+    /// Returns the variables and outputs that the thread may read in the new version, on any path from the target until
+    /// it has finished a node for which `is_last` is true.
     fn references_until(&self, is_last: impl Fn(&str) -> bool) -> UsedValues {
         let thread = self.pairs.new.spec;
         let mut found = UsedValues::default();

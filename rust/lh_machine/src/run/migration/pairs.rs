@@ -1,4 +1,9 @@
 //! Relates the nodes of a ThreadSpec to those of its new version, as the entries of a plan pair them (02/M-20, M-23).
+//!
+//! An entry leads from an old node to its *target*. Usually both are the same step, such as `2-charge` and `3-charge`,
+//! and the target inherits the old node's result. But an operator can also write a *jump*, such as from `1-approval` to
+//! `3-charge`, to move waiting threads past the approval. The target of a jump inherits nothing, and the steps that it
+//! skips or repeats are intended.
 
 use std::{collections::BTreeMap, mem::discriminant};
 
@@ -49,7 +54,7 @@ impl<'a> StepPairs<'a> {
         Self { old, new, entry, sources }
     }
 
-    /// Returns the node at which a thread continues that migrates at this one. The ENTRYPOINTs need no entry.
+    /// Returns the node of the new version that the plan pairs with an old node. The ENTRYPOINTs are always paired.
     pub(super) fn target(&self, old: &str) -> Option<&'a str> {
         if old == self.old.compiled.entrypoint {
             return Some(&self.new.compiled.entrypoint);
@@ -69,7 +74,8 @@ impl<'a> StepPairs<'a> {
         nodes.is_some_and(|(old, new)| has_same_purpose(old, new))
     }
 
-    /// Returns whether the plan deliberately leads from a node to another step: one that has its own counterpart.
+    /// Returns whether the entry of an old node is a jump: its target does something else, and is the proper
+    /// counterpart of another old node.
     pub(super) fn is_jump(&self, old: &str) -> bool {
         let sources = self.target(old).and_then(|new| self.sources.get(new));
         !self.keeps_purpose(old) && sources.into_iter().flatten().any(|other| self.keeps_purpose(other))
@@ -83,14 +89,15 @@ impl<'a> StepPairs<'a> {
         found
     }
 
-    /// Returns whether a thread migrates when it has finished this node. Otherwise it follows the old edges, which may
-    /// lead to a node that the plan replaces by another step.
+    /// Returns whether a thread migrates as soon as it has finished this node. It does not if the plan replaces this
+    /// node, or one of the next nodes with an entry, by another step. The thread must then follow the old edges to
+    /// reach that entry.
     pub(super) fn migrates_after(&self, old: &str) -> bool {
         self.keeps_purpose(old)
             && self.first_entries(graph::successors(self.old.spec, old)).iter().all(|next| self.keeps_purpose(next))
     }
 
-    /// Returns the old nodes whose results are those of a new node.
+    /// Returns the old nodes whose results a node of the new version inherits.
     pub(super) fn result_sources(&self, new: &'a str) -> Vec<&'a str> {
         if mutants::is_on(Mutant::OutputsByNodeName) {
             return vec![new];
@@ -101,8 +108,9 @@ impl<'a> StepPairs<'a> {
         }
     }
 
-    /// Returns whether a node without an entry is the same step in both versions: it has the same name and definition,
-    /// and so has every node with which it could be confused. Plans of published clients name few nodes.
+    /// Returns whether a node without an entry is the same step in both versions. The plans of published clients name
+    /// only a few nodes, so this must be inferred. The node needs the same name and definition in both versions, and so
+    /// does every node with an equal definition, since such nodes could be confused.
     fn is_unchanged(&self, name: &str) -> bool {
         let Some(node) = self.new.node(name).filter(|node| self.old.node(name) == Some(node)) else { return false };
         self.target(name).is_none() && self.old.nodes_like(node).eq(self.new.nodes_like(node))

@@ -1,5 +1,16 @@
-//! Records which steps the threads of a migrating run have executed, and takes their results to the new version
-//! (02/M-20). A thread keeps both under the node names of the version that it is bound to.
+//! Records which steps a migrating thread has executed, and carries their results over to the new version (02/M-20).
+//!
+//! A thread normally keeps only the outputs that its own version reads, under the names of their nodes. The new version
+//! may read other outputs, and its nodes may have other names: `1-reserve` may now be `2-reserve`. So a migration has
+//! three stages:
+//!
+//! * When the plan is applied, `recall` reads the thread's past NodeRuns. It notes the *visited* steps, and recovers
+//!   the outputs that the new version reads.
+//! * Until the thread migrates, `record_visit` and `needs_output` keep both up to date.
+//! * When the thread migrates, `rename` translates both to the node names of the new version.
+//!
+//! The visited steps let `obstacles` tell whether a step would be repeated. They are *partial* if some NodeRuns of the
+//! thread were not read, so that a step that is not listed may still have been executed.
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
@@ -14,7 +25,7 @@ use crate::{
     version::{DERIVED_MASKS, SAFE_MIGRATIONS},
 };
 
-/// Maximum number of NodeRuns of a ThreadRun, latest first, that a migration reads: all of them are in memory at once.
+/// Maximum number of the latest NodeRuns of a ThreadRun that a migration reads, because all must be in memory at once.
 const SEARCHED_MAX: i32 = 1_000;
 
 fn searched_positions(thread: &pb::ThreadRun) -> RangeInclusive<i32> {
@@ -25,7 +36,8 @@ fn living_threads(run: &Run) -> impl Iterator<Item = &pb::ThreadRun> {
     run.wf_run.thread_runs.iter().filter(|thread| !is_terminal(thread.status()))
 }
 
-/// Returns the NodeRuns that a migration may read when it is applied.
+/// Returns the NodeRuns that `recall` may read, so that they can be loaded first: the latest NodeRuns of each thread
+/// that has not ended, and the older NodeRuns of its visited steps.
 pub fn searched_node_runs(run: &Run) -> impl Iterator<Item = NodeRunRef> {
     living_threads(run).flat_map(|thread| {
         let searched = searched_positions(thread);
@@ -36,8 +48,9 @@ pub fn searched_node_runs(run: &Run) -> impl Iterator<Item = NodeRunRef> {
     })
 }
 
-/// Reads the past of the threads that will migrate: the steps that they have executed, and the outputs that only the new
-/// version refers to. `spilled` returns NodeRuns that have records of their own.
+/// Reads the past of the threads that will migrate: the steps that they have executed, and the outputs that only the
+/// new version refers to. An output that a thread already has is never replaced. `spilled` returns the NodeRuns that
+/// have records of their own.
 pub fn recall<'a>(
     run: &mut Run,
     version: MachineVersion,
@@ -54,7 +67,8 @@ pub fn recall<'a>(
         let visited = version.is_at_least(SAFE_MIGRATIONS).then(|| visited_steps(run, number, searched.clone(), find));
         let named = |position: i32| Some((find(position)?.node_run.as_ref()?.node_name.clone(), position));
         let steps: Vec<(String, i32)> = match &visited {
-            // An earlier NodeRun is the latest of its step only if all later ones are known.
+            // A position before the searched range may be outdated if the list is partial: the step may have been
+            // executed again in a NodeRun that was never read.
             Some(visited) => visited
                 .positions
                 .clone()
@@ -87,7 +101,8 @@ pub fn recall<'a>(
     }
 }
 
-/// Returns the steps that a thread has executed: those that it has brought from earlier versions, and the later ones.
+/// Returns the latest position of each step that a thread has executed. It combines the steps that are already
+/// recorded, as from an earlier migration, with the `searched` NodeRuns of the thread's present version.
 fn visited_steps<'a>(
     run: &Run,
     number: i32,
@@ -106,7 +121,7 @@ fn visited_steps<'a>(
     visited
 }
 
-/// Records that a thread that has not migrated yet has entered a node.
+/// Adds a new NodeRun to the visited steps of its thread, if the thread still waits to migrate.
 pub(in crate::run) fn record_visit(run: &mut Run, node_ref: NodeRunRef, version: MachineVersion) {
     if plan_entry(run, node_ref.thread).is_none() || version.is_before(SAFE_MIGRATIONS) {
         return;
@@ -119,7 +134,8 @@ pub(in crate::run) fn record_visit(run: &mut Run, node_ref: NodeRunRef, version:
     state.set_visited(node_ref.thread, visited, run.history.arrivals);
 }
 
-/// Returns whether a ThreadRun may need the output of this node after its migration.
+/// Returns whether a ThreadRun may need the output of this node after its migration, under the same name or under the
+/// name that the plan gives the node.
 pub(in crate::run) fn needs_output(run: &Run, number: i32, node_name: &str, version: MachineVersion) -> bool {
     let Some((migration, entry)) = plan_entry(run, number) else { return false };
     let Some(new) = migration.destination.threads.get(&entry.new_thread_name) else { return false };
@@ -128,13 +144,15 @@ pub(in crate::run) fn needs_output(run: &Run, number: i32, node_name: &str, vers
         || target.is_some_and(|target| new.referenced_outputs.contains(&target.new_node_name))
 }
 
-/// Returns whether a thread has the result of a node of its version.
+/// Returns whether a thread has the result of a node of its present version: an output, or the threads that the node
+/// has started.
 pub(super) fn has_result(run: &Run, number: i32, node_name: &str) -> bool {
     run.threads.get(&number).is_some_and(|state| state.outputs.contains_key(node_name))
         || handle(run, number, node_name).is_some_and(|value| value.value.is_some())
 }
 
-/// Returns the variable in which the SDKs keep the threads that a node has started. It is named after the node.
+/// Returns the value of a node's *handle*: the variable in which the SDKs keep the threads that the node has started.
+/// The variable is named after the node, so its value must follow when the node is renamed.
 fn handle<'a>(run: &'a Run, number: i32, node_name: &str) -> Option<&'a pb::VariableValue> {
     run.variables.get(&VariableRef::new(number, node_name))?.value.as_ref()
 }
@@ -151,7 +169,8 @@ pub(super) struct RenamedResults {
     pub(super) handles: BTreeMap<String, pb::VariableValue>,
 }
 
-/// Returns the past of a thread for its new version. Steps without a counterpart are left out.
+/// Translates the visited steps, outputs and handles of a thread to the node names of its new version. Steps without a
+/// counterpart are left out. If several old nodes lead to one new node, the one that was executed last counts.
 pub(super) fn rename(run: &Run, number: i32, pairs: &StepPairs<'_>) -> RenamedResults {
     let before = run.migration.as_ref().and_then(|state| state.visited.get(&number));
     let position = |old: &str| before?.positions.get(old).copied();

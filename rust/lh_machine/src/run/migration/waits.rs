@@ -1,5 +1,7 @@
-//! Continues a wait in the new version of its node (02/M-25). Whatever is unchanged stays as it is, and a changed
-//! duration counts from the start of the wait.
+//! Continues a wait in the new version of its node (02/M-25).
+//!
+//! Whatever is unchanged stays as it is, and a changed duration counts from the start of the wait. If a thread has
+//! slept for two of seven days, and the new version sleeps for three days, one day remains.
 
 use std::{collections::BTreeMap, mem::discriminant};
 
@@ -22,10 +24,10 @@ use crate::{
     state::Context,
 };
 
-/// Adapts a NodeRun that is bound to the node `new` now.
+/// Adapts the wait of a NodeRun that has just moved from the node `old` to the node `new`.
 ///
 /// # Errors
-/// A changed part of the node cannot be evaluated: the failure of the NodeRun.
+/// The failure for the NodeRun, if a changed part of the node cannot be evaluated.
 pub(super) fn adapt(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -41,7 +43,8 @@ pub(super) fn adapt(
     }
 }
 
-/// Returns whether an assignment means the same in both versions. The name of a node may mean another step.
+/// Returns whether an assignment means the same in both versions. An assignment that reads the output of a node counts
+/// as changed, because the same node name may now stand for another step.
 fn is_unchanged(old: Option<&pb::VariableAssignment>, new: Option<&pb::VariableAssignment>) -> bool {
     old == new && !new.is_some_and(spec::refers_to_outputs)
 }
@@ -55,7 +58,8 @@ fn backdate(due_ms: i64, start_ms: i64, now_ms: i64) -> i64 {
     due_ms.saturating_sub((now_ms - start_ms).max(0)).max(1)
 }
 
-/// Lets the deadline that a NodeRun has just got count from its arrival. Returns its due time.
+/// Makes the deadline that was just set for a NodeRun count from the NodeRun's arrival instead of from now. Returns the
+/// new due time.
 fn backdate_deadline(run: &mut Run, node_ref: NodeRunRef, now_ms: i64) -> Option<i64> {
     let start_ms = arrival_ms(run, node_ref);
     let deadline =
@@ -120,7 +124,8 @@ fn adapt_event(
     Ok(())
 }
 
-/// Determines the threads again. Those that the node has waited for keep their state, and their failure handlers.
+/// Evaluates again which threads a node waits for. The threads that it was already waiting for keep their state and
+/// their failure handlers.
 fn adapt_thread_wait(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> Result<(), pb::Failure> {
     let Some(NodeType::WaitForThreads(before)) = node_type(run, node_ref) else { return Ok(()) };
     let known: BTreeMap<_, _> = before.threads.iter().map(|entry| (entry.thread_run_number, *entry)).collect();
@@ -134,7 +139,8 @@ fn adapt_thread_wait(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<
     Ok(())
 }
 
-/// Gives an open task the form and the triggers of the new version. Its owner, notes, draft and comments stay.
+/// Gives an open user task the form and the triggers of the new version. Its owner, notes, draft and comments stay. A
+/// trigger whose delay has changed is due that long after the assignment from which it counts.
 fn adapt_user_task(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -161,7 +167,8 @@ fn adapt_user_task(
                 Some(due_ms) => due_ms,
                 None => match trigger::due_ms(run, node_ref, action, context) {
                     Ok(due_ms) => backdate(due_ms, epoch_start_ms(run, node_ref, epoch), context.now_ms),
-                    // As on arrival and on assignment (06/U-57).
+                    // A trigger of an assignment is skipped if its delay cannot be evaluated, as it is without a
+                    // migration (06/U-57).
                     Err(_) if action.hook() == UtHook::OnTaskAssigned => continue,
                     Err(error) => return Err(failure::value_failure("VAR_SUB_ERROR", error)),
                 },
@@ -174,8 +181,8 @@ fn adapt_user_task(
     Ok(())
 }
 
-/// Returns for each new trigger the index of the old one that it continues: an equal one, else one with the same action,
-/// else one of the same kind.
+/// Returns for each new trigger the index of the old trigger that it continues, if any. The best match is an equal
+/// trigger, then one with the same action, and then one with the same kind of action. Each old trigger is used once.
 fn counterparts(old: &[pb::UtActionTrigger], new: &[pb::UtActionTrigger]) -> Vec<Option<usize>> {
     type Comparison = fn(&pb::UtActionTrigger, &pb::UtActionTrigger) -> bool;
     let comparisons: [Comparison; 3] = [
@@ -198,8 +205,9 @@ fn counterparts(old: &[pb::UtActionTrigger], new: &[pb::UtActionTrigger]) -> Vec
     found
 }
 
-/// Returns the epochs in which a trigger has still to fire, each with the due time of its counterpart. A trigger whose
-/// counterpart has fired does not fire again.
+/// Returns the epochs in which a new trigger still has to fire, each with the due time of its `counterpart` in the old
+/// version. Each assignment of the user task begins an *epoch*. If the counterpart has fired, the new trigger does not
+/// fire again.
 fn pending_triggers(
     run: &Run,
     node_ref: NodeRunRef,

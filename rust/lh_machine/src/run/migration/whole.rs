@@ -25,7 +25,7 @@ fn definitions(spec: &CompiledWfSpec) -> impl Iterator<Item = (&pb::ThreadVarDef
     thread.into_iter().flat_map(|it| &it.variable_defs).filter_map(|it| Some((it, it.var_def.as_ref()?)))
 }
 
-/// Returns the inputs of a version that the run lacks, each with whether it has a default.
+/// Returns the inputs of the destination for which the run has no variable, each with whether it has a default.
 pub(in crate::run) fn added_inputs(run: &Run, destination: &CompiledWfSpec) -> Vec<(String, bool)> {
     let inputs = definitions(destination).filter(|(it, variable)| it.required || variable.default_value.is_some());
     let added = inputs.filter(|(_, variable)| !run.variables.contains_key(&VariableRef::new(0, &variable.name)));
@@ -63,7 +63,8 @@ pub(in crate::run) fn open_nodes(run: &Run) -> Vec<NodeRunRef> {
     current.filter(|at| run.node_run(*at).is_some_and(|node_run| !is_terminal(node_run.status()))).collect()
 }
 
-/// Binds the threads that have not ended to the new version, with their open NodeRuns, whose new names are in `nodes`.
+/// Binds the threads that have not ended, and their open NodeRuns, to the new version, and ends the migration. `nodes`
+/// maps the old node names to the new names.
 pub(in crate::run) fn rebind(run: &mut Run, nodes: &BTreeMap<String, String>, context: &mut Context<'_>) {
     let Some(destination) = pending(run).map(|migration| migration.destination.clone()) else { return };
     let node = |run: &Run, at| activation::arguments::chosen_node(run, at).or_else(|| run.node_of(at)?.node.clone());
