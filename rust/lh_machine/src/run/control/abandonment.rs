@@ -1,7 +1,12 @@
 //! Cancels waiting nodes of threads with Python rules, so that their handlers can clean up (03/E-1007, E-1008).
 //!
-//! A node is *abandoned* when a variable or the cancellation of its run says so. It fails with `cancelled` once its task,
-//! its child run and, for a cancelled run, its child threads have ended.
+//! As in asyncio, a cancellation does not end a thread, but raises an exception where the thread waits. First, the node
+//! is *abandoned*: its task is withdrawn, or its form or child run is cancelled. The node fails with `cancelled` only
+//! once its task, its child run and, in a cancelled run, its child threads have ended. The cleanup thus does not
+//! overlap with the work that it cleans up.
+//!
+//! A node is abandoned by a step of an activation, by the cancellation of its run, or by a *cancelling variable*. A
+//! failure handler of the node names that variable, which holds `true` or the time of a timeout.
 
 use super::{cancellation::CANCELLED, withdrawal};
 use crate::{
@@ -35,8 +40,9 @@ fn awaits_cancellation(run: &Run, thread: i32) -> bool {
     run.threads.get(&thread).is_some_and(|state| state.awaits_cancellation)
 }
 
-/// Returns the times at which variables cancel the node, each with the index of its handler. A handler that has stored a
-/// failure cancels nothing, so that the cleanup can wait.
+/// Returns the times at which cancelling variables cancel a node, each with the index of the handler that names the
+/// variable. A handler that has already stored a failure cancels nothing more, so that the nodes of its cleanup can
+/// wait. In a resumable WfSpec, the only such time is the timeout that a shortcut has set.
 fn due_times(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Vec<(u32, i64)> {
     if run.spec.is_resumable {
         return shortcuts::due_ms(run, node_ref).map(|due_ms| (0, due_ms)).into_iter().collect();
@@ -70,8 +76,9 @@ fn is_wait(node: &pb::Node) -> bool {
     )
 }
 
-/// Abandons a new NodeRun if that is due. Returns whether its arrival action must be omitted. A node that waits for
-/// threads or a child run needs it, to know them.
+/// Abandons a new NodeRun if its cancellation is already due. Returns whether the caller must omit the node's arrival
+/// action, such as scheduling its task. A node that waits for threads or a child run is not abandoned yet, because only
+/// its arrival action determines what it waits for.
 pub fn on_arrival(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> bool {
     let is_needed = |node: &pb::Node| matches!(node.node, Some(Node::WaitForThreads(_) | Node::WaitForChildWf(_)));
     run.has_python_rules(node_ref.thread, context.machine_version)
@@ -140,8 +147,10 @@ pub(in crate::run) fn cancelled() -> pb::Failure {
     failure::technical(CANCELLED, "The step was cancelled.")
 }
 
-/// Checks the current node of a thread like [`node::progress`], and cancels it if that is due. The result of a task or a
-/// child run counts even then, because its work was done.
+/// Checks the current node of a thread like [`node::progress`], and abandons it if that is due.
+///
+/// An abandoned node fails once its work has stopped. If its task or child run has succeeded all the same, the result
+/// counts, because the work was done. Only a timeout that a shortcut has set does not wait for the task.
 pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) -> NodeProgress {
     let has_failed = run.node_run(node_ref).is_none_or(|node_run| !node_run.failures.is_empty());
     if has_failed || !is_abandoned(run, node_ref) && !awaits_cancellation(run, node_ref.thread) {
@@ -186,7 +195,8 @@ fn has_live_children(run: &Run, number: i32) -> bool {
     run.thread(number).is_some_and(|thread| run.unarchived_children(thread).any(is_live))
 }
 
-/// Sets the deadline for the earliest time at which a variable cancels a node, or a retry is no longer waited for.
+/// Sets the run's deadline for the earliest time at which a timeout abandons a node, or at which the next activation
+/// stops waiting for the retries of a rescue.
 pub fn update_deadline(run: &mut Run, context: &Context<'_>) {
     let is_compiled = run.spec.has_python_rules && (!run.spec.is_resumable || run.spec.is_standalone);
     let until_ms = order::until_ms(run);

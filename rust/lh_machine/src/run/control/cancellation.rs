@@ -1,4 +1,8 @@
 //! Ends a run for good, with all runs below it: a client has cancelled it, or a limit has replaced it (03/E-710..713).
+//!
+//! A run without cleanup code ends at once (`cancel`). A Python workflow may have `finally` blocks to execute first.
+//! For such a run, `start_cleanup` stores the failure in `history.cancellation` and raises the cancellation in the
+//! workflow. The run goes on until thread 0 ends, and `finish_cleanup` then ends it with the stored failure.
 
 use std::collections::BTreeSet;
 
@@ -26,8 +30,8 @@ pub const CANCELLED: &str = "cancelled";
 /// Name of the failure of a run that a newer one has replaced.
 pub const REPLACED: &str = "replaced";
 
-/// Start of the message of a cancelled run. By it, clients tell a cancellation from a workflow's own exception with the
-/// same name.
+/// Start of the message of a cancelled run. Clients use it to tell a cancellation from a workflow's own exception with
+/// the same name.
 pub const MESSAGE_START: &str = "The WfRun was cancelled";
 
 impl Run {
@@ -65,9 +69,9 @@ pub fn has_ended_for_good(run: &Run) -> bool {
 pub(crate) enum Cleanup {
     /// No run does.
     Skipped,
-    /// Those that have not ended (03/E-1008).
+    /// The runs that have not ended do (03/E-1008).
     OfOpenRuns,
-    /// Also those in ERROR (03/E-2420).
+    /// The runs that have not ended do, and so do the runs in ERROR (03/E-2420).
     OfFailedRuns,
 }
 
@@ -95,7 +99,7 @@ pub(crate) fn cancel_tree(
         let run_key = key::run(tenant, &id);
         let is_renewing = state.run(&run_key).is_some_and(|run| run.history.renewal.is_some());
         if let Some(mut run) = is_renewing.then(|| state.take_run(&run_key)).flatten() {
-            // Its next generation ends before the first step.
+            // The run is continuing as new. Its next generation is cancelled before its first step.
             run.history.cancellation.get_or_insert(Box::new(failure));
             state.put_run(run);
             continue;
@@ -103,7 +107,7 @@ pub(crate) fn cancel_tree(
         let is_affected = state.run(&run_key).is_some_and(can_continue);
         let Some(mut run) = is_affected.then(|| state.take_run(&run_key)).flatten() else { continue };
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
-        // A rerun that has taken over may still use what the blocks would release.
+        // If a rerun has taken over from the failed run, it may still use what the `finally` blocks would release.
         let cleans_up_failure = cleanup == Cleanup::OfFailedRuns
             && activation::control::has_pending_cleanup(&run)
             && rescue_thread_run::rerun_instead(&run, &context.related_runs).is_none();
@@ -130,14 +134,18 @@ pub(crate) fn cancel_tree(
     }
 }
 
-/// Returns whether anything in the run could still begin. Tasks and handlers may outlive the end of their run (03/E-223,
-/// E-452).
+/// Returns whether anything in the run could still begin. Tasks and handlers may outlive the end of their run
+/// (03/E-223, E-452).
 fn can_continue(run: &Run) -> bool {
     let has_work = || run.wf_run.thread_runs.iter().any(|it| !is_terminal(it.status())) || !open_tasks(run).is_empty();
     !run.is_cancelled() && !run.is_being_deleted() && (!has_ended_for_good(run) || has_work())
 }
 
-/// Returns whether a thread with Python rules has a handler for the cancellation, or computes and may reach one.
+/// Returns whether a run must clean up before its cancellation ends it.
+///
+/// A run with activations must do so if the cancellation would execute code of the workflow, or if its parent waits for
+/// its work to stop. Any other run with Python rules must do so if a thread has a handler for the cancellation, or is
+/// at a NOP node, from which it may reach such a handler.
 fn needs_cleanup(run: &Run, context: &Context<'_>) -> bool {
     let is_prepared = |thread: &pb::ThreadRun| {
         let node = run.node_of(NodeRunRef::current(thread));
@@ -158,7 +166,8 @@ fn needs_cleanup(run: &Run, context: &Context<'_>) -> bool {
         )
 }
 
-/// Returns whether a run has work in progress whose end its parent must see before it cleans up (03/E-1110).
+/// Returns whether a run has a running task or waits for a child, while its parent is an open Python workflow. The
+/// parent's cleanup must not begin before that work has ended (03/E-1110).
 fn has_awaited_work(run: &Run, context: &Context<'_>) -> bool {
     let is_running = |at: &TaskRunRef| run.task(*at).is_some_and(|task| task.status() == pb::TaskStatus::TaskRunning);
     let awaits_child = |thread: &pb::ThreadRun| {
@@ -169,7 +178,8 @@ fn has_awaited_work(run: &Run, context: &Context<'_>) -> bool {
         && (open_tasks(run).iter().any(is_running) || run.wf_run.thread_runs.iter().any(awaits_child))
 }
 
-/// Has the waiting node of each thread fail once. Stopped threads resume for that, and queued ones never start.
+/// Begins the cleanup of a cancelled run, in which the cancellation is raised where the workflow waits. Stopped threads
+/// resume for that, and queued threads never start.
 fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
     history::interventions::record_cancellation(run, &failure, context);
     run.history.cancellation = Some(Box::new(failure));
@@ -192,7 +202,8 @@ fn start_cleanup(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>)
     activation::control::on_cancelled(run, context);
 }
 
-/// Ends a run whose thread 0 has finished its cleanup, possibly with a failure.
+/// Ends a cancelled run whose thread 0 has finished its cleanup. `ending` is the failure with which the thread has
+/// ended. If that is a new failure from the cleanup, it is added to the message of the cancellation.
 pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>, context: &mut Context<'_>) {
     activation::abandoned_children::cancel_remaining(run, context);
     let Some(mut failure) = run.history.cancellation.take() else { return };
@@ -206,14 +217,16 @@ pub(in crate::run) fn finish_cleanup(run: &mut Run, ending: Option<&pb::Failure>
         }
     }
     cancel(run, *failure, context);
-    // As in asyncio, the caller gets the error, unless its rescue would undo the whole cancellation (03/E-4463).
+    // As in asyncio, the parent gets the error of the cleanup, unless its rescue would undo the whole cancellation
+    // (03/E-4463).
     let is_child = run.wf_run.parent_trigger.is_some() && run.spec.is_resumable;
     if is_child && context.machine_version.is_at_least(BLOCKED_TASKS) && !cancelled_children::may_continue(run) {
         run.threads.entry(0).or_default().cause = error;
     }
 }
 
-/// Ends thread 0 without a handler, unless the run has ended for good, and halts all other threads.
+/// Ends a cancelled run at once. Thread 0 fails without a handler, unless the run has already ended for good. All other
+/// threads halt, and no further attempt begins.
 pub(in crate::run) fn cancel(run: &mut Run, failure: pb::Failure, context: &mut Context<'_>) {
     activation::replay::discard(run, context);
     cancelled_children::before_end(run, context);

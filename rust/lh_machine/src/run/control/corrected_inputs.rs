@@ -1,7 +1,9 @@
 //! Passes the correction of a variable on to the tasks whose inputs read it (03/E-752).
 //!
-//! Only these inputs are evaluated again. The others keep their values, as in any retry (04/TW-56d). An attempt that a
-//! worker has keeps all of them.
+//! The inputs of a task are evaluated when its node is entered. A task that keeps failing on a wrong address would
+//! therefore be retried with that address, even after an operator has corrected the variable. So the inputs that read
+//! the variable are marked, and are evaluated again for the next attempt. The other inputs keep their values, as in any
+//! retry (04/TW-56d). An attempt that a worker already has is not changed.
 
 use std::cell::Cell;
 
@@ -27,8 +29,9 @@ use crate::{
 /// Maximum number of tasks that the history lists for one correction.
 const LISTED_TASKS_MAX: usize = 20;
 
-/// Corrects the open tasks of a run, and those of the runs below it that inherit the variable. Lists them in the run's
-/// latest correction, those that a worker has first. The runs must be in memory, with the ancestors.
+/// Corrects the open tasks of a run, and those of the runs below it that inherit the variable. The run's latest
+/// correction gets a list of these tasks, which begins with those that a worker has. The runs and their ancestors must
+/// be in memory.
 pub(crate) fn correct_tree(
     state: &mut State,
     stamp: &Stamp,
@@ -61,8 +64,8 @@ pub(crate) fn correct_tree(
     state.put_run(run);
 }
 
-/// Marks the inputs of a task that read the variable, and evaluates them unless a worker has the attempt. Returns `None`
-/// if there are none.
+/// Marks the inputs of a task that read the variable, and evaluates them unless a worker has the attempt. Returns the
+/// task's entry for the history, or `None` if the task does not read the variable.
 fn correct(
     run: &mut Run,
     at: TaskRunRef,
@@ -95,16 +98,16 @@ fn correct(
     };
     match status {
         TaskStatus::TaskScheduled => update_scheduled(run, at, context),
-        // Clients see the new values at once. They are evaluated again when the attempt is scheduled, which fails it if
-        // that is still impossible.
+        // The inputs are evaluated now only so that clients see the new values. An error is ignored, because they are
+        // evaluated again when the attempt is scheduled, which then fails the attempt.
         TaskStatus::TaskPending => drop(evaluate(run, at, context)),
         _ => {}
     }
     Some(listed)
 }
 
-/// Gives a SCHEDULED attempt the corrected values, if there are any. It keeps its place in the queue, unless its place
-/// or its permits may depend on them.
+/// Gives a SCHEDULED attempt the corrected values, if there are any. The attempt keeps its position in the queue. It is
+/// scheduled again instead if its TaskDef or its permits may depend on the values, or if they cannot be evaluated.
 pub fn update_scheduled(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let Some(state) = run.nodes.get(&at.node_run).and_then(|record| at.find_state(record)) else { return };
     let Some(corrected) = &state.corrected else { return };
@@ -127,6 +130,8 @@ pub fn apply(run: &mut Run, at: TaskRunRef, context: &Context<'_>) -> Result<(),
     Ok(())
 }
 
+/// Gives the marked inputs of a TaskRun their new values, and leaves the marks. If the name of the TaskDef reads the
+/// variable, all inputs are evaluated for the new TaskDef.
 fn evaluate(run: &mut Run, at: TaskRunRef, context: &Context<'_>) -> Result<(), VarSubError> {
     let corrected = run.nodes.get(&at.node_run).and_then(|record| at.find_state(record)?.corrected.as_deref());
     let Some((CorrectedInputs { inputs, has_task_def }, mut changed)) = corrected.cloned().zip(run.task(at).cloned())
@@ -159,8 +164,8 @@ fn evaluate(run: &mut Run, at: TaskRunRef, context: &Context<'_>) -> Result<(), 
     Ok(())
 }
 
-/// Returns the definition of a task; `None` for a reminder that was created before machine version 9, or whose thread has
-/// migrated since.
+/// Returns the definition of a task; `None` for a reminder that was created before machine version 9, or whose thread
+/// has migrated since.
 fn task_node<'a>(spec: &'a CompiledWfSpec, run: &Run, at: TaskRunRef) -> Option<&'a pb::TaskNode> {
     let record = run.nodes.get(&at.node_run)?;
     let node_run = record.node_run.as_ref()?;

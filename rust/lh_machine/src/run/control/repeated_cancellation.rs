@@ -10,7 +10,8 @@ use crate::{
     state::Context,
 };
 
-/// The reason that marks the message. Clients send no messages, so their repeated calls still change nothing.
+/// The reason by which the receiver recognises this kind of message. Only shards send messages, so a client that
+/// repeats its cancellation still changes nothing.
 pub(crate) const REASON: &str = "its parent has cancelled it again";
 
 /// Sends the cancellation to the child for which a NodeRun waits. A lag lasts until that child has reacted (03/E-4401).

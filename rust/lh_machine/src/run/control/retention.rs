@@ -1,5 +1,8 @@
-//! Determines the retention period of a run. A run is kept beyond it while the latest version has a longer period
-//! (03/E-5430), or while its parent needs it (03/E-1203).
+//! Determines how long a run is kept after its end.
+//!
+//! When a run ends, its own version sets the retention period. When that period is over, the run is *reviewed* before
+//! it is deleted. It stays if the latest version of its workflow has a longer period (03/E-5430), or if its parent
+//! still needs it (03/E-1203). It is then reviewed again later, at intervals that grow with its age.
 
 use crate::{
     MachineVersion, State,
@@ -20,14 +23,16 @@ use crate::{
     },
 };
 
-/// Minimum time until such a run is examined again, in milliseconds. Beyond it, that time is the age of its end.
+/// Minimum time until a run that its parent needs is reviewed again, in milliseconds. Between this minimum and the
+/// maximum, the interval is the time since the run has ended.
 const EXTENSION_MS_MIN: i64 = 1_000;
 
-/// Maximum of that time, in milliseconds: a run outlives its use by one day at most.
+/// Maximum time until a run that its parent needs is reviewed again, in milliseconds. A run thus stays for at most a
+/// day after it was last needed.
 const EXTENSION_MS_MAX: i64 = 86_400_000;
 
-/// Maximum time until a run that only the latest version retains is examined again, in milliseconds. A later deployment
-/// may shorten the period, but each examination rewrites the run.
+/// Maximum time until a run that only the latest version retains is reviewed again, in milliseconds. A review notices
+/// if a later deployment has shortened the period, but each review rewrites the run.
 const REVIEW_MS_MAX: i64 = 30 * EXTENSION_MS_MAX;
 
 /// Returns the number of seconds for which a run that has just ended is kept; `None` = forever (03/E-4820).
@@ -58,7 +63,7 @@ fn latest_seconds(state: &State, run: &Run, after_failure: bool) -> Option<i64> 
     Some(if after_failure { usual.max(policy.failed_seconds) } else { usual })
 }
 
-/// Returns when a run whose timer for deletion has fired is examined again; `None` if it is deleted now.
+/// Returns the time of the next review of a run whose retention timer has fired; `None` if the run is deleted now.
 pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: MachineVersion) -> Option<i64> {
     if run.is_being_deleted() || run.history.renewal.is_some() {
         return None;

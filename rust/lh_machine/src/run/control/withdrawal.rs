@@ -1,7 +1,7 @@
 //! Withdraws the attempts of threads that were stopped or have lost a race, and of cancelled runs (04/TW-15a).
 //!
-//! A withdrawn attempt is PENDING, and has no queue entry, no permit and no deadline. It keeps its number, so it uses up
-//! no retry.
+//! A withdrawn attempt is PENDING, and has no queue entry, no permit and no deadline. It keeps its number, so it uses
+//! up no retry.
 
 use super::{abandonment::is_abandoned, open_tasks};
 use crate::{
@@ -26,8 +26,8 @@ pub fn is_withheld(run: &Run, at: TaskRunRef, machine_version: MachineVersion) -
             || blocked_tasks::old_logs::is_blocked(run, at, machine_version))
 }
 
-/// Returns the thread with this number if it is stopped. In the place of one that has ended, the nearest thread above it
-/// counts that has not: a reminder outlives its thread.
+/// Returns the thread with this number if it is stopped. If the thread has ended, its nearest ancestor that has not
+/// ended counts instead, because a reminder can outlive its thread.
 pub fn stopped_thread<'a>(number: i32, find: &impl Fn(i32) -> Option<&'a pb::ThreadRun>) -> Option<&'a pb::ThreadRun> {
     let thread = find(number)?;
     if is_terminal(thread.status()) {
@@ -42,7 +42,8 @@ fn is_spared_by_mutant(run: &Run, stopped: &pb::ThreadRun, at: TaskRunRef) -> bo
         || mutants::is_on(Mutant::RaceLoserContinues) && halt::stays_halted(run, stopped)
 }
 
-/// Withdraws the last attempt if it must not begin. One that a worker has continues, and the worker is notified.
+/// Withdraws the last attempt of a task if it must not begin. An attempt that a worker already has continues, but the
+/// worker is notified.
 pub fn enforce(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let Some(status) = run.task(at).map(pb::TaskRun::status) else { return };
     if !is_withheld(run, at, context.machine_version) {
@@ -94,8 +95,8 @@ pub fn reinstate(run: &mut Run, at: TaskRunRef, end: QueueEnd, context: &mut Con
     }
 }
 
-/// Withdraws the reminders of stopped threads, and schedules those of resumed ones again. Reminders do not delay halting,
-/// so no step of a thread visits them.
+/// Withdraws the reminders of stopped threads, and schedules those of resumed threads again. This needs its own
+/// function, because a thread halts without waiting for its reminders, so its steps never look at them.
 pub fn update_reminders(run: &mut Run, context: &mut Context<'_>) {
     if !run.spec.uses_user_tasks && run.migration.is_none() || context.machine_version.is_before(WITHDRAWN_ATTEMPTS) {
         return;
@@ -109,8 +110,9 @@ pub fn update_reminders(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Extends each stop to the threads below failed ones, at which halting ends otherwise (03/E-602): their handlers, and
-/// children whose tasks still run to their end. Returns whether it halted any.
+/// Halts the threads that a stop has missed because a failed thread lies between them and the stopped thread
+/// (03/E-602). These are the handlers of the failed thread, and its children whose tasks still run to their end.
+/// Returns whether it has halted any.
 pub fn halt_below_failed_threads(run: &mut Run, machine_version: MachineVersion) -> bool {
     let threads = &run.wf_run.thread_runs;
     let has_failed = |thread: &pb::ThreadRun| matches!(thread.status(), LhStatus::Error | LhStatus::Exception);
