@@ -1,8 +1,11 @@
-//! Stores data that no longer changes apart from the record of a run with much of it: ThreadRuns that were archived,
-//! with their Variables, and claimed ExternalEvents (decision 033).
+//! Moves the data of a large run that no longer changes into separate records (decision 033).
 //!
-//! Each *archived part* is a record of its own that is written once, so that a flush writes only what has changed. In
-//! memory, the run has all of its data. [`read_records`] joins the parts with the record of their run, and
+//! A flush writes the whole record of a changed run. If the run has 100,000 ended threads, each flush would write all
+//! of them again. So archived ThreadRuns with their Variables, and claimed ExternalEvents, move to an *archived part*
+//! once more than [`ARCHIVED_INLINE_MAX`] have gathered. A part is a record that is written once. If some of its data
+//! does change, the record of the run has that data again, and takes precedence.
+//!
+//! In memory, the run has all of its data. [`read_records`] joins the parts with the record of their run, and
 //! [`PrecedingParts`] does so while a store is read in the order of keys.
 
 use std::{borrow::Cow, collections::BTreeMap};
@@ -20,8 +23,8 @@ use crate::{
     state::{CorruptRecord, Writes},
 };
 
-/// Maximum number of archived ThreadRuns and claimed ExternalEvents in the record of a run that were not moved to a
-/// part.
+/// Maximum number of archived ThreadRuns and claimed ExternalEvents that stay in the record of a run. When there are
+/// more, all of them move to a new part.
 pub const ARCHIVED_INLINE_MAX: usize = 64;
 
 /// First byte of the record of a run with archived parts. Their number follows (u32), then the record as in the format
@@ -82,7 +85,7 @@ impl ArchivedParts {
     }
 }
 
-/// A set of numbers that are assigned in ascending order from 0.
+/// A set of numbers that are assigned in ascending order from 0, so that a vector of flags stores it compactly.
 #[derive(Clone, Debug, Default)]
 struct NumberSet {
     is_member: Vec<bool>,
@@ -161,8 +164,8 @@ fn part_of_threads(run: &Run, threads: &[i32]) -> internal::RunRecord {
     }
 }
 
-/// Moves the data of a ThreadRun from its part back to the record of the run, because a Variable of it is about to
-/// change.
+/// Moves the data of a ThreadRun from its part back to the record of the run, because one of its Variables is about to
+/// change. The part itself is not rewritten.
 pub fn restore_thread(run: &mut Run, number: i32) {
     if !run.stored.archived.has_thread(number) {
         return;
@@ -173,7 +176,7 @@ pub fn restore_thread(run: &mut Run, number: i32) {
     run.stored.archived.threads.remove(number as u64);
 }
 
-/// Does the same for claimed ExternalEvents that are about to be unclaimed.
+/// Moves claimed ExternalEvents from their parts back to the record of the run, because they are about to be unclaimed.
 pub fn restore_events(run: &mut Run, events: &[internal::PostedEvent]) {
     let archived = events.iter().filter(|posted| run.stored.archived.has_event(posted.sequence));
     let part = internal::RunRecord { external_events: archived.cloned().collect(), ..Default::default() };
@@ -182,8 +185,8 @@ pub fn restore_events(run: &mut Run, events: &[internal::PostedEvent]) {
     part.external_events.iter().for_each(|posted| run.stored.archived.events.remove(posted.sequence));
 }
 
-/// Reads records of a store with `get_many`, with their large values, and joins those of runs with their archived
-/// parts.
+/// Reads records of a store with `get_many`, and returns them complete: large values are inserted, and the record of a
+/// run is joined with its archived parts.
 ///
 /// # Errors
 /// Those of `get_many`.
@@ -272,7 +275,7 @@ fn decode_parts(values: &[&[u8]]) -> Result<(internal::RunRecord, ArchivedParts)
         data.variables.extend(part.variables);
         data.external_events.extend(part.external_events);
     }
-    // The record of the run is newer than a part that has the same data.
+    // If the record of the run and a part both have an item, the record has the newer copy.
     run.archived.iter().for_each(|thread| archived.threads.remove(thread.number as u64));
     run.external_events.iter().for_each(|posted| archived.events.remove(posted.sequence));
     run.archived = merge(data.archived, run.archived, |thread| thread.number);
@@ -323,7 +326,8 @@ impl PrecedingParts {
         })
     }
 
-    /// Removes the parts that do not belong to the run of the next entry, and returns their keys.
+    /// Removes the collected parts that do not belong to the entry with this key, and returns their keys. Parts
+    /// directly precede their run, so the run of these parts does not exist.
     pub fn take_orphans(&mut self, key: &[u8]) -> Vec<Vec<u8>> {
         if self.0.is_empty() || key::is_archived_part(key) {
             return Vec::new();

@@ -1,6 +1,8 @@
-//! Converts stored records to a normal form, with a separate record for every NodeRun and WorkflowEvent, and without
-//! archived parts and references to large values. The time at which they are moved out of the run's record depends on
-//! flushes, so that stores with equal contents may differ in it.
+//! Converts the records of a store to a normal form, so that two stores can be compared.
+//!
+//! When data moves out of a run's record depends on the timing of flushes, so two replicas with the same contents may
+//! have different records. The normal form has a separate record for every NodeRun and WorkflowEvent, no archived
+//! parts, and no references to large values.
 
 use std::collections::BTreeMap;
 

@@ -38,8 +38,8 @@ const OBJECT_BYTES: usize = 768;
 /// Number of the field `RunRecord.nodes`.
 const NODES_TAG: u32 = 2;
 
-/// Serializes the run record (format byte, then `internal.RunRecord`). Data that a short record
-/// omits is restored in `run` afterwards.
+/// Serializes the record of a run: a format byte, then an `internal.RunRecord`. If `is_short` is set, derivable data is
+/// left out (see `redundant_fields`). `run` is mutable only because that data is taken out and put back.
 pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
     let expected = if run.stored.record_bytes == 0 { run.objects() * OBJECT_BYTES } else { run.stored.record_bytes };
     let mut buffer = Vec::with_capacity(expected);
@@ -134,12 +134,12 @@ pub fn payload(value: &[u8]) -> Result<&[u8], CorruptRecord> {
     }
 }
 
-/// Decodes a stored run record. That of a run with archived parts must have been joined with them.
+/// Decodes a stored run record. If the run has archived parts, the record must have been joined with them.
 pub fn decode(value: &[u8]) -> Result<internal::RunRecord, CorruptRecord> {
     decode_with_parts(value).map(|(record, _)| record)
 }
 
-/// Does the same, and also returns which data came from archived parts.
+/// Decodes a stored run record like [`decode`], and also returns which data came from archived parts.
 pub fn decode_with_parts(value: &[u8]) -> Result<(internal::RunRecord, ArchivedParts), CorruptRecord> {
     let unsplit = || decode_payload(run_payload(value)?, value.first() == Some(&key::FORMAT_SHORT));
     archived_parts::decode(value).unwrap_or_else(|| unsplit().map(|record| (record, ArchivedParts::default())))
@@ -153,7 +153,8 @@ pub(super) fn decode_payload(payload: &[u8], is_short: bool) -> Result<internal:
     Ok(record)
 }
 
-/// Decodes a stored run record for a reader that needs no NodeRuns. They are most of a usual record, and are skipped there.
+/// Decodes a stored run record for a reader that needs no NodeRuns. They are most of a usual record, and are skipped
+/// there.
 pub fn decode_without_nodes(value: &[u8]) -> Result<internal::RunRecord, CorruptRecord> {
     let Some((&key::FORMAT_SHORT, mut fields)) = value.split_first() else { return decode(value) };
     let mut record = internal::RunRecord::default();

@@ -1,8 +1,9 @@
-//! Omits data from the record of a run that follows from the rest of the record, mainly the ids of the run and of its
-//! WfSpec in each of its objects.
+//! Omits the data from the record of a run that can be derived from the rest of the record.
 //!
-//! A NodeRun or Variable without a run id is a short one. An object whose omitted data could
-//! not be derived is stored in full.
+//! In the contract's messages, every NodeRun, TaskRun and Variable repeats the ids of its run and its WfSpec. A *short*
+//! record stores these ids only once, and also omits what a TaskRun repeats of its NodeRun. A decoder recognises a
+//! shortened NodeRun or Variable by its missing run id. An object is stored in full if any of that data differs, as
+//! after a migration.
 
 use crate::{
     internal::{NodeRecord, RunRecord},

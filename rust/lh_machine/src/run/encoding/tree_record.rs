@@ -68,8 +68,9 @@ impl TreeRecord {
     }
 }
 
-/// Creates an empty record that is not a WfRun. It shares the layout of runs, so that the cache, flushes, timers and
-/// moves need one path only. `children` are the remaining children of a deleted run with this id.
+/// Creates an empty record that is not a WfRun. It has the layout of a run, so that the cache, flushes, timers and
+/// moves between shards need no second implementation. `children` are the remaining children of a deleted run with this
+/// id.
 pub(crate) fn new_auxiliary(tenant: &str, id: &pb::WfRunId, children: Children) -> Run {
     Run {
         key: key::run(tenant, id),

@@ -1,6 +1,9 @@
 //! Finds the VariableValues in serialized records, without decoding them.
 //!
-//! A place that is missing here costs space only: its values stay in the record.
+//! `large_values` cuts values out of the bytes of a record, and needs their positions. The table in
+//! `MessageKind::field` lists the protobuf field numbers that lead to a value. A field that is missing from the table
+//! only costs space, because its values stay in the record. A test compares the table with the definitions of the
+//! messages.
 
 use std::ops::Range;
 

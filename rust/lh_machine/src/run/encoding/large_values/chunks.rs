@@ -22,17 +22,19 @@ const CHUNK_BYTES_MIN: usize = 256;
 const CHUNK_BYTES_AVERAGE: usize = 1 << 10;
 const CHUNK_BYTES_MAX: usize = 4 << 10;
 
-/// Size of the first chunk, in bytes. A serialized value begins with its length, so this chunk differs in every version.
+/// Size of the first chunk, in bytes. A serialized value begins with its length, so this chunk differs in every
+/// version.
 const HEAD_BYTES: usize = 16;
 
 /// A location of a chunk is forgotten when the run has stored this many bytes of chunks since its last use, plus
-/// [`LIFETIME_PER_VALUE_BYTE`] times the size of the value that has used it. A value that returns later is stored again,
-/// which then costs little in comparison with that other data.
+/// [`LIFETIME_PER_VALUE_BYTE`] times the size of the value that has used it. If the data appears again after that, it
+/// is stored again, which costs little compared with all that the run has stored meanwhile.
 const LIFETIME_BYTES: u64 = 256 << 10;
 const LIFETIME_PER_VALUE_BYTE: u64 = 2;
 
-/// Maximum number of locations of one chunk. A chunk that was stored again has several, and each growing value must find the
-/// one among its own neighbours. A list often grows in two forms, as JSON and as a typed array, with some equal chunks.
+/// Maximum number of locations of one chunk. A chunk that was stored again has several locations, and a growing value
+/// needs the location that lies next to its other chunks. For example, a list often grows both as JSON and as a typed
+/// array, and the two have some chunks in common.
 const LOCATIONS_MAX: usize = 4;
 
 /// Estimated size of an entry of the index in memory, in bytes.
@@ -52,8 +54,8 @@ pub(super) struct Chunk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ChunkId {
     digest: ChunkDigest,
-    /// Number of equal chunks before it in its value. They keep separate locations, so that repetitive data remains one
-    /// slice instead of many references to the same chunk.
+    /// Number of equal chunks before this chunk in its value. Equal chunks keep separate locations, so that repetitive
+    /// data remains one slice instead of many references to the same chunk.
     occurrence: u32,
 }
 
@@ -78,7 +80,8 @@ pub(super) fn split(value: &[u8]) -> Vec<Chunk> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChunkIndex {
     entries: BTreeMap<ChunkId, Vec<ChunkLocation>>,
-    /// Size of the chunks that were added since the index was loaded, in bytes. It is the clock by which locations expire.
+    /// Size of the chunks that were added since the index was loaded, in bytes. It is the clock by which locations
+    /// expire.
     added_bytes: u64,
 }
 

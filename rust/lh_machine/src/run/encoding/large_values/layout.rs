@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::internal::ValueSlice;
 
-/// A value has at most this many slices, plus one for each [`BYTES_PER_SLICE`] of its size. That bounds the lookups of a
-/// read, and the size of a reference.
+/// A value has at most this many slices, plus one for each [`BYTES_PER_SLICE`] of its size. That bounds the lookups of
+/// a read, and the size of a reference.
 const SLICES_MIN: usize = 8;
 const BYTES_PER_SLICE: usize = 8 << 10;
 
@@ -32,7 +32,11 @@ pub(super) struct FoundChunk {
     pub(super) locations: Vec<ValueSlice>,
 }
 
-/// Returns the slices of a new value whose own record has the number `own`; none if it borrows nothing.
+/// Returns the slices that make up a new value, or no slices if it borrows nothing. `own` is the number of the value's
+/// own record.
+///
+/// It first covers the value with the longest slices that other records offer. Then it enforces the two limits, by
+/// moving slices to the value's own record.
 pub(super) fn choose_slices(mut chunks: Vec<FoundChunk>, own: u32) -> Vec<ValueSlice> {
     let usable = RecordUse::of(chunks.iter().flat_map(|chunk| &chunk.locations));
     for chunk in &mut chunks {
@@ -82,7 +86,7 @@ impl RecordUse {
         self.0[&slice.number] * READ_AMPLIFICATION_MAX >= u64::from(slice.record_bytes)
     }
 
-    /// Returns how much of that record the value takes, in percent.
+    /// Returns how much the value takes of the record that has this slice, in percent.
     fn percent(&self, slice: &ValueSlice) -> u64 {
         100 * self.0[&slice.number] / u64::from(slice.record_bytes.max(1))
     }
@@ -116,7 +120,7 @@ fn is_continued_by(slice: &ValueSlice, next: &ValueSlice) -> bool {
     slice.number == next.number && slice.offset.checked_add(slice.length) == Some(next.offset)
 }
 
-/// Returns a slice of the value's own record. It gets its location in that record last.
+/// Returns a slice of the value's own record. `locate_own_slices` sets its offset at the end.
 fn own_slice(own: u32, length: u32) -> ValueSlice {
     ValueSlice { number: own, length, ..Default::default() }
 }

@@ -1,12 +1,12 @@
-//! Stores the large VariableValues of a run in records of their own, so that repeated data is stored once (decisions
-//! 034 and 064). That covers equal values, and what a value has in common with earlier ones, such as a list that grows.
+//! Stores the large VariableValues of a run in separate records, so that repeated data is stored once.
 //!
-//! When a record is written, its large values are removed from the serialized record, which refers to them instead
-//! ([`LargeValues::extract`]). When it is read, they are inserted again ([`read_whole`]). No other code depends on
-//! where a value is stored.
+//! That covers equal values, and what a value has in common with earlier values, such as a list that grows (decisions
+//! 034 and 064). When a record is written, its large values are removed from the serialized record, which refers to
+//! them instead ([`LargeValues::extract`]). When it is read, they are inserted again ([`read_whole`]). No other code
+//! depends on where a value is stored.
 //!
 //! A value is a sequence of *slices* of such records. Each new value gets one record, with the data that it does not
-//! borrow from earlier ones:
+//! borrow from earlier values:
 //!
 //! ```text
 //! value              its record         its slices
@@ -15,9 +15,9 @@
 //! [a, b, c, d, e]    2: ", e]"          0: "[a, b, c"   1: ", d"   2: ", e]"
 //! ```
 //!
-//! Only *permanent* values lend their data. They are in a record that is written once, such as that of a closed NodeRun,
-//! so they last as long as the run. Any other value can therefore be deleted with its own record, and no record keeps
-//! data of a value that no longer exists.
+//! Only *permanent* values lend their data. They are in a record that is written once, such as that of a closed
+//! NodeRun, so they last as long as the run. Any other value can therefore be deleted with its own record, and no
+//! record keeps data of a value that no longer exists.
 //!
 //! `chunks` finds data that is stored already · `layout` decides what a value borrows · `references` writes and reads
 //! the records that refer to values.
@@ -46,8 +46,9 @@ pub use references::{insert_values, is_referring, read_whole, value_keys, whole_
 /// repetition.
 pub const LARGE_VALUE_BYTES: usize = 32 << 10;
 
-/// The same for a record that is written once, if values can borrow data. Only long runs and runs with large values have
-/// such records, and a list that grows by small items has hundreds of versions below [`LARGE_VALUE_BYTES`].
+/// Minimum size of such a value in a record that is written once, if values can borrow data. It is lower because a list
+/// that grows by small items has hundreds of versions below [`LARGE_VALUE_BYTES`]. Only long runs and runs with large
+/// values have records that are written once, so other runs do not pay for this.
 pub const PERMANENT_VALUE_BYTES: usize = 4 << 10;
 
 /// SHA-256 of a serialized VariableValue. It never leaves the server, because equal masked values have equal digests.
@@ -83,8 +84,8 @@ impl SharingLevel {
 pub struct LargeValues {
     /// Number of values so far, which is the number of the next one.
     count: u32,
-    /// Values to which the record of the run has referred when it was last written. Other values count as new if they
-    /// return.
+    /// The values that the record of the run referred to when it was last written, by digest. Any other value counts as
+    /// new if it appears again.
     recent: BTreeMap<Digest, LargeValue>,
     /// The data that new values can borrow.
     chunks: ChunkIndex,
@@ -98,9 +99,9 @@ struct LargeValue {
     number: u32,
     /// Its parts in order; empty if its own record is the whole value.
     slices: Vec<ValueSlice>,
-    /// A record that is written once refers to it, too, so that only the deletion of the run removes it.
+    /// Whether a record that is written once refers to the value, so that only the deletion of the run removes it.
     is_permanent: bool,
-    /// The current flush set keeps it among the recent values.
+    /// Whether the value stays in `recent` after the current flush set.
     is_used: bool,
 }
 
@@ -159,7 +160,8 @@ impl LargeValues {
         (0..self.count).map(move |number| key::large_value(run_key, number))
     }
 
-    /// Returns a record that is written once, and that refers to its large values. New ones are added to `writes`.
+    /// Replaces the large values of a record that is written once with references, and returns the result. The records
+    /// of new values are added to `writes`.
     pub fn extract(
         &mut self,
         run_key: &[u8],
@@ -175,8 +177,9 @@ impl LargeValues {
         self.refer(kind, record, value_bytes_min, &mut Extraction { run_key, sharing, is_permanent: true, writes })
     }
 
-    /// Does the same for the record of the run, which is written last in a flush set. Values to which nothing refers
-    /// any more are deleted. `has_ended` is set if the run has ended, so that no further values are expected.
+    /// Replaces the large values in the record of the run with references, and returns the result. This must be the
+    /// run's last record in a flush set, because values to which nothing refers any more are deleted here. If the run
+    /// `has_ended`, no further values are expected, so the index of chunks is not stored.
     pub fn extract_from_run(
         &mut self,
         run_key: &[u8],
@@ -231,7 +234,8 @@ impl LargeValues {
         references::replace_values(&record, &references)
     }
 
-    /// Returns where a value is stored. A new one gets a record.
+    /// Returns where a value is stored, and stores it first if it is new. When a value becomes permanent, its chunks
+    /// are added to the index, so that later values can borrow them.
     fn find_or_store(&mut self, value: &[u8], extraction: &mut Extraction<'_>) -> &LargeValue {
         let mut sha_256 = Digest::default();
         sha_256.copy_from_slice(digest::digest(&digest::SHA256, value).as_ref());
@@ -247,7 +251,8 @@ impl LargeValues {
             self.chunks.add(&chunks, if stored.slices.is_empty() { &whole } else { &stored.slices });
         }
         stored.is_permanent |= extraction.is_permanent;
-        // If a permanent value returns, its chunks are found. That keeps the list in the run's record short.
+        // A permanent value that appears again is found by its chunks, so it need not stay in `recent`. That keeps the
+        // list in the run's record short.
         stored.is_used |= !(shares_data && extraction.is_permanent);
         self.recent.entry(sha_256).or_insert(stored)
     }
