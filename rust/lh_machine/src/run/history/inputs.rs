@@ -1,4 +1,7 @@
-//! Keeps the input with which a run has started (03/E-2600). A value is copied only when its variable first changes.
+//! Keeps the input with which a run has started (03/E-2600).
+//!
+//! Most inputs are never overwritten, so the run only lists their names. A value is copied when its variable first
+//! changes.
 
 use crate::{
     internal::{OriginalInputs, VariableBefore},

@@ -9,8 +9,9 @@ use crate::{
     run::{NodeRunRef, Run, control::cancellation::CANCELLED},
 };
 
-/// Returns the results of the children whose keys stay in use, because the new run keeps their starts. A child with
-/// an error or a cancellation can never continue there, so its key is free (03/E-5101).
+/// Returns the results of the children with keys whose starts the rerun keeps, so that a later call with the same key
+/// gets the same result. A child with an error or a cancellation can never continue for the rerun, so its key becomes
+/// free again (03/E-5101).
 pub(super) fn kept(
     run: &Run,
     nodes: &BTreeMap<NodeRunRef, NodeRecord>,

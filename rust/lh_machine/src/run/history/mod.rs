@@ -1,8 +1,25 @@
-//! Records in which order the NodeRuns of a run began, and which values its variables had before each change. So the
-//! state at any step can be restored: a rerun begins with it (decision 037).
+//! Records enough of a run's past to restore its state at any step, with which a rerun begins (decision 037).
 //!
-//! A NodeRun has the values that were overwritten when its thread left it. Changes by clients and by child runs are in
-//! a list of the run.
+//! Storing the variables at every step would be too expensive, so the run keeps an undo log instead:
+//!
+//! * Its NodeRuns are numbered over all threads in the order in which they began. That number is their *arrival*.
+//! * A NodeRun has the old values of the variables that were overwritten when its thread left it.
+//! * Writes by clients, child runs and migrations are in a list of the run, each with the number of arrivals until
+//!   then.
+//!
+//! ```text
+//! arrival    NodeRun    overwritten when it was left
+//! 2          price      total was NULL
+//! 3          discount   total was 100
+//! 4          charge                                     total is now 90
+//! ```
+//!
+//! To restore the moment before `discount`, `moment` keeps the NodeRuns with lower arrivals, and undoes the later
+//! writes from the last to the first, which gives `total` the value 100. `open_nodes` restores the nodes at which other
+//! threads were, and `keyed_children` the keys of child runs. `rename` gives the result a new id, and `rerun_start`
+//! starts it.
+//!
+//! The other files record facts for people: `inputs`, `interventions`, `outcome` and `title`.
 
 pub mod inputs;
 pub(crate) mod interventions;
@@ -22,7 +39,8 @@ use crate::{
     version::VARIABLE_HISTORY,
 };
 
-/// Maximum number of changes in the list of a run. Older ones are dropped: steps before them cannot be restored.
+/// Maximum number of changes in the list of a run. When an older change is dropped, the steps before it can no longer
+/// be restored.
 const CHANGES_MAX: usize = 200;
 
 /// The origin of a new value of a variable.
@@ -43,13 +61,13 @@ pub(super) fn record_arrival(run: &mut Run, node_ref: NodeRunRef, record: &mut N
         return;
     }
     run.history.arrivals += 1;
-    // Most runs have one thread, whose positions are the order.
+    // Most runs have one thread, whose positions already give the order, so the number need not be stored.
     if run.wf_run.greatest_threadrun_number > 0 {
         record.arrival = run.history.arrivals;
     }
 }
 
-/// Returns the place of a NodeRun in the order of all NodeRuns of its run, from 1.
+/// Returns the arrival of a NodeRun: its number among all NodeRuns of its run in the order in which they began, from 1.
 pub fn arrival(node_ref: NodeRunRef, record: &NodeRecord) -> u64 {
     match record.arrival {
         0 => u64::from(node_ref.position.unsigned_abs()) + 1,
@@ -65,7 +83,8 @@ pub fn child_result<'a>(run: &'a Run, id: &pb::WfRunId) -> Option<&'a ChildRun> 
     run.history.ended_children.iter().find(|child| child.id.as_ref() == Some(id))?.result.as_ref()
 }
 
-/// Returns the rerun that does the work of a run with this history, provided that the run has failed (03/E-1201).
+/// Returns the rerun that has taken over the work of a run with this history. The result counts only if the run has
+/// failed, which the caller must check (03/E-1201).
 pub fn taken_over_by(history: &RunHistory) -> Option<&pb::WfRunId> {
     history.reruns.last().or(history.taken_over_by.as_deref())
 }

@@ -1,4 +1,4 @@
-//! Restores the state in which a run entered a step, from its record.
+//! Restores the state in which a run entered a step, by undoing all that happened later (see the parent module).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,10 +35,7 @@ pub struct Moment {
     pub unknown_variables: BTreeSet<String>,
 }
 
-/// Restores the state before this step. `nodes` has all NodeRuns of the run.
-///
-/// # Errors
-/// The reason why the state cannot be restored.
+/// Restores the state before this step, or returns why that is impossible. `nodes` has all NodeRuns of the run.
 pub fn restore(
     run: &Run,
     nodes: BTreeMap<NodeRunRef, NodeRecord>,
@@ -53,11 +50,8 @@ pub fn restore(
     Ok(builder.build(ended_children, restored, rules))
 }
 
-/// Returns the variables of a run when it entered this step, and the current nodes of the threads that had begun and not
-/// ended. `nodes` has all NodeRuns of the run. Unlike a moment that is restored, this can be any.
-///
-/// # Errors
-/// There is no such step.
+/// Returns the variables of a run when it entered this step, and the nodes at which its open threads were. `nodes` has
+/// all NodeRuns of the run. Unlike [`restore`], this also works for a step from which no rerun could start.
 pub fn observe(
     run: &Run,
     nodes: BTreeMap<NodeRunRef, NodeRecord>,
@@ -79,11 +73,12 @@ pub fn observe(
 
 type KeptNodes = (Vec<NodeRecord>, BTreeSet<(String, String)>, Vec<NodeRunPosition>);
 
+/// Builds the moment before `step`. In its methods, "had begun" and "had ended" refer to that moment.
 struct Builder<'a> {
     run: &'a Run,
     nodes: BTreeMap<NodeRunRef, NodeRecord>,
     step: NodeRunRef,
-    /// Place of the step in the order of all NodeRuns.
+    /// The step's number among all NodeRuns, in the order in which they began.
     arrival: u64,
     arrival_ms: i64,
     /// Threads that had begun, with the position of their last NodeRun, and whether they had ended.
@@ -100,7 +95,7 @@ impl<'a> Builder<'a> {
         }
         let (arrival, arrival_ms) = (arrival(step, record), node_run.arrival_time.as_ref().map_or(0, milliseconds));
         let mut builder = Self { run, nodes, step, arrival, arrival_ms, threads: BTreeMap::new() };
-        // The place of a thread depends on that of its parent, which has a lower number.
+        // Whether a thread had ended may depend on its parent, which has a lower number and so comes first.
         for thread in (0..=run.wf_run.greatest_threadrun_number).filter_map(|number| run.thread(number)) {
             let place = builder.place_of(thread);
             builder.threads.extend(place);
@@ -113,6 +108,7 @@ impl<'a> Builder<'a> {
         Self { run, nodes, step: NodeRunRef::default(), arrival: 1, arrival_ms: 0, threads: [(0, (0, false))].into() }
     }
 
+    /// Returns the entry of a thread in `threads`, or `None` if the thread had not begun.
     fn place_of(&self, thread: &pb::ThreadRun) -> Option<(i32, (i32, bool))> {
         let positions = NodeRunRef::new(thread.number, 0)..=NodeRunRef::new(thread.number, i32::MAX);
         let began = self.nodes.range(positions).take_while(|(at, record)| arrival(**at, record) < self.arrival);
@@ -129,8 +125,8 @@ impl<'a> Builder<'a> {
         Some((thread.number, (last, has_ended || is_orphan || self.was_stopped(thread))))
     }
 
-    /// Returns whether the thread, or one above it, was no longer needed, because a node that had waited for it was
-    /// finished, or had failed and started its handler.
+    /// Returns whether the thread or one of its ancestors had been halted as no longer needed: a node that waited for
+    /// it had finished, or had failed and started its handler.
     fn was_stopped(&self, thread: &pb::ThreadRun) -> bool {
         let is_unneeded = thread.halt_reasons.iter().any(|it| matches!(it.reason, Some(Reason::HaltedByParent(_))));
         let has_waited = |(at, record): (&NodeRunRef, &NodeRecord)| {
@@ -147,7 +143,7 @@ impl<'a> Builder<'a> {
         is_unneeded && self.nodes.iter().any(has_waited) || parent.is_some_and(|parent| self.was_stopped(parent))
     }
 
-    /// Returns whether the thread is that of the step, or one above it that had not failed before.
+    /// Returns whether a thread is that of the step, or an ancestor of it that had not already failed.
     fn is_above_step(&self, number: i32) -> bool {
         let (mut at, mut has_failed) = (self.run.thread(self.step.thread), false);
         while let Some(thread) = at {
@@ -160,12 +156,13 @@ impl<'a> Builder<'a> {
         false
     }
 
+    /// Returns whether a NodeRun had begun, so that the rerun has a copy of it.
     fn is_kept(&self, node_ref: NodeRunRef) -> bool {
         self.threads.get(&node_ref.thread).is_some_and(|(last, _)| node_ref.position <= *last)
     }
 
-    /// Returns the NodeRuns that had begun, except for the current ones of threads that had not ended. The thread of
-    /// the step had finished its last one.
+    /// Returns whether a thread had left a NodeRun, or had ended there. The thread of the step had left the NodeRun
+    /// before the step, while any other open thread was still at its last NodeRun.
     fn is_closed(&self, node_ref: NodeRunRef) -> bool {
         self.threads.get(&node_ref.thread).is_some_and(|(last, has_ended)| {
             node_ref.position < *last
@@ -173,7 +170,7 @@ impl<'a> Builder<'a> {
         })
     }
 
-    /// Checks that everything before the step can be taken along.
+    /// Checks that everything before the step can be copied into a rerun.
     fn check(&self) -> Result<(), String> {
         let run = self.run;
         if run.history.arrivals == 0 && run.wf_run.greatest_threadrun_number > 0 {
@@ -241,7 +238,7 @@ impl<'a> Builder<'a> {
         if !nodes.any(|node| matches!(node.node, Some(pb::node::Node::WaitForChildWf(_)))) {
             return Ok(Vec::new());
         }
-        // For each child that a node waits for: whether all these nodes were finished.
+        // For each child that any node waits for: whether all of those waits had ended before the step.
         let mut is_awaited: BTreeMap<Vec<&str>, bool> = BTreeMap::new();
         let mut started = Vec::new();
         for (at, node_run) in self.nodes.iter().filter_map(|(at, record)| Some((*at, record.node_run.as_ref()?))) {
@@ -266,7 +263,7 @@ impl<'a> Builder<'a> {
     }
 
     fn ended_child(&self, node_name: &str, id: &pb::WfRunId) -> Result<EndedChild, String> {
-        // The new run would lack these changes.
+        // The rerun would keep the child's result, but lack what the child has written to variables after the step.
         let is_later_write = |change: &VariableChange| change.value.is_none() && change.arrivals >= self.arrival;
         let reason = match child_result(self.run, id) {
             None => "it was deleted",
@@ -294,7 +291,7 @@ impl<'a> Builder<'a> {
         ))
     }
 
-    /// Returns the NodeRuns of the new run, the events that they have given back, and those that begin again.
+    /// Returns the rerun's NodeRuns, the events that they must claim again, and the NodeRuns that begin again.
     fn take_nodes(&mut self, mut current: BTreeMap<NodeRunRef, Continuation>, rules: rerun::RerunRules) -> KeptNodes {
         let (mut nodes, mut reopened, mut restarted) = KeptNodes::default();
         for (node_ref, mut record) in std::mem::take(&mut self.nodes) {
@@ -435,7 +432,7 @@ impl<'a> Builder<'a> {
         if self.run.history.arrivals == 0 {
             return (variables.into_values().collect(), self.changed_later());
         }
-        // An edge writes before the next NodeRun begins, everything else between two NodeRuns.
+        // Writes are ordered by a key: 2n - 1 for the edge that leads to arrival n, and 2n for other writes after n.
         let mut writes: Vec<(u64, VariableRef, &Option<pb::VariableValue>)> = Vec::new();
         for (node_ref, record) in &self.nodes {
             let next = NodeRunRef::new(node_ref.thread, node_ref.position + 1);
@@ -506,7 +503,7 @@ impl<'a> Builder<'a> {
         thread
     }
 
-    /// Returns the outputs of the nodes that a thread had finished. A later round of a loop may have replaced them.
+    /// Returns a thread's state with the outputs that it had then. A later round of a loop may have replaced them.
     fn thread_state(&self, number: i32) -> Option<ThreadState> {
         let state = self.run.threads.get(&number)?;
         if self.has_ended(number) {
@@ -541,8 +538,8 @@ impl<'a> Builder<'a> {
         Some(ThreadState { number, outputs, masked_outputs: state.masked_outputs.clone(), ..Default::default() })
     }
 
-    /// Returns the ExternalEvents that had arrived, and those of 03/E-1572. Those that a later step has claimed are free
-    /// again.
+    /// Returns the ExternalEvents that had arrived, and the later events that a failed run has not used (03/E-1572).
+    /// Events that a later step has claimed are unclaimed again.
     fn external_events(
         &self,
         nodes: &[NodeRecord],
@@ -574,7 +571,7 @@ impl<'a> Builder<'a> {
             if !is_taken && !self.had_arrived(event) {
                 return None;
             }
-            // No node has claimed a reply, or an event from before the run continued as new.
+            // Replies, and events from before the run continued as new, are claimed without a node, and stay claimed.
             if self.run.spec.is_resumable && event.claimed && event.thread_run_number.is_none() {
                 return Some(posted);
             }

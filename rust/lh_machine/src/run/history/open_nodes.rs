@@ -1,4 +1,8 @@
 //! Restores the NodeRuns at which parallel threads were when a run entered a step.
+//!
+//! The old run only has the final state of these NodeRuns. Work that had begun before the step should not be done
+//! twice, so a NodeRun that has a result is *reopened*: it is RUNNING again, and finishes with that result in the
+//! rerun's first pass. A NodeRun without a result is *restarted*, and executes its node again.
 
 use crate::{
     internal::{NodeRecord, OperationRecord},
@@ -10,7 +14,8 @@ use crate::{
     run::{events, failure},
 };
 
-/// Removes reminders that still run, and the numbers of checkpoints, which stay with the old run.
+/// Removes from the copy of a NodeRun what stays with the old run: open reminders, checkpoints, and the task's queue
+/// entry and permits.
 pub(super) fn without_open_tasks(mut record: NodeRecord) -> NodeRecord {
     let is_closed = |task_run: &pb::TaskRun| !crate::run::task_run_ref::is_open(task_run.status());
     record.reminders.retain(|reminder| reminder.task_run.as_ref().is_some_and(is_closed));
@@ -20,9 +25,12 @@ pub(super) fn without_open_tasks(mut record: NodeRecord) -> NodeRecord {
     record
 }
 
-/// Returns the current node of a thread as it was before its thread left it, if it has a result: it had begun before
-/// the step, so that it is not executed again. The failure of a task is a result if a handler has processed it, or the
-/// failure of its thread. The event that the node has claimed is returned, too.
+/// Returns a NodeRun as it was just before its thread left it, so that the rerun uses its result and does not execute
+/// it again. Returns `None` if it has no result. The failure of a task counts as a result if it was handled, either at
+/// the node or as the failure of its thread.
+///
+/// The second value names the event that the NodeRun has claimed. The caller unclaims that event, so that the node can
+/// claim it again.
 pub(super) fn reopen(record: &NodeRecord, is_thread_handled: bool) -> Option<(NodeRecord, Option<(String, String)>)> {
     let mut record = without_open_tasks(record.clone());
     let node_run = record.node_run.as_mut()?;
@@ -77,8 +85,9 @@ pub(super) fn restart(record: &NodeRecord) -> NodeRecord {
     NodeRecord { node_run, arrival: record.arrival, step: record.step.clone(), operation, ..Default::default() }
 }
 
-/// Returns a node whose failure handler had begun, so that neither of them is executed again; `None` if none had.
-/// `has_ended` returns for a thread whether it had ended, or `None` if it had not begun.
+/// Returns a failed NodeRun as it was while its failure handler ran, so that neither the node nor the handler starts
+/// again. Returns `None` if no handler had begun. `has_ended` tells whether a thread had ended, and returns `None` if
+/// it had not begun.
 pub(super) fn with_handler(record: &NodeRecord, has_ended: impl Fn(i32) -> Option<bool>) -> Option<NodeRecord> {
     let mut failures = record.node_run.as_ref()?.failures.iter().enumerate();
     let (number, has_handler_ended) =
@@ -95,8 +104,8 @@ pub(super) fn with_handler(record: &NodeRecord, has_ended: impl Fn(i32) -> Optio
     Some(record)
 }
 
-/// Returns a node that waits for threads, with the handlers that it had started for their failures. Its next step reads
-/// the state of all these threads.
+/// Returns a WAIT_FOR_THREADS NodeRun as it was at its start, but with the failure handlers that it had started. The
+/// states of the awaited threads are left out, because the node's next step reads them again.
 pub(super) fn with_waited_threads(record: &NodeRecord, had_begun: impl Fn(i32) -> bool) -> Option<NodeRecord> {
     let Some(NodeType::WaitForThreads(wait)) = &record.node_run.as_ref()?.node_type else { return None };
     if wait.threads.is_empty() {
@@ -116,7 +125,8 @@ pub(super) fn with_waited_threads(record: &NodeRecord, had_begun: impl Fn(i32) -
     Some(record)
 }
 
-/// Returns whether a node that waits for threads has started this handler, below the thread that has failed (03/E-452).
+/// Returns whether a thread is a handler that a WAIT_FOR_THREADS node has started for a failed thread. Such a handler
+/// is a child of the failed thread (03/E-452).
 pub(super) fn handles_failed_parent(thread: &pb::ThreadRun) -> bool {
     thread.r#type() == ThreadType::FailureHandler && thread.failure_being_handled.is_none()
 }

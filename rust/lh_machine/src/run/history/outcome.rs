@@ -1,4 +1,8 @@
 //! Records how and where a run has failed, so that no reader has to find that out from messages (03/E-1220 to E-1224).
+//!
+//! The failure of thread 0 is often the last of a chain: a task fails in a child thread, then the node that waits for
+//! that thread, and then the run. The `RunOutcome` has the *path* of these steps and the *original failure* at its end.
+//! If the last step has waited for a child run, the original failure is taken from that child.
 
 use crate::{
     MachineVersion,
@@ -33,6 +37,8 @@ pub(in crate::run) fn store(run: &mut Run, failure: &pb::Failure, version: Machi
     }
 }
 
+/// Builds the outcome of a failed run. The path follows failed handlers and child threads down from thread 0. The
+/// `failed_thread` is the last thread in ERROR that is reached through child threads alone.
 fn of_failure(run: &Run, version: MachineVersion) -> RunOutcome {
     let threads: Vec<i32> =
         std::iter::successors(Some(0), |it| failed_handler(run, *it).or_else(|| failed_child(run, *it))).collect();
@@ -72,11 +78,11 @@ fn failed_handler(run: &Run, number: i32) -> Option<i32> {
     handlers.find(|it| has_failed(it) && serves(it)).map(|it| it.number)
 }
 
-/// Returns the thread whose failure the current NodeRun of a thread has taken.
+/// Returns the failed thread that has made the current NodeRun of a thread fail.
 fn failed_child(run: &Run, number: i32) -> Option<i32> {
     let node_ref = run.current_node_ref(number)?;
     let (child, _) = cause::failed_child(run, node_ref, run.node_run(node_ref)?.failures.last()?)?;
-    // A thread may wait for an earlier one, and so for one that waits for it.
+    // Threads may wait for each other in a cycle. Following only higher numbers makes sure that the path ends.
     (child > number).then_some(child)
 }
 
@@ -149,8 +155,9 @@ fn own_failure(run: &Run, thread: i32, step: &FailedStep, version: MachineVersio
     }
 }
 
-/// Returns the message of a step's failure. That of a task was cut out of a traceback, which the exception's own text
-/// can imitate.
+/// Returns the message of a step's failure, without the prefix for tasks. A task's message was cut out of a traceback,
+/// and may be the wrong part if the exception's own text looks like a traceback. If the message lacks the exception's
+/// text, it is therefore built from the class and that text.
 fn message_of_step(failure: &pb::Failure, exception: &str, cause: &FailureCause) -> String {
     let detail = failure.message.strip_prefix(TASK_FAILED).and_then(|rest| rest.strip_prefix(": "));
     match detail.filter(|_| failure.failure_name == "TASK_FAILURE") {
@@ -162,7 +169,8 @@ fn message_of_step(failure: &pb::Failure, exception: &str, cause: &FailureCause)
     }
 }
 
-/// Returns the place of the `raise` statement if a shortcut has executed it. A WfSpec has no lines.
+/// Returns the call site of the `raise` statement if a shortcut has executed it. The server knows no line numbers,
+/// because a WfSpec has none.
 fn raise_site(run: &Run) -> Option<u32> {
     let failure = run.history.activations.as_ref()?.failure.as_ref().filter(|failure| failure.is_from_shortcut)?;
     failure.call_path.last().copied()

@@ -1,4 +1,7 @@
-//! Copies the record of a run for another id: each reference to the run itself then names the new one.
+//! Copies the record of a run for another id, so that each reference to the run itself names the new run.
+//!
+//! The id occurs in many nested messages. Instead of listing them, the copy walks the serialized record with the
+//! protobuf descriptors, so new fields are covered without a change here.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -15,7 +18,7 @@ const RUN_ID: &str = ".littlehorse.WfRunId";
 const TASK_RUN_ID: &str = ".littlehorse.TaskRunId";
 /// Number of the guid in a TaskRunId.
 const TASK_GUID: u32 = 2;
-/// Values belong to the author of the workflow.
+/// Ids inside values are data of the workflow, and are not replaced.
 const VALUE: &str = ".littlehorse.VariableValue";
 
 /// Type of each field that contains a message, by message and number.

@@ -1,4 +1,4 @@
-//! Lets a rerun enter its first step. Until then it has the restored record only, and executes nothing (03/E-755).
+//! Lets a rerun enter its first step. Until then, it only has the restored record, and executes nothing (03/E-755).
 
 use crate::{
     node,
@@ -11,7 +11,8 @@ use crate::{
     version::SAFE_MIGRATIONS,
 };
 
-/// Enters the first step, unless a client has stopped the run meanwhile. Returns whether it did.
+/// Starts a rerun: restarts the open nodes of the other threads, enters the first step, and halts the threads whose
+/// handlers were running. Returns false if a client has stopped or ended the run meanwhile.
 pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     let is_open = |thread: &&pb::ThreadRun| !is_terminal(thread.status()) && !halt::stays_halted(run, thread);
     let open: Vec<&pb::ThreadRun> = run.wf_run.thread_runs.iter().filter(is_open).collect();
@@ -32,7 +33,7 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     }
     for at in &start.restarted {
         let node_ref = NodeRunRef::new(at.thread_run_number, at.position);
-        // A migration counts a changed duration from the arrival.
+        // The wait begins again now. A later migration counts a changed duration from this time.
         if let Some(node_run) =
             run.node_run_mut(node_ref).filter(|_| context.machine_version.is_at_least(SAFE_MIGRATIONS))
         {
@@ -42,7 +43,8 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
             failure::fail_node(run, node_ref, failure, context);
         }
     }
-    // The old run may itself have kept the key of a task of its origin, which has completed since (04/E-2410).
+    // If the old run was a rerun too, its task may have the idempotency key of a still earlier run. That task has
+    // completed since, so the key must not be passed on (04/E-2410).
     let own_id = run.id();
     let is_own = |task_run: &pb::TaskRunId| task_run.wf_run_id.as_ref() == Some(&own_id);
     for retry in start.steps.iter_mut().filter_map(|step| step.retry.as_mut()) {
@@ -61,8 +63,8 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
-/// Withdraws the attempts that a copy has of threads which stay halted, such as the losers of a race. They are queued or
-/// executed for the old run, so their threads would wait for them for ever.
+/// Withdraws the open attempts that a rerun has copied with threads that stay halted, such as the losers of a race.
+/// These attempts are queued or executed only for the old run, so the copied threads would wait for them for ever.
 pub fn withdraw_copied_attempts(run: &mut Run) {
     let tasks: Vec<_> = run.wf_run.thread_runs.iter().map(|it| TaskRunRef::node(NodeRunRef::current(it))).collect();
     for at in tasks {
@@ -74,7 +76,7 @@ pub fn withdraw_copied_attempts(run: &mut Run) {
     }
 }
 
-/// Removes the halts that a thread has got while the run waited.
+/// Removes the halt reasons that a thread has got while the rerun was waiting to start.
 fn set_running(run: &mut Run, number: i32) {
     if let Some(thread) = run.thread_mut(number) {
         thread.halt_reasons.clear();
@@ -86,7 +88,7 @@ fn set_running(run: &mut Run, number: i32) {
     }
 }
 
-/// Halts the thread whose failure or interrupt this one handles, if it is a handler (03/E-520, E-620).
+/// If a thread is a handler, halts the thread whose failure or interrupt it handles (03/E-520, E-620).
 fn halt_for_handler(run: &mut Run, number: i32) {
     let Some(handler) = run.thread(number).filter(|thread| !is_terminal(thread.status())) else { return };
     if let Some(failed) = handler.failure_being_handled.map(|handled| handled.thread_run_number) {
@@ -96,7 +98,8 @@ fn halt_for_handler(run: &mut Run, number: i32) {
         thread.set_status(LhStatus::Halted);
         halt::halt_children(run, failed, |child| child.number != number && child.r#type() != ThreadType::Interrupt);
     } else if let (Some(event), Some(interrupted)) = (&handler.interrupt_trigger_id, handler.parent_thread_id) {
-        // Only this reason spares the handlers of interrupts.
+        // The thread is first halted as for a pending interrupt, because only that reason leaves its interrupt handlers
+        // running.
         let pending = pending_interrupt(Some(event.clone()));
         halt::halt(run, interrupted, pending.clone());
         let reasons = run.thread_mut(interrupted).into_iter().flat_map(|thread| &mut thread.halt_reasons);

@@ -24,7 +24,7 @@ const PARTS_MAX: usize = 4;
 const VALUES_MAX: usize = 3;
 /// Maximum length of a value, in characters. Names and subjects fit; a whole letter does not.
 const VALUE_CHARS_MAX: usize = 160;
-/// Number of the levels of a record in which values are sought if it has only containers.
+/// Number of levels of nested JSON in which values are sought, if the outer levels have only objects and arrays.
 const DEPTH_MAX: usize = 4;
 
 const SEPARATOR: &str = " · ";
@@ -156,8 +156,8 @@ impl Values {
         }
     }
 
-    /// Adds the texts and numbers of an object or an array, and then those of its first container, if it has none or
-    /// nested values are included.
+    /// Adds the texts and numbers of a JSON object or array. If it has none, or if nested values are included,
+    /// continues with the first object or array inside it.
     fn add_json(&mut self, text: &str, depth: usize) {
         let count = self.texts.len();
         let mut members = Members { values: self, container: None };
