@@ -30,7 +30,7 @@ pub fn mask_inputs(run: &mut Run, thread: i32, names: &[String], context: &Conte
     }
 }
 
-/// Marks the output that a thread has stored under this name, if the NodeRun that has produced it has a masked one.
+/// Marks the stored output of a node as masked, if the output of the NodeRun that has produced it is masked.
 pub fn mask_output(run: &mut Run, node_ref: NodeRunRef, node_name: &str, definitions: &Definitions) {
     if run.nodes.get(&node_ref).is_some_and(|record| has_masked_output(run, record, definitions))
         && let Some(state) = run.threads.get_mut(&node_ref.thread)
@@ -40,12 +40,13 @@ pub fn mask_output(run: &mut Run, node_ref: NodeRunRef, node_name: &str, definit
     }
 }
 
-/// Returns whether the WfSpec masks what a NodeRun gets (03/E-1285).
+/// Returns whether the node of a NodeRun has the mark that masks its result (03/E-1285).
 pub fn is_marked(run: &Run, node_ref: NodeRunRef) -> bool {
     run.spec.is_resumable && run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, extensions::MASKED))
 }
 
-/// Returns the public form of a UserTaskRun. An open one lacks a masked draft, which a form would submit (03/E-1287).
+/// Returns a UserTaskRun as clients see it. If its results are masked, an open task has no draft at all, because a form
+/// would otherwise submit the masks as answers (03/E-1287).
 pub fn public_user_task(mut task: pb::UserTaskRun, is_masked: bool) -> pb::UserTaskRun {
     if is_masked {
         if user_task::is_open(&task) {
@@ -93,8 +94,8 @@ pub fn is_masked_event(definitions: &Definitions, tenant: &str, id: Option<&pb::
     declared.is_some_and(|declared| declared.masked)
 }
 
-/// Masks the masked inputs and output of a task where its worker quotes them in the error or the log of an attempt
-/// (01/MSK-5).
+/// Masks the secret inputs and output of a task wherever its worker has quoted them in the error or the log of an
+/// attempt (01/MSK-5).
 pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt, version: MachineVersion) {
     let mut output = None;
     let message = match &mut attempt.result {
@@ -120,7 +121,7 @@ pub fn mask_report(inputs: &[pb::VarNameAndVal], attempt: &mut pb::TaskAttempt, 
     message.into_iter().chain(log).for_each(|text| secrets.mask_in(text));
 }
 
-/// Does the same in the description of an exception.
+/// Masks the secret inputs of a task in the description of its exception.
 pub fn mask_cause(inputs: &[pb::VarNameAndVal], cause: &mut FailureCause) {
     let secrets = secrets_of(inputs);
     secrets.mask_in(&mut cause.text);

@@ -1,5 +1,7 @@
-//! Resolves the variables, node outputs and StructDefs that an assignment can refer to, and records whether they are
-//! masked.
+//! Resolves the variables, node outputs and StructDefs that an assignment can refer to.
+//!
+//! The scope also notices when an evaluation reads a masked value, so that the result is masked too. A text that is
+//! formatted from a masked card number, for example, must stay hidden from clients. See [`RunScope::track`].
 
 pub mod masking;
 
@@ -33,7 +35,7 @@ pub struct RunScope<'a> {
     work: &'a Work,
 }
 
-/// The masked data that an evaluation has read, in ascending order.
+/// How much masked data an evaluation has read, from the least to the most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum MaskedRead {
     Nothing,
@@ -125,7 +127,8 @@ impl<'a> RunScope<'a> {
         let value = evaluate().map_err(|error| self.mask_error(error))?;
         let is_masked = match self.masked_read.get() {
             MaskedRead::Nothing => false,
-            // The fields lose their masks when a struct becomes JSON.
+            // A struct that keeps its masked fields protects itself. If it has lost them, as when it becomes JSON, the
+            // whole result is masked.
             MaskedRead::Fields => !mask::has_masked_fields(&value),
             MaskedRead::Value => true,
         };
