@@ -1,4 +1,8 @@
 //! Advances a run within one command, in passes and steps (spec 03 section 4).
+//!
+//! A *step* lets one thread do one thing, such as finishing its node and entering the next. A *pass* gives each active
+//! thread one step, so a busy thread cannot starve the others. Passes repeat until one of them changes nothing, which
+//! means that every thread waits or has ended. Only then are the run's timer, metrics and parent updated.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +48,8 @@ pub fn advance(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
     context.related_runs.take(&own_key).unwrap_or_else(|| unreachable!("a run leaves its family only here"))
 }
 
-/// Does the same after the report of a task. While an activation is under way or a join waits, the outcome can only
-/// go to the inbox, so the other threads are not visited: a run may have thousands.
+/// Advances a run after the report of a task. While an activation is under way or a join waits, the outcome can only go
+/// to the inbox. Only the task's own thread then takes a step, because a run may have thousands of threads.
 pub fn advance_after_task(mut run: Box<Run>, at: TaskRunRef, context: &mut Context<'_>) -> Box<Run> {
     let index = run.thread_index(at.node_run.thread).filter(|_| activation::only_fills_inbox(&run, at));
     let Some(index) = index else { return advance(run, context) };
@@ -62,7 +66,8 @@ pub fn advance_after_task(mut run: Box<Run>, at: TaskRunRef, context: &mut Conte
     run
 }
 
-/// Advances one run until a pass changes nothing, then updates its timer, its metrics and its parent.
+/// Advances one run until a pass changes nothing, then updates its timer, its metrics and its parent. If a run below it
+/// must go first, such as a new child, this returns early and the run is advanced again afterwards.
 fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) {
     context.work = std::mem::take(&mut guard.work);
     while guard.allows_pass(run, context) {
@@ -111,7 +116,7 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
         return false;
     }
     if run_start::is_waiting(run) {
-        // The caller of this command has seen the run.
+        // The run still waits for its limits, but the caller of this command has seen it, so it is admitted.
         run_start::admit(run);
         return false;
     }
@@ -145,8 +150,9 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
     adoption::adopt_results(run, context) || changed
 }
 
-/// Returns the first of these threads that is at a node at which no other thread may take a step (03/E-1009). A thread
-/// with Python rules is at a NOP node only in the middle of a computation.
+/// Returns the first of these threads that must run alone, so that no other thread may take a step (03/E-1009). As in
+/// asyncio, code between two awaits is not interleaved, and a thread with Python rules is at a NOP node only in the
+/// middle of such code.
 fn exclusive_thread<'a>(
     run: &Run,
     mut threads: impl Iterator<Item = &'a pb::ThreadRun>,

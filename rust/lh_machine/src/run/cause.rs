@@ -1,7 +1,9 @@
 //! Turns failures into values that workflows can read, and such values into failures again (03/E-1001..1003).
 //!
-//! The *cause* of a failure is the Python exception behind it. It stays the same while the failure passes through threads
-//! and runs, which change its name and message.
+//! The contract's failure has only a name, a message and a content, which is not enough for `except KeyError`. So the
+//! server also keeps the *cause*: the classes, the text and the fields of the Python exception behind the failure. When
+//! a task raises `KeyError` in a child run, the failure changes from `TASK_FAILURE` to `CHILD_FAILURE` on its way to
+//! the parent, but its cause stays the same.
 
 use serde_json::{Map, Value as Json, json};
 
@@ -23,7 +25,7 @@ use crate::{
 
 const TIMEOUT_CLASSES: &[&str] = &["TimeoutError", "OSError", "Exception", "BaseException"];
 
-/// Returns whether a handler of the run or of one above it may read causes.
+/// Returns whether a handler of the run or of one of its ancestors may read the causes of failures.
 pub fn is_read(run: &Run, version: MachineVersion) -> bool {
     let is_child = || run.wf_run.parent_trigger.is_some();
     version.is_at_least(EXTENSIONS) && (run.spec.reads_failures || run.migration.is_some() || is_child())
@@ -36,7 +38,8 @@ pub(super) fn keep(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, v
         return;
     }
     let cause = of_node(run, node_ref, failure);
-    // The parent derives the same from the failure, unless that becomes a CHILD_FAILURE with other classes.
+    // A cause that `by_name` can derive is not stored. The exception is an error whose cause is read, because it
+    // reaches the parent as a CHILD_FAILURE, from which `by_name` would derive other classes.
     let is_derivable =
         (!is_read || failure::status_of(&failure.failure_name) == LhStatus::Exception) && cause == by_name(failure);
     if let Some(state) = run.threads.get_mut(&node_ref.thread).filter(|_| !is_derivable) {
@@ -44,7 +47,7 @@ pub(super) fn keep(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure, v
     }
 }
 
-/// Gives a thread the cause of its handler, whose failure ends it.
+/// Copies the cause of a failed handler to the thread that it serves, which fails with it.
 pub(super) fn pass_on(run: &mut Run, handler: i32, served: i32) {
     let cause = run.threads.get(&handler).and_then(|state| state.cause.clone());
     if let Some(state) = run.threads.get_mut(&served).filter(|state| state.failure.is_none()) {
@@ -103,7 +106,8 @@ fn is_raising(run: &Run, node_ref: NodeRunRef) -> bool {
     matches!(&exit.result, Some(pb::exit_node::Result::FailureDef(it)) if it.failure_name == extensions::RAISE)
 }
 
-/// Returns the thread whose failure a NodeRun has taken, and the handler that has failed for it (03/E-430, E-454).
+/// Returns the failed thread that has made a NodeRun fail, with the handler that the NodeRun has started for that
+/// thread, if any (03/E-430, E-454).
 pub(super) fn failed_child(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Option<(i32, Option<i32>)> {
     let is_child_failure = failure.failure_name == "CHILD_FAILURE";
     match run.node_run(node_ref)?.node_type.as_ref()? {
@@ -125,7 +129,7 @@ pub(super) fn failed_child(run: &Run, node_ref: NodeRunRef, failure: &pb::Failur
     }
 }
 
-/// Returns the cause of a failure that no Python exception describes. Errors of the server have no class.
+/// Derives a cause from the name of a failure that no Python exception describes. Errors of the server get no classes.
 pub(super) fn by_name(failure: &pb::Failure) -> FailureCause {
     let classes: &[&str] = match failure.failure_name.as_str() {
         "TIMEOUT" => TIMEOUT_CLASSES,
@@ -220,10 +224,12 @@ pub fn raise(content: &pb::VariableAssignment, scope: &RunScope<'_>) -> Result<R
     Ok(RaisedFailure { failure, cause, origin: origin(&object["origin"], scope) })
 }
 
-/// Maximum length of the message of a raised failure, in bytes. That of a task fits, with the prefixes of its parents.
+/// Maximum length of the message of a raised failure, in bytes. The message of a task fits, with the prefixes that
+/// parent runs add.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
-/// Returns the origin that a failure names, if it is in this thread or the run has activations.
+/// Reads the `origin` of a failure object: the NodeRun at which the failure began. A NodeRun of another thread counts
+/// only in a run with activations.
 fn origin(origin: &Json, scope: &RunScope<'_>) -> Option<FailureOrigin> {
     let number = |key: &str| origin[key].as_i64().and_then(|number| i32::try_from(number).ok());
     let other_thread = Some(number("thread")?).filter(|thread| *thread != scope.thread);

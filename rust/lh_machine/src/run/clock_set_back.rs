@@ -1,5 +1,6 @@
-//! Restarts waits after the clock was ahead and has been set back. A wait that started at a time in the future would
-//! last longer by that difference (decision 018).
+//! Restarts waits after the clock was ahead and has been set back (decision 018).
+//!
+//! If the clock was a year ahead when a sleep of one minute began, the sleep would now last for a year and a minute.
 
 use super::{NodeRunRef, Run, TaskRunRef, milliseconds};
 use crate::{
@@ -7,8 +8,8 @@ use crate::{
     node::{sleep, task_backoff, task_heartbeats, user_task},
 };
 
-/// Makes waits that started in the future start now. Returns whether there were any. Deadlines at an absolute time do
-/// not change, nor do those that only delete or archive data, which may be late.
+/// Makes the waits that started in the future start now. Returns whether there were any. Deadlines at an absolute time
+/// do not change. Nor do deadlines that only delete or archive data, because it does not matter if they are late.
 pub fn restart_waits(run: &mut Run, now_ms: i64) -> bool {
     let ahead_ms = |deadline: &Deadline| started_ms(run, deadline).map_or(0, |started_ms| (started_ms - now_ms).max(0));
     let ahead: Vec<i64> = run.deadlines.iter().map(ahead_ms).collect();

@@ -1,8 +1,11 @@
-//! Registers the NodeRuns that wait for a correlation key at the shard of the key, and unregisters them when they stop
-//! waiting (05/E-48, E-52).
+//! Registers the NodeRuns that wait for a correlation key at the shard of that key (05/E-48, E-52).
 //!
-//! The registrations are derived from the state of the run and compared once per command, so that every exit from a
-//! node is covered.
+//! A correlated event is sent to a key, such as an order number, and not to a run. The key may be in another shard, so
+//! a waiting NodeRun registers there by message, and must unregister when it stops waiting.
+//!
+//! A wait can end in many ways: by an event, a timeout, a cancellation or a migration. So that none of them is
+//! forgotten, the wanted registrations are derived from the run's state after each command, and compared with those
+//! that were sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,27 +63,32 @@ fn unregister(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     send(run, &id, Message::StopAwaitingCorrelation(stop), context);
 }
 
-/// Returns whether no activation may begin, because an awaited key may have an earlier event (03/E-2904).
+/// Returns whether the next activation must wait until the awaited keys have answered a check. A key may have an event
+/// that is older than the next outcome in the inbox (03/E-2904).
 pub fn awaits_check(run: &Run, machine_version: MachineVersion) -> bool {
     let is_checked = |node_ref: &NodeRunRef| run.registrations.get(node_ref).is_some_and(|known| known.is_checked);
     keys::need_check(run) && !waiting(run, machine_version).keys().all(is_checked)
 }
 
 /// Records that a key had no event for a NodeRun. One check suffices, because the key sends later events by itself.
-/// Returns whether it was the last one that the run has waited for.
+/// Returns whether all checks of the run are now answered.
 pub fn on_checked(run: &mut Run, node_ref: NodeRunRef) -> bool {
     let Some(known) = run.registrations.get_mut(&node_ref) else { return false };
     known.is_checked = known.is_check_sent;
     run.registrations.values().all(|known| known.is_checked == known.is_check_sent)
 }
 
-/// Returns whether a NodeRun wants the next event of its key that its run does not have (05/E-88).
+/// Returns whether a NodeRun reads the events of its key as a *series*: it wants the next event that its run has not
+/// received yet (05/E-88).
 pub fn reads_series(run: &Run, node_ref: NodeRunRef, machine_version: MachineVersion) -> bool {
     machine_version.is_at_least(EVENT_SERIES) && run.has_python_rules(node_ref.thread, machine_version)
 }
 
-/// Stores an event that was sent to this NodeRun for any NodeRun that waits for its key, now or later. It is ignored if
-/// the run has received another one since the NodeRun asked: both may be copies of one event. The key still has it.
+/// Stores the next event of a series, which the key has sent for this NodeRun. Any NodeRun that waits for the key can
+/// claim it, now or later.
+///
+/// The event is ignored if the run has received another event of the key since the NodeRun asked, because both may be
+/// copies of the same event. Nothing is lost, because the key still has it.
 pub fn receive_next(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -106,8 +114,9 @@ pub fn unregister_all(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Returns the NodeRuns that a correlated event should reach. A NodeRun that can claim an event that has already
-/// arrived is not among them, even if its thread is halted. Of those that read the same series, only the first is.
+/// Returns the NodeRuns that should be registered, each with its key. A NodeRun is left out if it can claim an event
+/// that has already arrived, even if its thread is halted. Of several NodeRuns that read the same series, only the
+/// first is registered.
 fn waiting(run: &Run, machine_version: MachineVersion) -> BTreeMap<NodeRunRef, pb::CorrelatedEventId> {
     let threads = run.wf_run.thread_runs.iter().filter(|thread| match thread.status() {
         LhStatus::Running | LhStatus::Halting => !run.is_cancelled(),

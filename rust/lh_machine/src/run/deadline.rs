@@ -1,5 +1,8 @@
-//! Stores the times at which a run must be processed again. The store and the timer queue have one timer per run, which
-//! is updated lazily: it may fire too early, never too late (decision 004).
+//! Stores the times at which a run must be processed again (decision 004).
+//!
+//! A run may have many deadlines, but the store and the timer queue have only one timer for it. The timer is moved only
+//! when a new deadline is earlier. So it may fire too early, but never too late, and a task that ends before its
+//! timeout causes no write to the timer table.
 
 use super::{NodeRunRef, Run};
 use crate::{
@@ -12,8 +15,7 @@ use crate::{
 /// `node_ref` of deadlines that belong to no NodeRun.
 pub const RUN_LEVEL: NodeRunRef = NodeRunRef::new(-1, -1);
 
-/// Adds a deadline of a NodeRun. One before the epoch is moved to its first millisecond,
-/// because 0 means that no timer is armed.
+/// Adds a deadline of a NodeRun. A due time of 0 or less becomes 1, because 0 means that no timer is armed.
 pub fn add(run: &mut Run, node_ref: NodeRunRef, due_ms: i64, kind: internal::deadline::Kind) {
     let due_ms = due_ms.max(1);
     run.deadlines.push(internal::Deadline {
@@ -29,8 +31,8 @@ pub fn clear(run: &mut Run, node_ref: NodeRunRef) {
     run.deadlines.retain(|deadline| NodeRunRef::new(deadline.thread_run_number, deadline.position) != node_ref);
 }
 
-/// Takes the deadlines that are due, earliest first. Those that delete the run remain: they are processed by a separate
-/// timer command, which is due at once (03/E-940, E-943).
+/// Removes the deadlines that are due and returns them, earliest first. Deadlines that delete the run remain, because a
+/// separate timer command, which is due at once, processes them (03/E-940, E-943).
 pub fn take_due(run: &mut Run, now_ms: i64) -> Vec<internal::Deadline> {
     let is_over = run.is_terminal();
     let deletes = |kind: &Option<Kind>| match kind {

@@ -1,7 +1,8 @@
 //! Keeps the events that were posted to an id before its WfRun exists (05/E-19).
 //!
-//! They are stored under the key of the run, so that a start has to fetch only one record. Those for a child run are
-//! also recorded in the nearest existing ancestor, so that the start of the child finds them.
+//! They are stored under the key that the run will have, so that a start has to fetch only one record. If the id is
+//! that of a child run, its nearest existing ancestor also notes that events are waiting. A command that may start the
+//! child then knows that it must load their record.
 
 use crate::{
     Effects, Stamp, State,
@@ -79,7 +80,8 @@ impl EarlyEvents {
     }
 }
 
-/// Returns the nearest ancestor id with a run, or the root id, and the number of ids from the root to it.
+/// Returns the id of the nearest ancestor that has a run, or else the root id. The number is the length of that id's
+/// path, which is 1 for the root.
 pub(crate) fn nearest_existing_ancestor<'a>(
     state: &State,
     tenant: &str,

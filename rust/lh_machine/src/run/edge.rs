@@ -1,5 +1,7 @@
-//! Moves a thread from a finished node to the next one: evaluates conditions in list order and applies mutations all or
-//! nothing (03/E-320..322, 01/MUT-1).
+//! Moves a thread from a finished node to the next node (03/E-320..322, 01/MUT-1).
+//!
+//! The conditions of the edges are evaluated in their order. The mutations of the chosen edge are all evaluated before
+//! any variable is written, so an error in one of them changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -40,9 +42,11 @@ pub(super) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut C
     shortcuts::take(run, node_ref, None, context) == shortcuts::Shortcut::Taken
 }
 
-/// Returns the sink and the writes of the first edge of a node of thread 0 whose condition holds, if the variables had
-/// the `given` values. Returns `None` if there is none, something cannot be evaluated, or type notes would be
-/// lost (03/E-2203).
+/// Chooses a shortcut from a node of thread 0 without changing anything. Returns the sink and the writes of the first
+/// edge whose condition holds, as if the variables had the `given` values.
+///
+/// Returns `None` if no condition holds, if something cannot be evaluated, or if a value would lose its type notes
+/// (03/E-2203). A worker must then execute the code instead.
 pub(super) fn choose_shortcut(
     run: &Run,
     name: &str,
@@ -53,7 +57,8 @@ pub(super) fn choose_shortcut(
     let source = EdgeSource { thread: 0, name, node, node_ref: None, mutates: true, given };
     context.work.lost_notes.set(None);
     let chosen = choose_from(run, &source, context).ok();
-    // A standalone workflow may have no worker, and only its external tasks would have got the notes.
+    // A standalone workflow may have no worker to fall back on. It may lose optional notes, which only its external
+    // tasks would have got.
     let tolerated = run.spec.is_standalone.then_some(value::type_notes::NotesKind::Optional);
     chosen.filter(|_| context.work.lost_notes.get() <= tolerated)
 }
@@ -65,9 +70,11 @@ pub(super) fn write_all(run: &mut Run, left: NodeRunRef, written: VariableWrites
     }
 }
 
-/// Passes NOP nodes without NodeRuns, with Python rules and in long computations (03/E-307, E-1004). Their writes belong
-/// to the NodeRun that the thread has left. Returns the next node to enter, which is a NOP if its edges fail, if the
-/// thread migrates there, or if the slice has ended.
+/// Follows the edges of NOP nodes without creating NodeRuns for them, in threads with Python rules and in long
+/// computations (03/E-307, E-1004). Their writes are recorded at the NodeRun that the thread has `left`.
+///
+/// Returns the next node to enter. That is a NOP only if its edges fail, if the thread migrates there, or if the
+/// command has used up its slice.
 fn pass_nop_nodes(run: &mut Run, left: NodeRunRef, mut name: String, context: &mut Context<'_>) -> String {
     if run.history.computation.is_none() && !run.has_python_rules(left.thread, context.machine_version) {
         return name;

@@ -14,7 +14,9 @@ use crate::{
     value::{Scope, condition::edge_holds},
 };
 
-/// Returns whether a thread can never leave these nodes: the edges that hold now stay among them, and will always hold.
+/// Returns whether a thread can never leave these nodes. That is certain if all are NOP nodes, the edges that hold now
+/// stay among them, and no condition can change its result. A condition cannot change if the loop does not write its
+/// variables, or if it compares a counter with a bound from which the counter moves away.
 pub(super) fn is_endless(nodes: &BTreeMap<&str, &pb::Node>, scope: &dyn Scope) -> bool {
     let edges = || nodes.values().flat_map(|node| &node.outgoing_edges);
     let mutations: Vec<_> = edges().flat_map(|edge| &edge.variable_mutations).collect();
@@ -45,7 +47,8 @@ pub(super) fn is_endless(nodes: &BTreeMap<&str, &pb::Node>, scope: &dyn Scope) -
         })
 }
 
-/// Returns whether every mutation of a counter increases its distance from a bound; `None` if they are no such pair.
+/// Returns whether every mutation of a counter moves it further away from a bound. Returns `None` unless `counter` is
+/// an integer variable and `bound` an integer literal.
 fn moves_away(
     counter: &pb::VariableAssignment,
     bound: &pb::VariableAssignment,

@@ -33,8 +33,8 @@ pub struct RunEvents {
 /// that a run that throws thousands does not rewrite all of them each time.
 pub const WORKFLOW_EVENTS_INLINE_MAX: usize = 64;
 
-/// Number of events by which a run tells a correlation key what it has received. One suffices, unless the key's shard was
-/// restored to an earlier time, or the events are from before machine version 11.
+/// Number of the latest events whose guids a run sends to a correlation key, to say what it has received. The last guid
+/// suffices, unless the key's shard was restored to an earlier time, or the events are from before machine version 11.
 const LATEST_GUIDS_MAX: usize = 32;
 
 impl RunEvents {
@@ -242,7 +242,7 @@ impl RunEvents {
         let Some(posted) = self.external_events.remove(&key) else { return };
         self.unclaimed.remove(&(key.0, posted.sequence));
         if posted.sequence == self.last_sequence {
-            // Equals the value after a restart, which is computed from the remaining events.
+            // A restart computes this value from the remaining events, and both ways must give the same result.
             self.last_sequence = self.external_events.values().map(|posted| posted.sequence).max().unwrap_or(0);
         }
     }
@@ -264,7 +264,8 @@ pub fn post(run: &mut Run, event: pb::ExternalEvent, definition: &pb::ExternalEv
     post_for_key(run, event, String::new(), None, definition);
 }
 
-/// Does the same for an event that only NodeRuns with this correlation key can claim, unless the key is empty.
+/// Stores a new ExternalEvent like [`post`]. Unless `key` is empty, only NodeRuns with that correlation key can claim
+/// it.
 pub fn post_for_key(
     run: &mut Run,
     event: pb::ExternalEvent,
@@ -322,7 +323,8 @@ pub fn claim_for_interrupt(run: &mut Run, id: &pb::ExternalEventId) {
     clear_retention(run, id);
 }
 
-/// Takes back the claim of one event without a correlation key for each of these definitions, the latest first.
+/// Unclaims events without a correlation key: for each time that a name occurs in `definitions`, the latest claimed
+/// event of that definition.
 pub(super) fn release_latest<'a>(run: &mut Run, definitions: impl Iterator<Item = &'a str>) {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     definitions.for_each(|definition| *counts.entry(definition).or_default() += 1);

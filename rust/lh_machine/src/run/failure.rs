@@ -1,5 +1,6 @@
-//! Processes failures: starts a failure handler, or ends the ThreadRun, and the WfRun if it
-//! was thread 0 (spec 03 section 6).
+//! Processes the failure of a node (spec 03 section 6).
+//!
+//! The failure starts a handler, or else ends the ThreadRun. If that is thread 0, the WfRun ends with it.
 
 use super::{
     NodeRunRef, Run, activation, cause, control::cancellation, finish, halt, handler, history, interrupt, is_terminal,

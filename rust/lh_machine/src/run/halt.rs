@@ -1,4 +1,8 @@
 //! Halts a thread and its subtree, and resumes them once every halt reason is resolved (03/E-601..608).
+//!
+//! A thread can be halted for several reasons at once: a client has stopped it, its parent has halted, or a handler for
+//! an interrupt or a failure must run first. It is HALTING until its task has ended and its children have halted, and
+//! HALTED after that. Each pass removes the reasons that no longer apply, and the thread resumes when none is left.
 
 use super::{NodeRunRef, Run, TaskRunRef, control::withdrawal, failure, is_terminal, task_run_ref};
 use crate::{
@@ -132,7 +136,7 @@ pub fn release_queued(run: &mut Run, number: i32) -> bool {
 /// Resumes the thread. If its node has an unhandled failure, the thread ends with it (03/E-607).
 fn resume(run: &mut Run, number: i32, context: &mut Context<'_>) {
     let Some(node_ref) = run.current_node_ref(number) else { return };
-    // A branch that was rescued is idle at the node that has failed.
+    // After a rescue, a branch is idle at the node that has failed. That old failure must not end it again.
     let is_idle = run.threads.get(&number).is_some_and(|state| state.branch.as_ref().is_some_and(|it| it.is_idle));
     if let Some(node_run) = run.node_run_mut(node_ref).filter(|_| !is_idle) {
         if matches!(node_run.status(), LhStatus::Halted | LhStatus::Halting) {

@@ -40,7 +40,7 @@ pub fn catches(handler: &pb::FailureHandlerDef, failure_name: &str) -> bool {
 pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Option<String> {
     let handlers = &run.node_of(node_ref)?.failure_handlers;
     let cancelling = run.nodes.get(&node_ref)?.cancelling_handler.filter(|_| failure.failure_name == CANCELLED);
-    // The handler of a variable takes other cancellations only if no other handler does (03/E-1007).
+    // A handler with a cancelling variable gets other cancellations only if no other handler catches them (03/E-1007).
     let handler = cancelling.and_then(|index| handlers.get(index as usize)).or_else(|| {
         let catching = handlers.iter().filter(|it| catches(it, &failure.failure_name) && !extensions::is_mark(it));
         catching.min_by_key(|handler| extensions::cancelling_variable(handler).is_some())

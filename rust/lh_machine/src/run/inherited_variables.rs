@@ -1,9 +1,8 @@
-//! Rechecks nodes that wait for a condition on inherited variables when an ancestor writes one
-//! of them (03/E-461, E-463, E-802).
+//! Rechecks the nodes that wait for a condition on an inherited variable when it is written (03/E-461, E-463, E-802).
 //!
-//! Each run reports to its parent whether it has such nodes, so that a write costs nothing if there are none. A child
-//! that takes part in the command is rechecked within it. Any other child gets a message, because a command has only
-//! the ancestors of its run in memory.
+//! The variable belongs to an ancestor run. Each run reports to its parent whether it has such nodes, so that a write
+//! costs nothing if there are none. A child that takes part in the command is rechecked within it. Any other child gets
+//! a message, because a command has only the ancestors of its run in memory.
 
 use super::Run;
 use crate::{
@@ -54,7 +53,7 @@ pub fn notify_children(run: &Run, context: &mut Context<'_>) {
     }
 }
 
-/// Has a run advanced by a later command.
+/// Sends a message that makes a later command advance a run.
 pub fn send_recheck(tenant: &str, id: pb::WfRunId, context: &mut Context<'_>) {
     let target_shard = context.slots.route(tenant, key::root_id(&id));
     let message = Message::VariableWritten(internal::VariableWritten { wf_run_id: Some(id) });

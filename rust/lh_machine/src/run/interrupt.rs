@@ -1,5 +1,6 @@
-//! Processes interrupts: an ExternalEvent halts the threads that declare it, and starts a
-//! handler for each (03/E-610..640).
+//! Processes interrupts (03/E-610..640).
+//!
+//! An ExternalEvent halts the threads that declare it as an interrupt, and starts a handler for each of them.
 
 use super::{Run, events, failure, halt, handler, is_terminal, scope::masking, start};
 use crate::{

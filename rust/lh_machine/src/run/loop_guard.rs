@@ -1,6 +1,12 @@
 //! Keeps runs that loop without waiting from occupying their shard (03/E-307).
 //!
-//! A loop that makes progress is divided into *slices*, each of which is a command. Any other loop fails its run.
+//! A command normally advances a run until it waits, and the shard does nothing else meanwhile. A loop that adds up a
+//! million numbers would hold up all other runs, and `while True: pass` would never end.
+//!
+//! So a loop that makes progress is divided into *slices*. Each slice is one command, and ends by setting a deadline
+//! that is due at once, which lets other commands go first. A loop fails its run if it makes no progress, returns to an
+//! earlier state, provably cannot end, or needs too many slices. Work is counted in passes and nodes, and not in time,
+//! because every replica must end a slice at the same point.
 
 use std::{
     cell::Cell,
@@ -20,22 +26,25 @@ use crate::{
 /// Number of passes per run and command after which it is checked for a loop.
 pub const PASSES_MAX: usize = 512;
 
-/// Number of passes after which the visited nodes are observed. Nearly all commands need fewer.
+/// Number of passes after which the guard begins to observe which nodes are visited. Nearly all commands need fewer
+/// passes, and so pay nothing for the observation.
 const OBSERVED_FROM: usize = PASSES_MAX / 2;
 
-/// Cost of a slice, in NOP nodes that are passed without NodeRuns. They take a few milliseconds.
+/// Cost of a slice. The unit of cost is a NOP node that is passed without a NodeRun, so a slice takes a few
+/// milliseconds.
 const SLICE_COST: u64 = 4_096;
 
-/// Cost that each thread may still have after the end of the slice, so that short computations are not divided.
+/// Cost that each thread may still spend after the end of the slice, so that short computations are not divided.
 const THREAD_COST_MIN: u64 = 256;
 
 /// Number of bytes whose copying or parsing takes about as long as a node.
 const BYTES_PER_COST: usize = 512;
 
-/// Maximum number of slices without a wait: about 100 million nodes, or some minutes. It ends loops that count for ever.
+/// Maximum number of slices without a wait: about 100 million nodes, or some minutes. It ends loops that count for
+/// ever.
 const SLICES_MAX: u32 = 25_000;
 
-/// Number of slices that one with [`PASSES_MAX`] passes counts as, because its NodeRuns need space.
+/// Number of slices that a slice of [`PASSES_MAX`] passes counts as, because its NodeRuns also take up space.
 const PASSES_WEIGHT: u32 = 10;
 
 /// What a run has computed within one command.
@@ -118,7 +127,8 @@ impl LoopGuard {
         }
     }
 
-    /// Returns whether the run may have another pass in this command. Otherwise it has failed, or continues later.
+    /// Returns whether the run may have another pass in this command. If not, the run has either failed as a tight
+    /// loop, or will continue in its next slice.
     pub fn allows_pass(&mut self, run: &mut Run, context: &mut Context<'_>) -> bool {
         if self.has_yielded {
             return false;
@@ -148,7 +158,8 @@ impl LoopGuard {
         false
     }
 
-    /// Returns whether a variable has changed, an event was taken or a queued thread has started during the observation.
+    /// Returns whether a variable has changed, an event was taken or a queued thread has started during the
+    /// observation.
     fn has_progress(&self, run: &Run, work: &Work) -> bool {
         let ((changes, events, queued), first) = (counts(run, work), self.first_counts);
         changes > first.0 || events > first.1 || queued < first.2
@@ -181,13 +192,15 @@ fn counts(run: &Run, work: &Work) -> (u64, usize, usize) {
     (work.changes, run.events.claimed_len(), run.queued_threads.len())
 }
 
-/// Ends a slice, and sets the deadline for the next one. Comparing the state with a sample whose distance doubles finds
-/// every cycle (Brent's algorithm).
+/// Ends a slice, which counts as `weight` slices, and sets the deadline for the next slice.
+///
+/// To detect a cycle, the digest of the run's state is compared with a sample from an earlier slice. The sample is
+/// renewed at intervals that double, which finds a cycle of any length (Brent's algorithm).
 ///
 /// # Errors
 /// The reason why the computation must end.
 fn continue_later(run: &mut Run, weight: u32, context: &Context<'_>) -> Result<(), String> {
-    // A child run may count in a variable of an ancestor.
+    // The counter of a loop may be a variable of an ancestor, so the ancestors are part of the state.
     let owners = std::iter::successors(Some(&*run), |it| context.related_runs.parent(&it.tenant, &it.id()));
     let digest = owners.fold(0, |sum: u64, run| sum.rotate_left(1) ^ digest(run));
     let is_first = run.history.computation.is_none();

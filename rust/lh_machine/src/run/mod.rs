@@ -1,4 +1,16 @@
 //! Represents a WfRun in memory, and advances it in passes and steps over its ThreadRuns (spec 03 section 4).
+//!
+//! A command changes a [`Run`], and then calls `advance`. That executes *passes* until nothing changes, and in each
+//! pass every thread may take one *step*, such as finishing its node and entering the next.
+//!
+//! * The path of a thread: `start`, `advance`, `edge`, `finish`, and `scope` for evaluating assignments.
+//! * Failures and halts: `failure`, `handler`, `cause`, `halt`, `interrupt`.
+//! * What a run waits for: `deadline`, `clock_set_back`, `events`, `early_events`, `correlation`.
+//! * Parent and child runs: `related_runs`, `inherited_variables`.
+//! * Maxima: `loop_guard`, `endless_loop`, `thread_limit`, `size_limit`.
+//! * Python workflows, whose next nodes a worker chooses: `activation`.
+//! * Operations on runs: `control`, `migration`, and `history` for reruns.
+//! * The stored record: `encoding`.
 
 pub mod activation;
 pub mod advance;
@@ -51,8 +63,8 @@ use crate::{
 const FIXED_BYTES: usize = 3_584;
 /// Estimated bytes of a map entry in addition to its value.
 const EACH_BYTES: usize = 128;
-/// Bytes of a record, for each map entry, that take twice as much in memory because they consist of short texts. Long
-/// texts take their length.
+/// Number of bytes of a record, for each map entry, that are assumed to be short texts. These take twice their length
+/// in memory, while the rest of the record takes only its length.
 const SHORT_BYTES: usize = 512;
 
 /// One WfRun with all of its data that has no records of its own.
@@ -75,7 +87,7 @@ pub struct Run {
     pub archived_threads: BTreeMap<i32, pb::ThreadRun>,
     /// ThreadRuns that wait because the limit of active threads is reached, by number.
     pub queued_threads: BTreeMap<i32, internal::QueuedThread>,
-    /// Whether some of them may be HALTED. Not stored.
+    /// Whether any queued ThreadRun may be HALTED. Not stored.
     pub may_have_halted_in_queue: bool,
     /// During a pass: index of the next active ThreadRun to execute a step.
     pub cursor: usize,
@@ -209,13 +221,14 @@ impl Run {
         !matches!(self.kind, TreeRecord::Run)
     }
 
-    /// Sets the state of the runs below.
+    /// Sets the run's record of its children, and `has_early_events` with it.
     pub fn adopt(&mut self, children: related_runs::Children) {
         self.has_early_events = related_runs::has_early_events(&children);
         self.children = children;
     }
 
-    /// Returns whether a ThreadRun behaves like a task of asyncio (03/E-1004).
+    /// Returns whether a ThreadRun has *Python rules*: its WfSpec was compiled from Python, so the thread behaves like
+    /// a task of asyncio (03/E-1004).
     pub fn has_python_rules(&self, thread: i32, version: MachineVersion) -> bool {
         self.spec_of(thread).has_python_rules && version.is_at_least(EXTENSIONS)
     }
@@ -235,9 +248,9 @@ impl Run {
     /// a thread was archived (03/E-201).
     pub fn thread_index(&self, number: i32) -> Option<usize> {
         let threads = &self.wf_run.thread_runs;
-        // Until then they are equal.
+        // Index and number are equal until a thread is archived.
         let direct = usize::try_from(number).ok().filter(|&at| threads.get(at).is_some_and(|it| it.number == number));
-        // Only a queued thread that was halted starts after one with a higher number.
+        // The list is sorted by number, unless a queued thread was halted and so started after a later thread.
         let sorted = || threads.binary_search_by_key(&number, |thread| thread.number).ok();
         direct.or_else(sorted).or_else(|| threads.iter().position(|thread| thread.number == number))
     }

@@ -1,9 +1,9 @@
-//! Manages the parent and child WfRuns that take part in one command: ancestors of the run that the command names, and
-//! runs that it starts.
+//! Manages the parent and child WfRuns that take part in one command.
 //!
-//! Each run reports its state to its parent ([`internal::ChildRun`]). A command therefore needs a run and its ancestors
-//! in memory, and its result does not depend on which other runs are cached (03/E-960). Only a cancellation, a
-//! replacement and a correction also need its descendants.
+//! These are the ancestors of the run that the command names, and the runs that the command starts. A parent never
+//! reads its children. Instead, each run copies its state into its parent's record ([`internal::ChildRun`]). A command
+//! therefore needs only a run and its ancestors in memory, and its result does not depend on which other runs are
+//! cached (03/E-960). Only a cancellation, a replacement and a correction also need the descendants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ impl RelatedRuns {
         self.runs.get(key).map(|run| &**run)
     }
 
-    /// Returns the same mutably. The run is not advanced for it.
+    /// Returns the run with this key mutably, and marks it as changed, but not as to be advanced.
     pub fn get_mut(&mut self, key: Vec<u8>) -> Option<&mut Run> {
         let run = self.runs.get_mut(&key)?;
         self.changed_runs.insert(key);
@@ -166,7 +166,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     let watches = inherited_variables::awaits_inherited_variable(run);
     match known {
         Some(known) if known.status() == status && known.awaits_inherited_variable == watches => return,
-        // A change of this flag alone does not advance the parent.
+        // If only `awaits_inherited_variable` has changed, the parent need not be advanced.
         Some(known) if known.status() == status => {
             if let Some(known) = related_runs.child_record_mut(&run.tenant, id) {
                 known.awaits_inherited_variable = watches;
@@ -236,8 +236,8 @@ pub fn by_id(children: impl IntoIterator<Item = internal::ChildRun>) -> Children
     children.into_iter().map(|child| (child.id.clone(), child)).collect()
 }
 
-/// Records whether events were posted in advance to the id at the end of `path`, at which no run exists. `path` has the
-/// ids from a child downwards.
+/// Records whether events were posted in advance to an id that has no run. `path` has the ids from a direct child down
+/// to that id. Ids on the way that have no run get entries that are marked as deleted.
 pub fn record_early_events(children: &mut Children, path: &[&str], exist: bool) {
     let [id, below @ ..] = path else { return };
     let nothing = || internal::ChildRun { id: (*id).to_owned(), is_deleted: true, ..Default::default() };
@@ -284,7 +284,8 @@ pub fn has_early_events(children: &Children) -> bool {
     children.values().any(is_or_has)
 }
 
-/// Removes the deleted run at the end of `path`, ids from a child downwards, unless runs below it remain.
+/// Removes the entry of a deleted run. `path` has the ids from a direct child down to that run. If the run has `left`
+/// children that still exist, its entry stays with them, and is marked as deleted.
 pub fn remove_child(children: &mut Children, path: &[&str], left: Vec<internal::ChildRun>) {
     match path {
         [] => {}

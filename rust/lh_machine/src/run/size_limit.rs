@@ -1,5 +1,7 @@
-//! Limits the size of a TaskRun when it is created and after a report. Texts of its attempts are truncated, whatever
-//! the reported status. A result cannot be truncated, so that its attempt fails (04/TW-47, 01/SIZ-3).
+//! Limits the size of a TaskRun, when it is created and after each report (04/TW-47, 01/SIZ-3).
+//!
+//! If a TaskRun grows too large, the messages and logs of its attempts are truncated, whatever their status. A result
+//! cannot be truncated, so an attempt with too large a result fails.
 
 use prost::Message;
 
@@ -48,7 +50,7 @@ pub(crate) fn enforce(task_run: &mut pb::TaskRun, attempt: usize, machine_versio
     let excess = |task_run: &pb::TaskRun| {
         let bytes = task_run.encoded_len();
         let is_excess = |bytes: usize| (bytes > RECORD_BYTES_MAX).then_some(bytes);
-        // Inputs and results have limits of their own.
+        // Inputs and results have maximum sizes of their own, so they do not count here.
         if shares_values {
             is_excess(bytes)?;
             is_excess(bytes - value_bytes(task_run))

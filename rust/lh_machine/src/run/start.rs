@@ -1,5 +1,4 @@
-//! Starts ThreadRuns: creates their Variables from inputs and defaults, then enters the
-//! ENTRYPOINT node (03/E-130, E-140, E-801).
+//! Starts ThreadRuns: creates their Variables, then enters the ENTRYPOINT node (03/E-130, E-140, E-801).
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -102,10 +101,12 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
     }
 }
 
-/// Returns the number that distinguishes a new run from earlier ones with its id (04/E-1600).
+/// Returns the *incarnation* of a new run: a number that distinguishes it from deleted runs with the same id, so that
+/// their task guids differ (04/E-1600).
 ///
-/// An earlier run of the same batch has the same seed, but it has advanced the queues if it had a task. Seeds below 256
-/// give 0, so that scripts can name tasks by the ids of their runs.
+/// The number comes from the seed of the batch. An earlier run in the same batch has the same seed, so the sequence
+/// number of the queues is mixed in, which has changed if that run had a task. Seeds below 256 give 0, so that test
+/// scripts can derive the guids of tasks from the ids of their runs.
 pub fn new_incarnation(context: &Context<'_>) -> u64 {
     if context.machine_version.is_before(INCARNATIONS) {
         return 0;
@@ -125,7 +126,8 @@ pub fn start_thread(
     start_in_group(run, (spec, thread_name), (kind, None), parent, values, context)
 }
 
-/// Does the same for a thread that may belong to a group, which has its own limit (03/E-1005).
+/// Starts or queues a ThreadRun like [`start_thread`]. If the thread belongs to a `group`, the group's own limit
+/// decides whether it must wait (03/E-1005).
 pub fn start_in_group(
     run: &mut Run,
     (spec, thread_name): (&Arc<CompiledWfSpec>, &str),

@@ -42,8 +42,9 @@ impl TaskRunRef {
         Some(Self { node_run: node_ref, reminder })
     }
 
-    /// Returns the guid of the TaskRun. `suffix` is the digest of its run. `copy` distinguishes copies of a server's
-    /// data: the same reference may denote another task there, which a worker of the original must not be able to name.
+    /// Returns the guid of the TaskRun. `suffix` identifies its run. `copy` distinguishes the copies of a server's
+    /// data, such as a restored backup. In a copy, the same reference may stand for another task, which a worker of the
+    /// original server must not be able to report.
     pub fn guid(&self, suffix: u64, copy: u32) -> String {
         let NodeRunRef { thread, position } = self.node_run;
         // Enough for the short numbers of most runs.

@@ -1,5 +1,6 @@
-//! Limits the number of active ThreadRuns: further ones wait in a queue, and completed ones are archived
-//! (03/E-910..922).
+//! Limits the number of active ThreadRuns (03/E-910..922).
+//!
+//! Further threads wait in a queue, and completed threads are archived to make room for them.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,7 @@ pub(super) fn start_queued(run: &mut Run, context: &mut Context<'_>) -> bool {
         let has_capacity = has_capacity(run, group);
         if !any_halted && !has_capacity {
             let Some(group) = group else { break };
-            // The queue is in the order of numbers.
+            // The queue is sorted by number, so this skips the rest of the full group.
             at = run.wf_run.thread_run_queue.partition_point(|number| *number <= group.last).max(at + 1);
             continue;
         }
