@@ -5,7 +5,7 @@
 | Part | Job |
 |---|---|
 | `variants.py` | applies the passes as today's release does |
-| `_releases.py` | applies them as earlier releases did, for the open runs of those |
+| `_releases.py` | applies them as earlier releases did, for the runs that those releases have started |
 | `_worker_supplied_settings.py` | applies them again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |
 | `shortcuts/` | adds the edges by which the server continues without a worker |
@@ -18,8 +18,9 @@
 | `_failures.py` | turns a bug of the compiler into a safe answer or a refusal |
 | `refusal.py` | the error for a workflow that cannot be deployed |
 
-What the compiler writes is declared in `format/`. A worker without a key executes only code with the digest that it has
-compiled itself, so the output for an unchanged workflow must not change: `tests/released/compiled` checks that.
+What the compiler writes is declared in `format/`. A worker without a key for signed code executes only code with the
+digest that it has compiled itself, so the output for an unchanged workflow must not change: `tests/released/compiled`
+checks that.
 """
 
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow

@@ -16,7 +16,10 @@ _log = logging.getLogger("littlehorse.workflow")
 
 @contextlib.contextmanager
 def optional_analysis(location: Location, consequence: str, *expected: type[Exception]) -> Iterator[None]:
-    """Logs and suppresses an error of its block, except a CompileError and the `expected` exceptions."""
+    """Logs and suppresses an error in the `with` statement, except a CompileError and the `expected` exceptions.
+
+    `consequence` completes the log message, and says what the workflow loses without the analysis.
+    """
     try:
         yield
     except Exception as error:

@@ -1,7 +1,10 @@
 """Compiles a workflow as the releases up to 0.2.0 did. Open runs depend on these results, which must never change.
 
-Most workflows have only one such variant. A later variant is compiled only if an earlier one shows that it would
-differ.
+A worker without a key for signed code executes only code whose digest it has compiled itself. To continue a run that an
+earlier release has started, it must therefore reproduce that release's bundle from today's source.
+
+Each constant below selects the behaviour of some earlier releases. For most workflows, they all give the same bundle.
+So a further variant is compiled only if a result shows that it would differ.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ def released_variants(definition: AnyWorkflow) -> list[CompiledWorkflow]:
     """Returns the variants, the newest first. Raises CompileError if all those releases have refused the workflow."""
     try:
         variants = _without_call_rules(definition)
-    except CompileError:  # the reason may be a default that only these would store
+    except CompileError:  # the reason may be a default that only the older variants store
         return [_following_worker(definition, _MASKING_ANSWERS)]
     newest = variants[0]
     is_served = has_worker(definition, newest)
@@ -49,12 +52,12 @@ def released_variants(definition: AnyWorkflow) -> list[CompiledWorkflow]:
 
 
 def released_code(definition: AnyWorkflow) -> list[OwnCode]:
-    """Returns the code of every version that those releases may have deployed from this source."""
+    """Returns the code of every version that the releases up to 0.2.0 may have deployed from this source."""
     try:
         variants = released_variants(definition)
     except CompileError:
         return []
-    # Their analysis of masks had no budget. It has affected the code only by forbidding all shortcuts.
+    # Those releases analysed masks without a budget. A more exact result could only have forbidden all shortcuts.
     uncertain = [variant for variant in variants if not variant.has_exact_masks]
     token = omits_shortcuts.set(True)
     try:
@@ -65,7 +68,7 @@ def released_code(definition: AnyWorkflow) -> list[OwnCode]:
 
 
 def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
-    """Returns the variant that leaves all that it can to the worker."""
+    """Returns the variant that leaves as many settings, defaults and services as possible to the worker."""
     try:
         storing = apply_passes(definition, choices)
     except CompileError:  # the reason may be a service that cannot be stored
@@ -79,7 +82,7 @@ def _following_worker(definition: AnyWorkflow, choices: FreezingChoices) -> Comp
 
 
 def _with_services(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow | None:
-    """Returns the variant in which workers supply the services; None if it has none, or would be refused."""
+    """Returns the variant in which workers supply the services, or None if there are none or it is refused."""
     choices = replace(choices, has_services=True, may_stand_alone=False)
     try:
         storing = apply_passes(definition, choices)
@@ -89,7 +92,7 @@ def _with_services(definition: AnyWorkflow, choices: FreezingChoices) -> Compile
 
 
 def _without_call_rules(definition: AnyWorkflow) -> list[CompiledWorkflow]:
-    """Returns what the releases without call rules have made of a workflow, the newest first."""
+    """Returns the variants of the releases from before `CallRules`, the newest first."""
     try:
         variants = _variants(definition, _STORING)
     except CompileError:  # the reason may be in a decorated function that the workflow holds, but never awaits
@@ -106,7 +109,7 @@ def _without_call_rules(definition: AnyWorkflow) -> list[CompiledWorkflow]:
 
 
 def _variants(definition: AnyWorkflow, choices: FreezingChoices) -> list[CompiledWorkflow]:
-    """Returns the variant with worker-supplied settings, if there is one, and then the one that stores them."""
+    """Returns the variant with worker-supplied settings, if there is one, and then the variant that stores them."""
     storing = apply_passes(definition, choices)
     compiled = storing
     if storing.stored_settings and has_worker(definition, storing):
@@ -117,7 +120,7 @@ def _variants(definition: AnyWorkflow, choices: FreezingChoices) -> list[Compile
 
 
 def _with_original_decorators(definition: AnyWorkflow) -> list[CompiledWorkflow]:
-    """Returns what releases without `library/decorators` made of a workflow; nothing if they have refused it."""
+    """Returns the variants of the releases from before `library/decorators`, or none if they refuse the workflow."""
     try:
         return _variants(definition, _ORIGINAL_DECORATORS)
     except CompileError:
@@ -125,14 +128,17 @@ def _with_original_decorators(definition: AnyWorkflow) -> list[CompiledWorkflow]
 
 
 def _has_tenacity_by_folder(compiled: CompiledWorkflow) -> bool:
-    """Returns whether going by folders would freeze tenacity's own loop, which takes minutes and no run can store."""
+    """Returns whether the variant `_BY_FOLDERS` would freeze tenacity's own retry loop.
+
+    That variant is then skipped, because compiling it takes minutes and no run could store the loop.
+    """
     if compiled.replaced_packages.isdisjoint(("stamina", "tenacity")):
         return False
     return not is_in_library_folder(str(sys.modules["tenacity"].__file__))
 
 
 def _by_folders(definition: AnyWorkflow) -> list[CompiledWorkflow]:
-    """Returns what earlier releases made of a workflow with shared packages; nothing if they have refused it."""
+    """Returns the variant that selects the project's modules by their folders, or none if it is refused."""
     try:
         return [apply_passes(definition, _BY_FOLDERS)]
     except CompileError:

@@ -1,7 +1,10 @@
 """Applies the passes so that as many settings as possible are left to the worker (decision 072).
 
-The first compilation stores all settings, and thereby finds them. If there are any, a second one leaves them
-worker-supplied.
+    API_KEY = os.environ["API_KEY"]     # a run should read the value of its worker
+    EVENT = os.environ["EVENT"]         # must be stored if `receive(EVENT)` puts it into the WfSpec
+
+The first compilation stores all settings, and thereby finds them. If there are any, a second compilation makes them
+worker-supplied. If that is refused, bisection finds the settings that must stay stored.
 """
 
 from __future__ import annotations
@@ -15,19 +18,22 @@ from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition
 
 
 def has_worker(definition: AnyWorkflow, compiled: CompiledWorkflow) -> bool:
-    """Returns whether a Python worker is there to read the settings of a workflow."""
+    """Returns whether a Python worker can be expected to serve a workflow, and thus to supply its settings."""
     if not compiled.is_standalone:
         return True
     if compiled.tasks:  # they are all external
         return False
-    # One that only starts children or waits is served by the workers of the tasks beside it.
+    # A workflow without tasks is served by the workers of the tasks in its module, or in those of its children.
     modules = (getattr(workflow.function, "__globals__", {}) for workflow in (definition, *compiled.children))
     values = (value for module in modules for value in module.values())
     return any(issubclass(type(value), TaskDefinition) and not value.is_external for value in values)
 
 
 def with_worker_supplied_settings(definition: AnyWorkflow, storing: CompiledWorkflow) -> CompiledWorkflow:
-    """Compiles a workflow again with worker-supplied settings. The WfSpec may need some, such as event names."""
+    """Compiles a workflow again, and leaves to the worker each setting that the WfSpec does not need.
+
+    `storing` is the result of the compilation that has stored all settings.
+    """
     settings = [setting.key for setting in storing.stored_settings]
     chosen = [
         choice.key
@@ -43,7 +49,7 @@ def with_worker_supplied_settings(definition: AnyWorkflow, storing: CompiledWork
         )
         try:
             return apply_passes(definition, choices)
-        except CompileError:  # halving finds the few that must be stored
+        except CompileError:  # bisection finds the few settings that must be stored
             middle = len(keys) // 2
             return (
                 with_worker_supplied(with_worker_supplied(compiled, keys[:middle]), keys[middle:])

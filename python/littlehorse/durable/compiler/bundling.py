@@ -1,8 +1,10 @@
-"""Assembles the lowered definitions of a workflow, and writes them in the form of `format/`.
+"""Assembles the lowered definitions of a workflow, and writes them as `format/` declares.
 
-Functions are numbered through all units in their order. The trees of `library/` are most of a typical bundle, and
-differ between workflows only in these numbers. So each is lowered and written once per process, and a bundle gets a
-copy of only those nodes that lead to a function.
+The functions of a bundle are numbered consecutively through all units. The trees of `library/` are most of a typical
+bundle, and differ between workflows only in these numbers. So each such tree is lowered and written once per process,
+and a bundle copies only the nodes on the way to a function, in order to renumber it.
+
+The module also finds the classes and caches that need no frozen copy on a worker that has compiled the version.
 """
 
 from __future__ import annotations
@@ -50,7 +52,7 @@ class StoredCode:
 
 class _WrittenFunction(NamedTuple):
     stored: StoredFunction
-    """Without the entry of its unit."""
+    """The stored function, whose `unit` is still empty."""
     site_lines: dict[str, int]
     awaits: list[StoredAwait]
     is_main_step: bool
@@ -65,7 +67,7 @@ class _WrittenDefinition(NamedTuple):
 
 
 _library: dict[object, _WrittenDefinition] = {}
-"""The parts of `library/`, by their functions and classes."""
+"""The written definitions of `library/`, by their functions and classes."""
 
 
 def store_code(table: UnitTable, lowered: LoweredFunctions, call_sites: CallSites) -> StoredCode:
@@ -116,7 +118,10 @@ def _refuse_library(reason: str, line: int) -> None:
 
 
 def _written(assembled: AssembledTree, call_site_numbers: Mapping[int, int]) -> _WrittenDefinition:
-    """Numbers the functions of a definition from the outside in. `call_site_numbers` is by the ids of sites."""
+    """Returns the stored form of a definition, whose functions it numbers from the outside in.
+
+    `call_site_numbers` maps the `id` of each `Site` to the number of its call site.
+    """
     functions: list[_WrittenFunction] = []
     first_lines: dict[ast.AST, int] = {}
     pending = [(assembled.tree, False)]
@@ -162,14 +167,17 @@ def _stored_site(site: Site, call_site: int | None) -> StoredSite:
 
 
 def _random_function(value: object) -> str | None:
-    """Returns the name of a function of the module `random`, which is a method of its one hidden generator."""
+    """Returns the name of a value such as `random.choice`, or None if it is no function of the module `random`.
+
+    These functions are recognised as bound methods of the module's hidden generator.
+    """
     if inspect.isroutine(value) and getattr(value, "__self__", None) is getattr(random.seed, "__self__"):  # noqa: B009
         return value.__name__
     return None
 
 
 class _Seeding(Transformer):
-    """Gives the functions of `random` a generator that belongs to the run, so that its seed affects no other run."""
+    """Makes the functions of `random` use a generator of the run, so that `random.seed` affects no other run."""
 
     def visit(self, node: ast.AST) -> Replacement:
         name = _random_function(static_value(node))
@@ -196,16 +204,17 @@ def _target_name(target: Target) -> str | None:
 
 
 def uses_context(table: UnitTable) -> bool:
-    """Returns whether the code reads context variables, among which is the context of `decimal`."""
+    """Returns whether the code reads context variables. The context of `decimal` counts as one."""
     values = [unit.value for unit in table.units]
     has_variable = any(type(value) is contextvars.ContextVar for value in values)
     return has_variable or any(value is decimal.getcontext or value is decimal.setcontext for value in values)
 
 
 def shared_caches(table: UnitTable) -> dict[Entry, object]:
-    """Returns the functions under `lru_cache` that a worker of this very version can use as they are.
+    """Returns the functions under `lru_cache` that need no frozen copy on a worker that has compiled this version.
 
-    They use no other frozen function, because a run could not store its original. Call it before lowering.
+    Such a function must use no other frozen function, because a run could not store the original of that function. Call
+    this before lowering.
     """
     caches = {unit: unit.stored for unit in table.units if unit.stored["kind"] == "decorated"}
     if not caches:
@@ -220,16 +229,17 @@ def shared_caches(table: UnitTable) -> dict[Entry, object]:
 
 
 def shared_classes(table: UnitTable) -> dict[Entry, type]:
-    """Returns the classes that a worker of this very version can use as they are, because freezing changes nothing.
+    """Returns the classes that need no frozen copy on a worker that has compiled this version.
 
-    Their instances are then the same to the workflow as to the worker's tasks. Call it before lowering.
+    A class qualifies if freezing changes neither the class nor anything that it uses. The workflow and the worker's
+    tasks then use the same class object. Call this before lowering.
     """
     classes = {unit.entry: unit.value for unit in table.units if unit.kind == "class" and isinstance(unit.value, type)}
     entries = {id(cls): entry for entry, cls in classes.items()}
     changed = {unit.entry for unit in table.units if _is_changed(unit)}
     while True:
         users = {unit.entry for unit in table.units if unit.uses & changed}
-        # A copy must not appear among the subclasses of an original.
+        # The bases of a copied class are copied too, or the copy would appear in the original's `__subclasses__()`.
         bases = [base for entry in changed & classes.keys() for base in classes[entry].__bases__]
         more = users | {entries[id(base)] for base in bases if id(base) in entries}
         if more <= changed:
@@ -238,7 +248,10 @@ def shared_classes(table: UnitTable) -> dict[Entry, type]:
 
 
 def _is_changed(unit: Unit) -> bool:
-    """Returns whether a unit needs the machine, or has objects that a run must know by their names."""
+    """Returns whether a run needs the frozen copy of a unit instead of the worker's original.
+
+    That is so if the unit needs the machine, or has objects that a run's rows must refer to by name.
+    """
     if unit.is_library or any(entry.startswith("rt:") and entry != "rt:NoneType" for entry in unit.uses):
         return True
     stored = unit.stored

@@ -1,4 +1,8 @@
-"""Freezes a workflow function: the first pass, whose result all others read."""
+"""Freezes a workflow function. This is the first pass, and all other passes read its result.
+
+Freezing can find out too late that an earlier decision was wrong, for example that a constant is changed by a module
+that it reaches later. It does not undo its work. It records a *revision*, and starts again with that knowledge.
+"""
 
 from __future__ import annotations
 
@@ -27,18 +31,21 @@ from littlehorse.worker.task_definition import input_name
 
 @dataclass(frozen=True)
 class FreezingChoices:
-    """What a compilation leaves to the worker. Earlier releases went by folders, and stored all settings."""
+    """The switches that select a variant. `variants.py` has today's values, and `_releases.py` the earlier ones."""
 
     worker_supplied_settings: frozenset[VariableKey] = frozenset()
     """The variables that a run reads from its worker, instead of from the bundle."""
     goes_by_folders: bool = False
     """Whether to select the project's modules by their folders alone, to reproduce a bundle of an earlier release."""
     replaces_decorators: bool = True
-    """False leaves the decorators and retry loops of libraries as they are, for the same purpose."""
+    """Whether `library/decorators` replaces the decorators and retry loops of libraries. Early releases did not."""
     follows_worker: bool = False
-    """Whether calls keep their binding, and workers supply the settings in defaults and classes (decision 077)."""
+    """Whether calls keep their argument binding, and workers supply the settings in defaults and classes.
+
+    Decision 077 has the reasons.
+    """
     worker_supplied_choices: frozenset[VariableKey] = frozenset()
-    """As `worker_supplied_settings`, for the variables of `freezing/settings/choices.py`."""
+    """Like `worker_supplied_settings`, for the variables that `freezing/settings/choices.py` finds."""
     has_services: bool = False
     """Whether workers supply the settings that hold code in which a run waits (`durable/services.py`)."""
     follows_holders: bool = False
@@ -59,11 +66,11 @@ class FrozenWorkflow:
     definition: AnyWorkflow
     location: Location
     freezer: Freezer
-    """Has the units, whose trees later passes change in place, and the refusals of all passes."""
+    """The units, whose trees later passes change in place, and the refusals of all passes."""
     tree: NamedFunction
-    """That of the function inside all decorators."""
+    """The syntax tree of the workflow function, inside all its decorators."""
     is_wrapped: bool
-    """Whether a decorator stands between a run and that function. Its variables are then not shown."""
+    """Whether a run calls a decorator's wrapper instead of that function. Local variables are then not shown."""
     interface: Interface
     annotations: Mapping[str, Annotation]
     """The types that the source shows for its variables."""
@@ -76,7 +83,10 @@ def location_of(definition: AnyWorkflow) -> Location:
 
 
 def freeze(definition: AnyWorkflow, choices: FreezingChoices) -> FrozenWorkflow:
-    """Returns the frozen workflow. Raises CompileError if the function itself is unfit; other refusals are recorded."""
+    """Returns the frozen workflow.
+
+    Raises CompileError if the function has no usable source or signature. Other refusals are recorded in the freezer.
+    """
     package = str(definition.function.__module__).partition(".")[0]
     shared = definition.options.packages
     while True:
@@ -157,7 +167,7 @@ def _interface(
 
 
 def stored_types(table: UnitTable, annotations: Mapping[str, Annotation]) -> dict[str, ConstantRows]:
-    """Returns the rows of the annotations that have any, and freezes the classes in them."""
+    """Returns the rows of each annotation that can be stored, and freezes the classes that it mentions."""
     constants = ConstantTable(table, Unit(None))
     written = {name: constants.rows(annotation) for name, annotation in annotations.items()}
     return {name: rows for name, rows in written.items() if rows}

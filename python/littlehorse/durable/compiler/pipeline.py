@@ -1,14 +1,14 @@
 """Applies the passes of the compiler to a workflow.
 
-| Pass | Result | Must follow, because |
+| Pass | Result | Reason for its position |
 |---|---|---|
 | freeze | `FrozenWorkflow` | |
-| expand, if no worker may be needed | `Expansion` | it inlines frozen helpers |
+| expand, if no worker may be needed | `Expansion` | it inlines helpers, which must be frozen first |
 | analyse | `_Analysis` | it reads the source with its names resolved, before its statements are cut apart |
 | lower | `LoweredFunctions` | a site records the call sites in its operand; each await then gets its own call site |
 | build the nodes | `Graph` | it has a node for each call site |
-| mask | `MaskedSources` | it chooses among the nodes |
-| add shortcuts | `ShortcutsResult` | they execute the plain blocks, and a spared result forbids them |
+| mask | `MaskedSources` | it selects the nodes to mask |
+| add shortcuts | `ShortcutsResult` | they execute the lowered blocks, and some masks forbid them |
 | complete the WfSpec | | shortcuts add variables and copy nodes, and their edges must precede those of the diagram |
 | bundle | `Bundle` | assembling adds tracking to the blocks, which shortcuts could not read |
 
@@ -108,25 +108,25 @@ class CompiledWorkflow:
     source: WfSpecSource | None
     tasks: list[AnyTask]
     steps: dict[str, Callable[..., object]]
-    """The task functions that execute it, by the names of their TaskDefs. `WorkflowDefinition.compile` adds them."""
+    """The task functions that execute the workflow, by TaskDef name. `WorkflowDefinition.compile` adds them."""
     children: list[AnyWorkflow]
     definitions: list[DefinitionRequest]
     """Requests that register its events and forms."""
     code: OwnCode | None = None
     """Its frozen code."""
     worker_location: Location | None = None
-    """If all its tasks are external: the first line for which it needs a Python worker nevertheless."""
+    """If all tasks are external: the first line for which the workflow needs a Python worker nevertheless."""
     exceptions: tuple[type, ...] = ()
     """The exception classes of the project that it names."""
     stored_settings: tuple[Setting, ...] = ()
     """The variables whose values it stores, although they may differ between machines."""
     awaits_services: bool = False
-    """Whether a setting holds its code, and should therefore be neither stored nor worker-supplied as a whole."""
+    """Whether the workflow waits inside the code of a setting. Such a setting is a service (`durable/services.py`)."""
     stored_choices: tuple[Choice, ...] = ()
     stored_defaults: tuple[str, ...] = ()
     """The defaults and enum values that it stores, although they may differ between machines."""
     embeds_mutable: bool = False
-    """As in `ShortcutsResult`."""
+    """Whether a shortcut may contain a value that a program can change without assigning a global."""
     written_events: frozenset[str] = frozenset()
     """The names of its events as the source has them."""
     has_untyped_events: bool = False
@@ -134,20 +134,23 @@ class CompiledWorkflow:
     is_standalone: bool = False
     """Whether the server executes it without a Python worker."""
     differs_from_folders: bool = False
-    """As in `Project`."""
+    """Whether selecting the project's modules by their folders, as earlier releases did, gives other modules."""
     replaced_packages: frozenset[str] = frozenset()
-    """As in `UnitTable`."""
+    """The packages whose decorators `library/decorators` replaces in this workflow."""
     forgotten_awaits: tuple[CompileError, ...] = ()
-    """These, and other code that must fail, refuse a new version. Workers still serve one that is deployed."""
+    """Forgotten awaits, and other code that is certain to fail.
+
+    These errors refuse a new version, but workers still serve a version that is already deployed.
+    """
     warnings: tuple[str, ...] = ()
     has_exact_masks: bool = True
-    """As `Derivation.is_exact`."""
+    """Whether the most exact analysis of masks has finished within its budget."""
     asks_for_secrets: bool = False
     """Whether the form of one of its user tasks has a secret type."""
     has_protocol_methods: bool = False
     """Whether `keeps_protocol_methods` changes its code."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)
-    """Those with which it was compiled."""
+    """The choices with which the workflow was compiled."""
 
 
 @dataclass(frozen=True)
@@ -155,7 +158,7 @@ class _Analysis:
     """What is read from the trees before they are lowered."""
 
     variables: dict[str, str]
-    """As in `Interface`, with those that the expansion has added."""
+    """The Python names of the variables by their names in the WfSpec, including those of the expansion."""
     annotations: dict[str, Annotation]
     guessed_types: dict[str, Annotation]
     stated_types: dict[str, Annotation]
@@ -174,7 +177,7 @@ class _ShortcutsFailed(Exception):
 
 
 def apply_passes(definition: AnyWorkflow, choices: FreezingChoices) -> CompiledWorkflow:
-    """Compiles a workflow. Raises CompileError with all the code that a run could not execute as Python does."""
+    """Compiles one variant of a workflow. Raises CompileError for all code that a run could not execute exactly."""
     token = stores_settings.set(not choices.follows_worker)
     application_token = compiled_application.set(definition.application)
     try:
@@ -338,7 +341,7 @@ def _require_signatures(workflow: FrozenWorkflow, call_sites: CallSites) -> None
 
 
 def _require_masked_names(workflow: FrozenWorkflow, graph: Graph, derivation: Derivation) -> None:
-    """Refuses a name in the option `masked` that would mask nothing."""
+    """Refuses a name in the option `masked` that is neither a variable nor a parameter of a handler."""
     code = inspect.unwrap(workflow.definition.function).__code__
     for name in workflow.definition.options.masked - {RESULT, *code.co_varnames, *code.co_cellvars}:
         if "." not in name and not handled_nodes(name, graph, derivation):
@@ -380,7 +383,7 @@ def _add_shortcuts(
 ) -> ShortcutsResult:
     """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker and _ShortcutsFailed."""
     needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
-    # Before anything happens, a worker must fill in its defaults, and compare a stored choice with its own.
+    # No shortcut may run before a worker has filled in its defaults, and compared the stored choices with its own.
     has_choices = bool(analysis.choices) and not stores_settings.get()
     only_corrects = has_choices or call_rules(workflow.definition) != PLAIN_CALLS
     needs_worker |= only_corrects and expansion is not None
@@ -468,7 +471,7 @@ def _declare_variables(
             except ValueError as error:
                 workflow.freezer.refusals.add(f"{path} cannot be searchable: {error}", workflow.location)
         graph.thread.variable_defs.append(declared)
-    # Those of shortcuts come last.
+    # The hidden variables of shortcuts come last.
     graph.thread.variable_defs.sort(key=lambda declared: declared.var_def.name not in variables)
 
 

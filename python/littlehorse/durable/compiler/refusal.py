@@ -17,8 +17,8 @@ class Location(NamedTuple):
 class CompileError(ValueError):
     """A workflow that cannot run as it does in Python. The message gives the file, line and a fix.
 
-    `callers` are the lines through which the workflow reaches a helper function, outermost first. `others` are
-    the further places that were refused, which the message lists too.
+    `callers` are the lines through which the workflow reaches a helper function, outermost first. `others` are further
+    errors in the same workflow, which the message lists too.
     """
 
     def __init__(
@@ -38,17 +38,17 @@ class CompileError(ValueError):
 
 
 class Refusals:
-    """Collects all places that cannot be deployed, so that one error lists them."""
+    """Collects all reasons why a workflow cannot be deployed, so that one error lists them."""
 
     def __init__(self) -> None:
         self._errors: dict[tuple[Location, str], CompileError] = {}
 
     def add(self, reason: str, location: Location, callers: Sequence[Location] = ()) -> None:
-        """Records a place."""
+        """Records a reason with its location, unless it is recorded already."""
         self._errors.setdefault((location, reason), CompileError(reason, location, callers))
 
     def check(self) -> None:
-        """Raises CompileError if there is any."""
+        """Raises CompileError if any reason was recorded."""
         if self._errors:
             first, *others = (self._errors[key] for key in sorted(self._errors))
             raise CompileError(first.reason, Location(first.file, first.line), first.callers, others)

@@ -1,7 +1,8 @@
 """Compiles a workflow in today's variant, and offers the variants of earlier releases on demand (decision 101).
 
-A worker without a key executes only code that it has compiled itself. So it needs those variants for the runs that
-began before its upgrade, and for nothing else.
+Different releases may compile the same source to different bundles, which are its *variants*. A worker without a key
+for signed code executes only code that it has compiled itself. So it needs the earlier variants for the runs that began
+before its upgrade, and for nothing else.
 """
 
 from __future__ import annotations
@@ -26,12 +27,13 @@ _TODAY = FreezingChoices(
 
 
 def compile_workflow(definition: AnyWorkflow) -> CompiledWorkflow:
-    """Compiles a workflow. Raises CompileError with all places that a run could not execute as Python does."""
+    """Compiles a workflow. Raises CompileError for all code that a run could not execute as Python does."""
     with refusing_on_failure(location_of(definition)):
         return _with_earlier_variants(definition)
 
 
 def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
+    """Compiles the variant to deploy, and attaches the earlier variants, which are compiled on first use."""
     compiled = _deployed_variant(definition)
     assert compiled.code is not None
     # The context has the precision of decimals, which another thread would lack.
@@ -48,12 +50,20 @@ def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
 
 
 def _reading_untyped_events(definition: AnyWorkflow, ignoring: CompiledWorkflow) -> CompiledWorkflow:
-    """Compiles a workflow again, so that `receive` returns contents without an annotation. That needs a worker."""
+    """Compiles a workflow again, so that a `receive` without an annotation returns the content of its event.
+
+    Only a worker can read such content, so a workflow that was standalone now gets worker-supplied settings.
+    """
     compiled = apply_passes(definition, replace(ignoring.choices, reads_untyped_events=True))
     return with_worker_supplied_settings(definition, compiled) if ignoring.is_standalone else compiled
 
 
 def _deployed_variant(definition: AnyWorkflow) -> CompiledWorkflow:
+    """Chooses between today's variant and the newest variant of `_releases.py`.
+
+    A workflow with a task of its own gets today's variant if that compiles. Any other workflow keeps the earlier
+    variant, unless it has a worker and today's variant treats its settings differently.
+    """
     compiled = None
     with contextlib.suppress(CompileError):  # a variant that freezes less may succeed, or else raises the error
         compiled = with_worker_supplied_settings(definition, apply_passes(definition, _TODAY))

@@ -1,7 +1,7 @@
 """Collects what a workflow reaches, as the units of its version (`format/units.py`).
 
 A run must end with the code that it began with, long after the program was edited. So the compiler follows every global
-name from the workflow function on, and decides for each object how a later worker gets it:
+name that the workflow function reaches, and decides for each object how a later worker gets it:
 
     RATE = 19                       frozen as rows, because it follows from the source
     def fee(cents): ...             frozen as a syntax tree, whose names are followed in turn
@@ -12,7 +12,7 @@ name from the workflow function on, and decides for each object how a later work
 | File | Job |
 |---|---|
 | `freezer.py` | makes that decision: begin there |
-| `review.py` | revises it where only all units together show that something must stay worker-supplied |
+| `review.py` | finds what must stay worker-supplied, where only all units together show it |
 | `references.py`, `checks.py`, `lookup.py` | rewrite the names in a definition, and refuse what a run cannot do |
 | `constants.py` | writes constants as rows |
 | `decorators.py`, `decorator_uses.py` | replace the decorators of libraries by ones that a run can resume |
@@ -23,5 +23,5 @@ name from the workflow function on, and decides for each object how a later work
 | `settings/` | decides whether a variable follows from the source, or belongs to the worker |
 | `_variables.py` | defines the variables of modules and closures |
 | `sources.py` | reads the source of the project |
-| `shared_packages.py` | decides which installed modules belong to it |
+| `shared_packages.py` | decides which installed packages are frozen like the project |
 """

@@ -33,17 +33,20 @@ class Global(NamedTuple):
 
     @property
     def value(self) -> object:
-        """Its value; None if it has none."""
+        """The value of the variable, or None if it is unbound."""
         return self.namespace.get(self.name)
 
     @property
     def module(self) -> str:
-        """The name of its module; empty in a closure."""
+        """The name of the variable's module, or an empty text for a variable of a closure."""
         return str(self.namespace.get("__name__", ""))
 
 
 def variable_at(namespace: Namespace, path: Path) -> tuple[Global, Path]:
-    """Follows a path through modules, and returns the last variable with the rest of the path."""
+    """Follows a path through modules, and returns the last variable with the rest of the path.
+
+    For `config.client.timeout`, where `config` is a module, these are the variable `client` and `("timeout",)`.
+    """
     name, rest = path[0], path[1:]
     variable = Global(namespace if name in namespace else vars(builtins), name)
     if type(variable.value) is ModuleType and rest and rest[0] in vars(variable.value):
@@ -63,19 +66,19 @@ def imported_globals(statement: ast.ImportFrom, namespace: Namespace) -> Namespa
 
 
 def is_record_class(cls: object) -> bool:
-    """Returns whether the instances of a class are data by declaration. Settings are not."""
+    """Returns whether a class declares its fields, like a dataclass or a model. `BaseSettings` does not count."""
     if not isinstance(cls, type) or not any(hasattr(cls, mark) for mark in _RECORD_MARKS):
         return False
     return not is_settings(cls)
 
 
 def is_settings(cls: type) -> bool:
-    """Returns whether the instances of a class read the environment by themselves."""
+    """Returns whether a class derives from Pydantic's `BaseSettings`, whose instances read the environment."""
     return any(base.__name__ == "BaseSettings" for base in cls.__mro__)
 
 
 def is_unbound_proxy(value: object) -> bool:
-    """Returns whether a value stands for an object of the current context, as Flask's `current_app`, and has none."""
+    """Returns whether a value is a proxy such as Flask's `current_app`, outside the context that it needs."""
     if type(value).__name__ != "LocalProxy":
         return False
     try:
@@ -86,13 +89,19 @@ def is_unbound_proxy(value: object) -> bool:
 
 
 def is_table(value: object) -> bool:
-    """Returns whether a value has nothing but code, so that it is frozen however it was filled."""
+    """Returns whether a value is a container of nothing but code, such as `{"card": pay_by_card}`.
+
+    Such a dispatch table is frozen no matter how it was filled.
+    """
     items = items_of(value)
     return bool(items) and all(isinstance(item, CODE_CLASSES) for item in items)
 
 
 def items_of(value: object) -> Collection[object]:
-    """Returns what a container or a record holds. It asks only the class, because a lazy object would be loaded."""
+    """Returns the items of a container, the fields of a record, or the function and arguments of a `partial`.
+
+    It tests `type(value)`, because `isinstance` would load a lazy object.
+    """
     cls = type(value)
     if type(value) is functools.partial:
         return [value.func, *value.args, *value.keywords.values()]

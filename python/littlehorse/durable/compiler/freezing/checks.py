@@ -36,16 +36,19 @@ NOT_A_VARIABLE = "{} is not a variable of the workflow, so a run cannot change i
 
 
 class Checks(Lookup):
-    """Checks each node of a unit."""
+    """The layer of the visitor that refuses code, and records which methods the code names and awaits."""
 
     _decorators: tuple[ast.expr, ...] = ()
-    """Those of the functions that it has visited."""
+    """The decorators of the functions that were visited so far."""
 
     def _note_decorators(self, function: NamedFunction) -> None:
         self._decorators += tuple(function.decorator_list)
 
     def _refuse(self, reason: str, node: ast.expr | ast.stmt) -> None:
-        """Refuses a node in a coroutine. Anywhere else, it raises CannotFreeze."""
+        """Refuses a node in a coroutine. Elsewhere it raises CannotFreeze, which leaves the unit to the worker.
+
+        In a class, the refusal counts only if frozen code awaits a method with the name of the coroutine.
+        """
         coroutine = self._coroutine
         if coroutine is None:
             raise CannotFreeze
@@ -56,7 +59,7 @@ class Checks(Lookup):
             refuse()
 
     def generic_visit(self, node: ast.AST) -> Replacement:
-        """Checks a node, and visits those inside it."""
+        """Checks a node, and visits its children."""
         is_own = not self._unit.is_library
         if isinstance(node, ast.Call) and is_own:
             self._check_call(node)
@@ -74,6 +77,7 @@ class Checks(Lookup):
         return super().generic_visit(node)
 
     def _check_call(self, call: ast.Call) -> None:
+        """Checks the call of a coroutine function, and records calls that may reach any method or annotation."""
         name = path_of(call.func)[-1:]
         has_literal_name = any(isinstance(argument, ast.Constant) for argument in call.args[1:2])
         if (name == ("getattr",) and not has_literal_name) or name == ("getmembers",):
@@ -105,7 +109,11 @@ class Checks(Lookup):
             self._refuse(NOT_A_VARIABLE.format(path[0]), node)
 
     def _check_awaited(self, operand: ast.expr, is_context: bool = False) -> None:
-        """Refuses the operand of an `await`, `async for` or `async with` that visibly leads to a native coroutine."""
+        """Refuses the operand of an `await`, `async for` or `async with` that visibly leads to unfrozen code.
+
+        Such code would run as a native coroutine, whose frame a run cannot store. The method also records the names of
+        the awaited methods.
+        """
         callee = without_call(operand)
         value = substitute(self._static(callee))
         if isinstance(callee, ast.Attribute):

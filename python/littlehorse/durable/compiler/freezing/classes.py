@@ -6,8 +6,9 @@ something sees the class being defined:
     @register                   # would put a second class into the worker's registry
     class Card(Payment): ...
 
-Such a statement is frozen without its decorator or hook, and the attributes that these have set are frozen as
-constants. A class that an installed package would see again, such as that of an ORM, stays worker-supplied.
+Such a statement is frozen without its decorator or hook, and the attributes that the decorator or hook has set are
+frozen as constants. A class that an installed package would register again, such as a model of an ORM, stays
+worker-supplied.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _PLAIN_PACKAGES = ("attr", "attrs", "dataclasses", "enum", "functools", "pydanti
 """Packages whose decorators and metaclasses change only the class."""
 _PLAIN_BASES = frozenset((*sys.stdlib_module_names, *_PLAIN_PACKAGES, "littlehorse"))
 _OWN_CLASS = ("cls", "type(self)", "self.__class__")
-"""How methods refer to their class."""
+"""The expressions by which methods refer to their class."""
 
 
 def _package(value: object) -> str:
@@ -38,7 +39,7 @@ def _package(value: object) -> str:
 
 
 class ClassStatement:
-    """The statement of a class of the project."""
+    """The `class` statement that has defined a class of the project."""
 
     def __init__(self, cls: type, source: ClassSource, project: Project) -> None:
         self._cls = cls
@@ -49,7 +50,7 @@ class ClassStatement:
             decorator for decorator in source.tree.decorator_list if project.has_function(self._decorator(decorator))
         ]
         self._completions: list[ast.stmt] = []
-        """The statements `Class.attribute = value` that follow it."""
+        """The statements `Class.attribute = value` that follow the class in its module."""
         self._is_changed_later = False
         for statement in source.module.bindings.get(cls.__qualname__, []):
             if isinstance(statement, ast.Assign) and len(path_of(statement.targets[0])) > 1:
@@ -57,10 +58,10 @@ class ClassStatement:
             elif statement is not source.tree and source.tree not in walk(statement):
                 self._is_changed_later = True
         self.values = _attribute_values(cls, source.tree)
-        """The expressions of its attributes."""
+        """The expressions that the class body assigns to class attributes, by name."""
 
     def _decorator(self, node: ast.expr) -> object:
-        """Returns the function that a decorator names; None if it is no path."""
+        """Returns the function that a decorator names, or None if the decorator is not a dotted name or its call."""
         path = path_of(without_call(node))
         if not path:
             return None
@@ -74,7 +75,7 @@ class ClassStatement:
         return self._has_hook or bool(self._own_decorators) or self._is_changed_later
 
     def can_be_repeated(self) -> bool:
-        """Returns whether no installed package, such as an ORM, would see a second class."""
+        """Returns whether no installed package, such as an ORM, would notice a second execution of the statement."""
         cls = self._cls
         packages = {_package(base) for base in cls.__mro__ if not self._project.has_class(base)}
         if not (packages <= _PLAIN_BASES or issubclass(cls, Exception)):
@@ -94,11 +95,11 @@ class ClassStatement:
         return any(map(_changes_own_class, walk(self._tree)))
 
     def has_empty_containers(self) -> bool:
-        """Returns whether it has attributes that are of use only if something fills them."""
+        """Returns whether a class attribute starts as an empty container, which suggests that something fills it."""
         return any(map(is_empty_container, self.values.values()))
 
     def repeatable(self) -> ast.Module:
-        """Returns the statement without what registers the class, and the assignments that complete it."""
+        """Returns the statement without the code that registers the class, followed by its `_completions`."""
         tree = copied(self._tree)
         decorators = zip(self._tree.decorator_list, tree.decorator_list, strict=True)
         tree.decorator_list = [copy for original, copy in decorators if original not in self._own_decorators]
@@ -108,7 +109,7 @@ class ClassStatement:
         return ast.Module([tree, *map(copied, self._completions)], [])
 
     def missing_attributes(self) -> dict[str, object]:
-        """Returns the attributes that registering has given it, which `repeatable` leaves out."""
+        """Returns the attributes that registering may have set or changed, and that `repeatable` therefore lacks."""
         if not self.is_registered or issubclass(self._cls, enum.Enum):
             return {}
         bound = set(bound_names(self._tree.body))
@@ -165,7 +166,7 @@ def functions_of(cls: type) -> list[FunctionType]:
 
 
 def has_async_methods(cls: type) -> bool:
-    """Returns whether a class or one of its bases has any."""
+    """Returns whether a class or one of its bases defines an `async` method."""
     return any(is_async_function(function) for base in cls.__mro__ for function in functions_of(base))
 
 
@@ -178,7 +179,7 @@ def is_async_function(value: object) -> bool:
 
 
 def mentioned_classes(cls: type) -> list[type]:
-    """Returns the local classes that the statement of a local class has read."""
+    """Returns a class that was defined in a function, with the local classes in its bases and annotations."""
     found = [cls]
     pending = [*cls.__bases__, *inspect.get_annotations(cls).values()]
     while pending:

@@ -37,7 +37,7 @@ from littlehorse.worker.calling.traits import is_coroutine_function
 from littlehorse.worker.task_definition import input_name
 
 _STATEFUL_CLASSES = ("Random", "Context", "Logger", "RootLogger", "LoggerAdapter", "KeyWrapper")
-"""A run can store instances of these, but as globals they belong to the worker."""
+"""A run can store instances of these classes, but a global with such an instance belongs to the worker."""
 
 compiled_application: ContextVar[str | None] = ContextVar("compiled_application", default=None)
 """The application of the workflow that is being compiled."""
@@ -52,12 +52,15 @@ def is_annotation(value: object) -> bool:
 
 
 def is_atom(value: object) -> bool:
-    """Returns whether it depends on the interpreter if equal values of this kind are the same object."""
+    """Returns whether a value has an immutable built-in type, for which Python may or may not share equal objects.
+
+    The `id` of such a value must not influence the bundle, because it would differ between interpreters.
+    """
     return type(value) in (type(None), bool, int, float, complex, str, bytes, tuple, frozenset)
 
 
 def holds_coroutines(value: object, depth: int = _HOLDING_DEPTH_MAX) -> bool:
-    """Returns whether a value has tasks or `async` functions, which a run can await only if it is frozen."""
+    """Returns whether a value is or contains a task or `async` code, which a run can await only if it is frozen."""
     if isinstance(value, DEFINITION_CLASSES) or is_async_function(value):
         return True
     if isinstance(value, type):
@@ -68,7 +71,7 @@ def holds_coroutines(value: object, depth: int = _HOLDING_DEPTH_MAX) -> bool:
 
 
 def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
-    """Returns the tree that makes a type, if these statements are one assignment or `type` statement."""
+    """Returns the tree that defines a type, if `statements` is a single assignment or `type` statement."""
     match statements:
         case [ast.Assign(targets=[ast.Name()], value=value) | ast.AnnAssign(value=value)]:
             return value
@@ -78,7 +81,7 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
 
 
 def call_rules(definition: AnyDefinition) -> CallRules:
-    """Returns the rules for calling a task or a workflow in the form that is being compiled."""
+    """Returns the rules for calling a task or a workflow in the variant that is being compiled."""
     rules = PLAIN_CALLS if stores_settings.get() else definition.call_rules
     is_imported = definition.application and compiled_application.get() not in (None, definition.application)
     if definition.is_external or not is_imported:
@@ -89,7 +92,11 @@ def call_rules(definition: AnyDefinition) -> CallRules:
 
 
 def _can_be_omitted(parameter: Parameter, definition: AnyDefinition) -> bool:
-    """Returns False without a default, and if the server may require the input of a child nevertheless (03/E-1400)."""
+    """Returns whether a caller can leave a parameter out, so that the callee's deployed default applies.
+
+    The parameter needs a default. For a child workflow that is not always enough, because the server may require the
+    input nevertheless (03/E-1400).
+    """
     if parameter.default is parameter.empty:
         return False
     if isinstance(definition, TaskDefinition) or parameter.default is None or null_selects_default(parameter):
@@ -99,7 +106,7 @@ def _can_be_omitted(parameter: Parameter, definition: AnyDefinition) -> bool:
 
 
 def _stand_in(definition: AnyDefinition) -> operations.Definition:
-    """Returns what frozen code calls in place of a task or a workflow."""
+    """Returns the object that frozen code calls in place of a task or a workflow: its name, signature and options."""
     plain_annotations: dict[object, object] = {}
 
     def described(parameter: Parameter) -> tuple[object, ...]:
@@ -125,7 +132,7 @@ def _stand_in(definition: AnyDefinition) -> operations.Definition:
 
 
 class ConstantTable(Table):
-    """Writes the rows of the constant of a unit. `variable` is where that was defined."""
+    """Writes the constant of a unit as rows. `variable` is the global that defines the constant."""
 
     def __init__(self, units: UnitTable, unit: Unit, variable: Global | None = None) -> None:
         super().__init__()
@@ -137,16 +144,16 @@ class ConstantTable(Table):
             for name, value in namespace.items()
             if value is not unit.value and not name.startswith("__")
         }
-        """The other variables of its module, by the ids of their objects. These keep their identity."""
+        """The other globals of that module, by the ids of their objects. Rows refer to these objects by entry."""
 
     def rows(self, value: object) -> ConstantRows | None:
-        """Returns the rows of a list with the value; None if it is no data."""
+        """Returns the rows of a list whose only item is the value, or None if the value cannot be stored."""
         heap = Heap(self)
         rows = heap.write_all([value])
         return None if heap.lost else [rows[number] for number in sorted(rows)]
 
     def signature_rows(self, definition: AnyDefinition) -> ConstantRows:
-        """Returns the rows that stand for a task or a workflow. A default that is no data is left to the function."""
+        """Returns the rows that stand for a task or a workflow. A default that cannot be stored is left out."""
         stand_in = _stand_in(definition)
         rows = self.rows(stand_in)
         if rows is not None:
@@ -157,7 +164,11 @@ class ConstantTable(Table):
         return self.rows(stand_in) or []
 
     def own_name(self, value: object) -> str | None:
-        """Returns the entry of code, or of another constant of the same module."""
+        """Returns the entry by which rows refer to an object, or None if the object is stored by value.
+
+        Code has an entry. So has the object of another global of the same module, which thereby keeps its identity,
+        unless it is an atom or a compiled pattern.
+        """
         is_builtin = isinstance(value, BuiltinFunctionType) and isinstance(value.__self__, (ModuleType, type(None)))
         is_special_form = is_annotation(value) and not typing.get_origin(value)
         if value is self._unit.value:
@@ -171,7 +182,7 @@ class ConstantTable(Table):
         return None
 
     def shape_of(self, cls: type) -> Shape:
-        """Returns the stored form, unless the instances are services rather than data."""
+        """Returns how instances of a class are stored. Raises NotStorable if they are not data, like a client."""
         shape = super().shape_of(cls)
         if shape in (REGISTERED, MAPPED_MODEL):  # a registration must not change the digest of a version
             shape = built_in_shape(cls)

@@ -1,4 +1,11 @@
-"""Rewrites the expressions of frozen code that give a decorator or a retry loop of a library (`decorators.py`)."""
+"""Rewrites the expressions in frozen code that create a decorator or a retry loop of a library.
+
+    @retry(stop=stop_after_attempt(3))      @_resumable_(_decorate_, retry(stop=stop_after_attempt(3)))
+    async def pay(self): ...                async def pay(self): ...
+
+The library's own wrapper is a native coroutine, in which a run cannot wait. So the frozen code reads the options of the
+decorator, its *policy*, and gives them to a replacement in `library/decorators`. `decorators.py` lists all cases.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +37,7 @@ from littlehorse.durable.policy_settings import OptionsPath, with_settings
 
 
 class DecoratorUses(Checks):
-    """Leaves such an expression as it is if the source shows that it serves a plain function."""
+    """The layer of the visitor that rewrites decorators. Those that visibly apply to plain functions stay."""
 
     _parent: ast.AST | None = None
 
@@ -51,7 +58,10 @@ class DecoratorUses(Checks):
         super().visit_definition(node)
 
     def _is_candidate(self, node: ast.AST, parent: ast.AST | None) -> TypeGuard[ast.expr]:
-        """Rules out most nodes quickly: those that begin with a variable, a built-in function or a task."""
+        """Returns whether a node may be a library's decorator or retry loop.
+
+        This quickly rules out most nodes, because they begin with a local variable, a built-in function or a task.
+        """
         if not isinstance(node, (ast.Call, ast.Name, ast.Attribute)):
             return False
         if isinstance(parent, ast.AsyncFunctionDef) or self._imported_names or self._unit.closure:
@@ -61,6 +71,7 @@ class DecoratorUses(Checks):
         return first is not None and not issubclass(type(first), DEFINITION_CLASSES)
 
     def _replacement(self, node: ast.expr, parent: ast.AST | None) -> ast.expr | None:
+        """Returns the expression that replaces a decorator or a retry loop, or None if the node stays as it is."""
         value = self._static(without_call(node))
         if type(value) is partial:
             value = value.func
@@ -85,7 +96,7 @@ class DecoratorUses(Checks):
         return None
 
     def _options_path(self, node: ast.expr) -> OptionsPath | None:
-        """Returns where a worker has the options that a path stands for, if they depend on settings."""
+        """Returns the path at which a worker finds the options that `node` names, if they depend on settings."""
         first, *rest = path_of(node)
         binding = self._lookup(first)
         if binding is None or binding.variable is None:
@@ -127,7 +138,7 @@ class DecoratorUses(Checks):
         return None if target is UNKNOWN else holds_coroutines(target)
 
     def _visited(self, node: ast.expr) -> ast.expr:
-        """Visits the library's own expression."""
+        """Visits the original call of the library, which stays in the code as the source of the policy."""
         self._table.policy_expressions.add(node)
         shared = {}
         for keyword in node.keywords if isinstance(node, ast.Call) else ():
@@ -141,7 +152,10 @@ class DecoratorUses(Checks):
         return visited
 
     def _shared_options(self, keyword: ast.keyword) -> ast.expr | None:
-        """Freezes a global with strategies of tenacity, because a run could not store their functions otherwise."""
+        """Freezes a keyword argument that names a global with strategies of tenacity, and returns its replacement.
+
+        If the global stayed worker-supplied, a run could not store the functions in these strategies.
+        """
         value = self._static(keyword.value)
         options = {keyword.arg: value} if keyword.arg else value
         if type(options) is not dict or "tenacity" not in map(package_of, options.values()):

@@ -1,5 +1,8 @@
 """Recognises the decorators and retry loops of installed libraries, which `library/decorators` replaces.
 
+A library such as tenacity wraps a function in a native coroutine, in which a run cannot wait. So the compiler takes the
+options of the wrapper, which are its *policy*, and freezes a replacement that follows the same policy.
+
 | Source | Frozen as |
 |---|---|
 | a function that was decorated at import | `decorate(policy, function)`, with the policy as a computed constant |
@@ -7,7 +10,8 @@
 | `retry(...)` in frozen code, as on a method | `resumable(decorate, retry(...))`, which reads the policy when it runs |
 | `AsyncRetrying(...)` in frozen code | `resumable_loop(AsyncRetrying(...))` |
 
-A constant whose source reads a setting also has the place of the worker's own options (`durable/policy_settings.py`).
+If the options read a setting, the constant also has the path at which a worker finds its own options
+(`durable/policy_settings.py`).
 """
 
 from __future__ import annotations
@@ -32,10 +36,13 @@ CONTEXT_FACTORIES = {"loguru": "catch", "opentelemetry": "start_as_current_span"
 """The methods whose results are context managers as well as decorators."""
 
 REWRITTEN_PACKAGES = (*RETRY_FACTORIES, *CONTEXT_FACTORIES)
-"""Pydantic is not among them, because its own wrapper validates the arguments of a lowered function."""
+"""The packages whose decorators are rewritten in frozen code.
+
+Pydantic is not among them, because its own wrapper can validate the arguments of a lowered function.
+"""
 
 WRAPPER_ATTRIBUTES = ("retry", "retry_with", "statistics")
-"""What tenacity gives its wrapper, and `functools.wraps` copies to those around it."""
+"""The attributes that tenacity gives its wrapper, and that `functools.wraps` copies to outer wrappers."""
 
 
 def is_member(value: object, package: str, name: str) -> bool:
@@ -57,7 +64,7 @@ def add_replacement(package: str, table: UnitTable, user: Unit) -> ModuleType:
 
 
 def bind_policy(apply: Callable[..., object], policy: object, place: OptionsPath | None) -> partial[object]:
-    """Gives a function its policy, which takes the worker's settings from a place if there is one."""
+    """Binds a policy as the first argument of `apply`. With a `place`, the policy takes the worker's settings."""
     return partial(apply, policy) if place is None else partial(apply_with_settings, apply, policy, place)
 
 
@@ -65,12 +72,12 @@ class PolicyTable(ConstantTable):
     """Writes a policy, which may hold anything that a run can: strategies and loggers as well as data."""
 
     def own_name(self, value: object) -> str | None:
-        """Stores a strategy by value even if a global has it, so that open runs do not need that global."""
+        """Stores a strategy of tenacity by value even if a global has it, so that open runs do not need the global."""
         if is_mock(value):  # the test reads its calls, so a copy would not do
             return self._units.worker_supplied(None, value).entry
         is_strategy = package_of(value) == "tenacity" and type(value) is not FunctionType
         return None if is_strategy else super().own_name(value)
 
     def shape_of(self, cls: type) -> Shape:
-        """Returns the form that a run would use."""
+        """Returns how a run would store instances of a class, without the restrictions for constants."""
         return super().shape_of(cls) if cls in (set, frozenset) else Table.shape_of(self, cls)

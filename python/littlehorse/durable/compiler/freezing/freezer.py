@@ -1,8 +1,9 @@
 """Decides for each object that a workflow reaches which kind of unit it gets.
 
-`entry_of` is the centre. For a function or a class, it rewrites the definition (`references.py`), which calls
-`entry_of` for each global name in it. For a constant, it writes rows (`constants.py`), which calls `entry_of` for each
-class and function in it. The units are numbered in the order of these calls, which is therefore part of the digest.
+`entry_of` is the entry point, and it is recursive. For a function or a class, it rewrites the definition
+(`references.py`), which calls `entry_of` for each global name in it. For a constant, it writes rows (`constants.py`),
+which calls `entry_of` for each class and function in it. The units are numbered in the order of these calls, which is
+therefore part of the digest.
 """
 
 from __future__ import annotations
@@ -63,19 +64,22 @@ from littlehorse.durable.state.table import runtime_name
 from littlehorse.values.schemas.settings import stores_settings
 
 _DEPTH_MAX = 8
-"""Number of nested definitions from which further ones are rewritten later, so that the stack suffices."""
+"""Maximum depth of the recursion through definitions. Deeper ones are postponed, so that the stack suffices."""
 
 _CONTEXT_MANAGERS: dict[CodeType | None, object] = {
     decorator(iter).__code__: decorator  # type: ignore[arg-type]
     for decorator in (contextlib.contextmanager, contextlib.asynccontextmanager)
 }
-"""These decorators, by the code of the wrappers that they return."""
+"""`contextmanager` and `asynccontextmanager`, by the code objects of the wrappers that they return."""
 _ASYNC_CONTEXT_DECORATOR = contextlib.AsyncContextDecorator()(asyncio.sleep).__code__
-"""The code of the wrapper that a context manager gives a coroutine function. From Python 3.15 on, others differ."""
+"""The code object of the wrapper that an async context manager puts around a coroutine function.
+
+From Python 3.15 on, other kinds of functions get other wrappers.
+"""
 
 
 class _LibraryPart(NamedTuple):
-    """A rewritten definition of `library/`. It is the same for all workflows, but the entries of its `uses` differ."""
+    """A rewritten definition of `library/`. All workflows share it, but each gives its `uses` other entries."""
 
     tree: ast.AST
     uses: list[Use]
@@ -83,7 +87,7 @@ class _LibraryPart(NamedTuple):
 
 
 _library_parts: dict[object, _LibraryPart] = {}
-"""By their functions and classes. They are most of a typical workflow's code, so each is rewritten only once."""
+"""The rewritten definitions by their functions and classes. They are most of a typical bundle, so they are cached."""
 
 
 class Freezer(UnitTable):
@@ -94,16 +98,16 @@ class Freezer(UnitTable):
         has_call_with_binding = hasattr(function, "__wrapped__") and not stores_settings.get()
         self._below_decorators = inspect.unwrap(function) if has_call_with_binding else None
         self.packages: set[str] = set()
-        """The installed ones that it uses."""
+        """The installed packages that the workflow uses."""
         self.protocol_methods: set[str] = set()
         """The `async` methods that the code never names, but that a runtime protocol requires."""
         self._namespace_numbers: dict[int, int] = {}
         self._postponed: list[Unit] = []
         self._depth = 0
         self.entry = self.entry_of(function, None, None)
-        """What a run calls."""
+        """The entry of what a run calls: the workflow function, or the wrapper of its outermost decorator."""
         self.main = self.unit(self.entry_of(inspect.unwrap(function), None, None))
-        """The function inside all decorators."""
+        """The unit of the workflow function inside all decorators."""
 
     def finish(self) -> None:
         """Rewrites the definitions that were left for later, and reviews the units."""
@@ -119,7 +123,7 @@ class Freezer(UnitTable):
     def entry_of(
         self, value: object, variable: Global | None, user: Unit | None, is_needed: bool = False, line: int = 0
     ) -> Entry:
-        """See `UnitTable`."""
+        """Returns the entry of an object, and adds its unit if it is new. `UnitTable` describes the parameters."""
         replacement = substitute(value)
         if replacement is not value:
             value = replacement
@@ -135,6 +139,7 @@ class Freezer(UnitTable):
         return entry
 
     def _unit_of(self, value: object, variable: Global | None, user: Unit | None, is_needed: bool, line: int) -> Unit:
+        """Returns the unit of an object. A variable that functions assign is worker-supplied, whatever it holds."""
         if variable is not None and self._is_rebound(variable, user):
             unit = self.worker_supplied(variable, value)
             assert unit.stored["kind"] == "live"
@@ -152,7 +157,11 @@ class Freezer(UnitTable):
         return self._code_unit(unit) or self._value_unit(unit)
 
     def _service_entry(self, variable: Global) -> Entry | None:
-        """Returns the entry of a service, which is worker-supplied if no code can be frozen; None for other globals."""
+        """Returns the entry of a global that is a service (`settings/services.py`), or None for any other global.
+
+        A service gets two units: the worker-supplied variable, and a constant with the frozen code by name. The entry
+        is that of the constant, or that of the variable if no code can be frozen.
+        """
         service = self.origins.defining(variable)
         if lasting_key(service) not in self.revisions.services:
             return None
@@ -174,7 +183,7 @@ class Freezer(UnitTable):
         return self._known[key].entry
 
     def _is_rebound(self, variable: Global, user: Unit | None) -> bool:
-        """Returns whether functions declare a variable in order to assign it."""
+        """Returns whether a `global` or `nonlocal` statement in the module names a variable."""
         is_cell = isinstance(variable.namespace, Cells)
         module = user.source if is_cell and user else self.project.source(variable.namespace)
         if module is None:
@@ -182,7 +191,7 @@ class Freezer(UnitTable):
         return variable.name in (module.nonlocal_names if is_cell else module.global_names)
 
     def _origin(self, unit: Unit) -> Origin:
-        """Returns the origin of a new unit. Without a variable of a module, it has that of its user."""
+        """Returns the origin of a new unit. An object that no module variable holds inherits that of its user."""
         if unit.variable is None:
             return unit.origin
         key = self.origins.defining(unit.variable).key
@@ -195,7 +204,7 @@ class Freezer(UnitTable):
         return self.origins.of(unit.variable)
 
     def _code_unit(self, unit: Unit) -> Unit | None:
-        """Adds the unit of a task, a module, a function, a class, or anything that is installed."""
+        """Adds the unit of a task, a module, a function, a class or an installed object. Returns None for data."""
         value = unit.value
         if isinstance(value, DEFINITION_CLASSES):
             self.definitions[self._add(unit).entry] = value
@@ -217,6 +226,7 @@ class Freezer(UnitTable):
         return self._import_unit(unit)
 
     def _import_unit(self, unit: Unit) -> Unit | None:
+        """Adds the unit of an object that a worker can import. A class without an import path is worker-supplied."""
         place = next(import_paths(unit, self.project, self.origins), None)
         if place is None:
             return self._make_worker_supplied(self._add(unit)) if isinstance(unit.value, type) else None
@@ -228,7 +238,11 @@ class Freezer(UnitTable):
         return self._add(unit, key)
 
     def _decorated_unit(self, unit: Unit, wrapped: FunctionType) -> Unit:
-        """Adds the unit of a function of the project under a decorator that is installed."""
+        """Adds the unit of a project's function that a decorator of an installed package has wrapped.
+
+        A worker applies the decorator again if it is `lru_cache`, a context manager, or replaced by
+        `library/decorators`. With any other decorator, the function is worker-supplied.
+        """
         wrapper = unit.value
         stored = DecoratedUnit(kind="decorated", options=None, function="", decorator="")
         unit.stored = stored
@@ -260,6 +274,7 @@ class Freezer(UnitTable):
         return policy if policy and decorators.can_replace(package_of(wrapper), self) else None
 
     def _replace_wrapper(self, unit: Unit, wrapped: FunctionType, policy: Policy) -> Unit:
+        """Stores a decorated function as its policy and the inner function, unless either cannot be frozen."""
         package = package_of(unit.value)
         self.revisions.reads_annotations |= package == "pydantic"
         decorate = decorators.add_replacement(package, self, unit).decorate
@@ -275,7 +290,7 @@ class Freezer(UnitTable):
         return unit
 
     def policy_entry(self, policy: object, variables: Namespace, user: Unit) -> Entry | None:
-        """See `UnitTable`."""
+        """Adds a computed constant with a policy. `UnitTable` describes the parameters."""
         unit = self._add(Unit(policy, callers=user.callers), ("policy", len(self.units)))
         unit.data = decorators.PolicyTable(self, unit, Global(variables, "")).rows(policy)
         if unit.data is None:
@@ -286,7 +301,7 @@ class Freezer(UnitTable):
         return unit.entry
 
     def _add_as_member(self, unit: Unit, member: FunctionType | type) -> bool:
-        """Adds the unit of a method or an inner class, which needs its class. Returns whether it is one."""
+        """Adds a method or an inner class as a member of its class. Returns False if it belongs to no class."""
         *path, name = member.__qualname__.split(".")
         owner = attribute(sys.modules.get(member.__module__), *path)
         if not isinstance(owner, type) or getattr(owner, name, None) is not member:
@@ -341,6 +356,7 @@ class Freezer(UnitTable):
         return {name: self.entry_of(value, None, unit, is_needed=True) for name, value in attributes.items()}
 
     def _class_unit(self, unit: Unit, cls: type) -> Unit:
+        """Adds the unit of a project's class, which is worker-supplied unless its statement can be executed again."""
         generic = vars(cls).get("__pydantic_generic_metadata__") or {}
         if generic.get("origin"):
             return self._generic_unit(unit, generic["origin"], generic["args"])
@@ -392,7 +408,7 @@ class Freezer(UnitTable):
         return closure
 
     def _freeze_assignment(self, unit: Unit, variable: Global) -> bool:
-        """Freezes a type by the statement that has made it. Returns False if there is not exactly one."""
+        """Freezes a type as the assignment that has created it. Returns False unless there is exactly one."""
         module = self.project.source(variable.namespace)
         tree = constants.type_expression(self.origins.statements(variable))
         if module is None or tree is None or id(unit.value) in self.revisions.worker_supplied_ids:
@@ -407,7 +423,10 @@ class Freezer(UnitTable):
         return True
 
     def _value_unit(self, unit: Unit) -> Unit:
-        """Adds the unit of a constant, or a worker-supplied one."""
+        """Adds the unit of a value that is not code. It is worker-supplied unless it is a storable constant.
+
+        The rows of a literal become part of the code. Those of a computed constant go into the bundle's `data`.
+        """
         value = unit.value
         origin = self._origin(unit)
         is_type = constants.is_annotation(value)
@@ -466,7 +485,7 @@ class Freezer(UnitTable):
         self._depth -= 1
 
     def _library_tree(self, unit: Unit, tree: ast.AST) -> ast.AST:
-        """Rewrites a part of `library/`, or adds the same units as an earlier rewriting has."""
+        """Returns the rewritten tree of a part of `library/`, and adds the units that it uses, even if it is cached."""
         part = _library_parts.get(unit.value)
         if part is None:
             methods = Methods()
@@ -483,7 +502,10 @@ class Freezer(UnitTable):
         return part.tree
 
     def _add_subclasses(self) -> bool:
-        """Adds the subclasses that the code may ask a class for, to be loaded in their order. Returns whether any."""
+        """Adds the subclasses of all frozen classes if the code uses `__subclasses__`. Returns whether it added any.
+
+        Each subclass records its predecessor, so that a worker loads them in their original order.
+        """
         if "__subclasses__" not in self.methods.named:
             return False
         count = len(self.units)
@@ -499,14 +521,14 @@ class Freezer(UnitTable):
 
 
 def _is_literal_in_closure(value: object, variable: Global | None, user: Unit) -> bool:
-    """Returns whether a variable of a closure has a value that its module assigns to that name as a literal."""
+    """Returns whether a closure's variable has a value that its module assigns to the same name as a literal."""
     if variable is None or not isinstance(variable.namespace, Cells) or user.source is None:
         return False
     return constants.is_atom(value) and (variable.name, repr(value)) in user.source.literals
 
 
 def _is_constant(unit: Unit, origin: Origin) -> bool:
-    """Returns whether a value is frozen because of where it comes from."""
+    """Returns whether a value is frozen: a literal always is, and a computed value if a coroutine reads it."""
     is_in_closure = unit.variable is not None and isinstance(unit.variable.namespace, Cells)
     if is_in_closure and isinstance(unit.value, (list, dict, set)):  # a list of a test, or the memory of a decorator
         return False

@@ -1,7 +1,10 @@
-"""Finds what the names and paths in a frozen definition stand for, including those that it imports itself.
+"""Finds the objects that the names in a frozen definition stand for, including names that it imports itself.
 
-`Lookup` is the first of four layers of one visitor: `Checks` adds the refusals, and `DecoratorUses` and `References`
-the rewriting.
+A *path* is a dotted name such as `prices.net`. It is followed through modules and classes, so that only the object at
+its end has to be frozen.
+
+`Lookup` is the base class of the visitor that freezes one unit. Its subclass `Checks` adds the refusals, and
+`DecoratorUses` and `References` add the rewriting.
 """
 
 from __future__ import annotations
@@ -50,7 +53,7 @@ class Binding(NamedTuple):
     """What a name or a path stands for."""
 
     name: str
-    """For a path, its names with `__` between them."""
+    """The name. For a path, its parts are joined by `__`, as in `prices__net`."""
     value: object
     variable: Global | None
     replaces_path: bool = False
@@ -67,7 +70,7 @@ class Use(NamedTuple):
     is_needed: bool = False
     line: int = 0
     name: str | None = None
-    """Its name among the globals of the frozen definition, if it has one."""
+    """The name of the object among the globals of the frozen definition, if it has one."""
 
 
 class Lookup(ScopedTransformer):
@@ -76,7 +79,7 @@ class Lookup(ScopedTransformer):
     def __init__(self, table: UnitTable, unit: Unit, methods: Methods) -> None:
         super().__init__()
         self.uses: list[Use] = []
-        """What it has asked the table for, in that order."""
+        """The objects whose entries were requested, in that order. A cached part of `library/` repeats the requests."""
         self._table = table
         self._unit = unit
         self._methods = methods
@@ -98,7 +101,7 @@ class Lookup(ScopedTransformer):
         return self._table.entry_of(value, variable, self._unit, is_needed, line)
 
     def _global_name(self, name: str, entry: Entry) -> str:
-        """Returns the name under which frozen code has the object of the latest `_entry_of`."""
+        """Adds the object of the latest `_entry_of` to the unit's globals, and returns its name there."""
         if self.uses:
             self.uses[-1] = self.uses[-1]._replace(name=name)
         return self._table.bind(self._unit, name, entry)
@@ -124,7 +127,7 @@ class Lookup(ScopedTransformer):
         return task_behind(value) or with_decorators(value)
 
     def _lookup(self, name: str) -> Binding | None:
-        """Returns what a name stands for; None if it is bound inside."""
+        """Returns what a name stands for, or None if it is a local variable or a name of the machine."""
         owner = self.owner_of(name)
         if owner is not None:
             return self._imported_names.get(owner, {}).get(name)
@@ -155,6 +158,7 @@ class Lookup(ScopedTransformer):
         return None if outer is None else self._member(outer, node.attr)
 
     def _member(self, outer: Binding, attribute: str) -> Binding | None:
+        """Returns what an attribute of `outer` stands for, or None if the attribute is only read during a run."""
         owner = outer.value
         name = f"{outer.name}__{attribute}"
         if type(inspect.getattr_static(owner, attribute, None)) is TaskMethod:  # its instance is not frozen
@@ -171,7 +175,7 @@ class Lookup(ScopedTransformer):
             return self._unless_chosen(
                 Binding(name, value, Global(vars(owner), attribute), is_substituted or is_frozen)
             )
-        if outer.variable is not None and self._is_computed_field(outer, attribute):  # the others may be secrets
+        if outer.variable is not None and self._is_computed_field(outer, attribute):  # other fields may be secrets
             self._table.computed_records.setdefault(id(vars(owner)), outer.variable)
             return Binding(name, vars(owner)[attribute], Global(vars(owner), attribute), replaces_path=True)
         return None
@@ -192,7 +196,10 @@ class Lookup(ScopedTransformer):
         return not is_worker_supplied or holds_coroutines(outer.value)
 
     def _execute_imports(self, function: NamedFunction) -> None:
-        """Executes the imports of a function now if they bring something that is frozen, or that a run would store."""
+        """Executes a function's imports now, if they bring in frozen code or if a run would store what they bind.
+
+        A name that only imports bind, and always to the same object, is then treated as a global.
+        """
         bindings: list[Binding] = []
         for node in list(own_nodes(*function.body)):
             if not isinstance(node, Import):
@@ -215,7 +222,11 @@ class Lookup(ScopedTransformer):
         return not top or top in _REPLACED_MODULES or self._table.project.has_module(name)
 
     def _execute_import(self, statement: Import, module: str, function: NamedFunction) -> list[Binding] | None:
-        """Returns what a statement binds; None if it fails. Raises CannotFreeze if it fails outside a coroutine."""
+        """Executes an import statement, and returns its bindings.
+
+        If the import fails in a coroutine, the result is None. The import is then refused, unless it raises ImportError
+        inside another statement such as `try`. If it fails outside a coroutine, this raises CannotFreeze.
+        """
         package = self._unit.variables.get("__package__")
         names = {"__package__": package, "__name__": self._unit.module}
         try:

@@ -5,7 +5,8 @@
         async def save(self): await db.put(self)    # frozen only if frozen code has the name `save`
 
 Only tasks call the other methods, so they may do anything, and an edit of them must not make a new version. The source
-does not show the class of an object, so any attribute or text with the name of a method counts.
+does not show the class of an object, so a method counts as named if any attribute or string in frozen code has its
+name.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ from typing import NamedTuple, cast
 from littlehorse.text.python_syntax import parse_module
 
 ANY_METHOD = "*"
-"""Stands for the name of a method that the code computes."""
+"""Stands for a method whose name the code computes, as with `getattr`. All methods are then frozen."""
 
 
 class DeferredMethod(NamedTuple):
-    """A method whose names were not followed yet."""
+    """An `async` method that is frozen only when frozen code turns out to name it."""
 
     owner: ast.ClassDef
     tree: ast.AsyncFunctionDef
@@ -29,17 +30,20 @@ class DeferredMethod(NamedTuple):
 
 
 class Methods:
-    """The names of methods that frozen code has, and the methods that wait for being named."""
+    """The method names that frozen code mentions or awaits, and the methods that are still deferred."""
 
     def __init__(self) -> None:
         self.named: set[str] = set()
         self.awaited: set[str] = set()
         self.deferred: list[DeferredMethod] = []
         self.refusals: list[tuple[str, Callable[[], None]]] = []
-        """What counts only if a method of that name is visibly awaited, since another object may have been meant."""
+        """The refusals inside methods, with the name of each method.
+
+        They count only if the code awaits that name, because a mere mention may refer to another object.
+        """
 
     def add_mentions(self, other: Methods) -> None:
-        """Takes over what other code has named and awaited."""
+        """Adds the names that other code has mentioned and awaited."""
         self.named |= other.named
         self.awaited |= other.awaited
 
@@ -52,7 +56,7 @@ class Methods:
         return bool(due)
 
     def required_by_protocols(self, values: Iterable[object]) -> set[str]:
-        """Returns the deferred methods for which `isinstance` looks, given the runtime protocols among some values."""
+        """Returns the deferred methods that `isinstance` looks for, given the runtime protocols among `values`."""
         classes = [cast(type, value) for value in values if issubclass(type(value), type)]
         protocols = [
             cls for cls in classes if vars(cls).get("_is_protocol") and getattr(cls, "_is_runtime_protocol", 0)
@@ -61,7 +65,7 @@ class Methods:
         return members.intersection(method.tree.name for method in self.deferred)
 
     def finish(self, kept_names: Collection[str]) -> None:
-        """Removes the other methods from their classes, and records the refusals that count.
+        """Removes the methods that are still deferred from their classes, and records the refusals that count.
 
         A method with one of the `kept_names` leaves a placeholder, which no frozen code calls.
         """

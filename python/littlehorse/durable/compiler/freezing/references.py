@@ -1,12 +1,13 @@
-"""Rewrites the names that a frozen definition finds outside itself, and has what they stand for frozen too.
+"""Rewrites the global names in a frozen definition, and freezes the objects that they stand for.
 
     def total(items: list[Item]):                   def total(items):
         '''Adds the prices.'''
         log.info("adding")                              _live_["u:3"].info("adding")
         return prices.net(items) * RATE                 return prices__net(items) * RATE
 
-`prices__net` and `RATE` become globals of the frozen function, and the rest of the module `prices` is not frozen. What
-has no effect on a run is left out, so that an edit of it makes no new version.
+`prices__net` and `RATE` become globals of the frozen function, and the rest of the module `prices` is not frozen. The
+logger is worker-supplied, so the code looks it up in `_live_`. Docstrings and unused annotations are left out, so that
+editing them makes no new version.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class References(DecoratorUses):
     _annotation_depth = 0
 
     def rewritten(self, tree: ast.AST) -> ast.AST:
-        """Returns the tree of the unit. Raises CannotFreeze."""
+        """Returns the rewritten tree of the unit. Raises CannotFreeze."""
         is_type = self._unit.kind != "function" and not isinstance(tree, ast.Module)
         return self._annotation(tree) if is_type else self.rewrite(tree)
 
@@ -52,7 +53,7 @@ class References(DecoratorUses):
             self._visit_now(node)
 
     def _may_defer(self, owner: ast.ClassDef, method: ast.AsyncFunctionDef) -> bool:
-        """Returns whether only code that has the name of a method can call it."""
+        """Returns whether a method can only be called by its name, and not by Python itself or by a decorator."""
         is_implicit = method.name.endswith("__") and method.name not in CONTEXT_METHODS
         if self._unit.is_library or is_implicit or method not in owner.body:
             return False
@@ -94,7 +95,7 @@ class References(DecoratorUses):
         function.returns = result
 
     def visit_Import(self, node: Import) -> Replacement:
-        """Replaces an import that was executed by assignments of the names that are variables of the function."""
+        """Replaces an import that was executed at compile time by assignments of the local variables that it binds."""
         if node not in self._executed_imports:
             return node
         as_globals = self._imported_names.get(self.scopes[-1].node, {})
@@ -110,7 +111,7 @@ class References(DecoratorUses):
     visit_ImportFrom = visit_Import
 
     def visit_AnnAssign(self, node: ast.AnnAssign) -> ast.stmt:
-        """Keeps the annotation of a field. That of a variable only gives the type of its corrections."""
+        """Keeps the annotation of a field. Moves that of a local variable out of the code, for the compiler only."""
         if self.scopes and not isinstance(self.scopes[-1].node, ast.ClassDef):
             keep_annotation(node.target, node.annotation)
             node.annotation = ast.copy_location(ast.Constant(None), node)
@@ -150,12 +151,12 @@ class References(DecoratorUses):
         return ast.copy_location(ast.Pass(), node)
 
     def visit_Nonlocal(self, node: ast.Nonlocal) -> ast.stmt:
-        """Does the same for the variables of a function that is not frozen."""
+        """Removes the declarations of variables that belong to an outer function which is not frozen."""
         node.names = [name for name in node.names if self.owner_of(name)]
         return node if node.names else ast.copy_location(ast.Pass(), node)
 
     def visit_Constant(self, node: ast.Constant) -> ast.expr:
-        """Notes a text that may be the name of a method."""
+        """Records a string that may be the name of a method."""
         if isinstance(node.value, str) and node.value.isidentifier() and not self._unit.is_library:
             self._methods.named.add(node.value)
         return node
@@ -206,7 +207,7 @@ class References(DecoratorUses):
         return node
 
     def _reference(self, node: ast.Name | ast.Attribute, binding: Binding) -> ast.expr:
-        """Returns the expression by which frozen code gets an object."""
+        """Returns the expression by which frozen code gets an object: a global name, or a lookup in `_live_`."""
         self._check_reference(node, binding)
         value = binding.value
         is_read = isinstance(node.ctx, ast.Load)
@@ -226,6 +227,7 @@ class References(DecoratorUses):
         return name
 
     def _record_read(self, name: str, variable: Global, entry: Entry, line: int) -> None:
+        """Records that the user's code reads a variable, for the analysis of settings and for messages."""
         table = self._table
         module = table.namespaces[self._unit.namespace]["module"]
         table.reading_lines.setdefault(

@@ -1,8 +1,8 @@
-"""Finds what must stay the worker's own, as far as only all units together show that.
+"""Finds the constants and classes that must stay worker-supplied, where only all units together show it.
 
-A constant looks frozen until a function of a later module turns out to change it, and a class until a worker-supplied
-object turns out to use it (`worker_supplied.py`). The review records these as revisions, with which freezing begins
-again.
+A constant can be frozen until a function in a later module turns out to change it. A class can be frozen until a
+worker-supplied object turns out to use it (`worker_supplied.py`). The review records such findings as revisions, and
+freezing then starts again.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ from littlehorse.durable.compiler.freezing.worker_supplied import Reach, changed
 
 
 def review(table: UnitTable) -> set[str]:
-    """Adds revisions, and the classes that worker-supplied code may give a run. Returns the packages in use."""
+    """Records revisions, and returns the installed packages that the workflow uses.
+
+    It also adds a unit for each class whose instances worker-supplied code may give to a run.
+    """
     frozen = [unit for unit in table.units if unit.kind != "live"]
     imports = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
     roots = [unit.variable for unit in table.units if unit.kind == "live" and unit.variable]

@@ -15,7 +15,8 @@ _SDK = "littlehorse.durable"
 def shared_package_of(value: object, project: Project) -> str | None:
     """Returns the installed package of an `async` function, or of a class or an object with `async` methods.
 
-    It returns one only if that package uses tasks or the functions of workflows. Any other one needs a real event loop.
+    The result is None unless the package uses `littlehorse.durable`. The coroutines of any other package are assumed to
+    need a real event loop.
     """
     if project.goes_by_folders or issubclass(type(value), (ModuleType, *DEFINITION_CLASSES)):
         return None

@@ -43,22 +43,22 @@ class Module:
         self.classes: dict[str, list[ast.ClassDef]] = {}
         """The classes by their qualified names."""
         self.bindings: dict[str, list[ast.stmt]] = {}
-        """The statements of the module itself that bind each name, or change its object."""
+        """For each global name, the top-level statements that bind it or change its object."""
         self.changes: dict[Path, list[Function]] = {}
         """The functions that assign a global or visibly change its object, by what `changed_path` returns."""
         self.global_names: set[str] = set()
         """The names in all its `global` statements."""
         self.nonlocal_names: set[str] = set()
         self.literals: set[tuple[str, str]] = set()
-        """The names and the representations of the values in all statements such as `x = 1`."""
+        """The name and the `repr` of the value for each assignment of a literal, such as `x = 1`, in any scope."""
         for statement in self.tree.body:
             for name in dict.fromkeys(path[0] for path in self._index(statement, "")):
                 self.bindings.setdefault(name, []).append(statement)
 
     def _index(self, node: ast.AST, prefix: str) -> list[Path]:
-        """Lists the definitions in a node, and returns what it binds or changes in its own scope.
+        """Indexes the definitions in a node, and returns the paths that the node binds or changes in its own scope.
 
-        `prefix` begins the qualified names of the classes there.
+        `prefix` is the start of the qualified names of the classes in that scope.
         """
         if isinstance(node, ast.Name):
             return [] if isinstance(node.ctx, ast.Load) else [(node.id,)]
@@ -82,7 +82,7 @@ class Module:
         return paths
 
     def _index_function(self, function: Function, prefix: str) -> str:
-        """Lists a function with the globals that it changes, and returns its name."""
+        """Indexes a function with the globals that it changes, and returns its name."""
         name = "<lambda>" if isinstance(function, ast.Lambda) else function.name
         paths = self._index_children(function, f"{prefix}{name}.<locals>.")
         self.functions.setdefault((name, first_line(function)), []).append(function)
@@ -167,8 +167,8 @@ _parsed = functools.lru_cache(maxsize=256)(Module)
 class Project:
     """The modules that are frozen with a workflow: those of its top-level package, and all that are not installed.
 
-    So are the installed packages that are `shared`. One that `goes_by_folders` decides as earlier releases did: it has
-    no shared packages, and takes only the usual folders for those of installed ones.
+    The installed packages in `shared` belong to the project too. With `goes_by_folders`, the project decides as earlier
+    releases did: no package is shared, and a module counts as installed only if it is in a usual library folder.
     """
 
     def __init__(self, package: str, shared: Collection[str] = (), goes_by_folders: bool = False) -> None:
@@ -176,13 +176,13 @@ class Project:
         self._shared = shared
         self.goes_by_folders = goes_by_folders
         self.differs_from_folders = False
-        """Whether it has answered otherwise than one that goes by folders."""
+        """Whether any answer so far would have been different with `goes_by_folders`."""
         self._modules: dict[str, Module | None] = {}
         self.read_modules: dict[str, Module] = {}
-        """The project's sources that it has returned, by the names of their modules."""
+        """The modules whose source was requested, by name."""
 
     def copy(self) -> Project:
-        """Returns one for a search through modules that must not count among the `read_modules`."""
+        """Returns an equal project, for a search whose modules must not be added to `read_modules`."""
         return Project(self._package, self._shared, self.goes_by_folders)
 
     def _has(self, module: str, file: str | None) -> bool:
@@ -203,7 +203,7 @@ class Project:
         return bool(distribution) and self._package not in distribution
 
     def has_module(self, name: str) -> bool:
-        """Returns whether a module is one of these. It need not have been imported."""
+        """Returns whether a module belongs to the project. It need not have been imported."""
         variables = getattr(sys.modules.get(name), "__dict__", {})
         if variables:
             first_folder = next(iter(variables.get("__path__", ())), None) if not variables.get("__file__") else None
@@ -215,17 +215,17 @@ class Project:
         return spec is not None and self._has(top, spec.origin if spec.has_location else None)
 
     def has_function(self, value: object) -> TypeGuard[FunctionType]:
-        """Returns whether a value is a function of these modules."""
+        """Returns whether a value is a function that the project defines."""
         if type(value) is not FunctionType:
             return False
         return self._has(str(value.__globals__.get("__name__")), value.__code__.co_filename)
 
     def has_class(self, cls: type) -> bool:
-        """Returns whether a class is from one of these modules."""
+        """Returns whether the project defines a class."""
         return cls.__module__ in sys.modules and self.has_module(cls.__module__)
 
     def is_foreign(self, namespace: Namespace) -> bool:
-        """Returns whether these are the globals of any other module."""
+        """Returns whether a namespace has the globals of a module outside the project."""
         name = namespace.get("__name__")
         return isinstance(name, str) and globals_of(name) is namespace and not self.has_module(name)
 
@@ -252,7 +252,7 @@ class Project:
         return FunctionSource(module, trees[0]) if trees else None
 
     def class_source(self, cls: type) -> ClassSource | None:
-        """Returns the statement of a class; None if it has none, or if it is unclear which one."""
+        """Returns the statement that has defined a class, or None if there is none or there are several."""
         module = self.source(globals_of(cls.__module__))
         name = cls.__qualname__
         if module is None or len(module.classes.get(name, [])) != 1:

@@ -30,7 +30,7 @@ from littlehorse.durable.format.units import (
 
 @dataclass
 class Revisions:
-    """What freezing finds out only after it has decided otherwise. It then begins again, and knows these."""
+    """The facts that freezing finds out too late. It then starts again, and knows them from the beginning."""
 
     worker_supplied_ids: set[int] = field(default_factory=set)
     """The ids of the functions and classes that must stay the worker's own."""
@@ -39,7 +39,7 @@ class Revisions:
     reads_annotations: bool = False
     """Whether the code reads the annotations of functions, which are otherwise left out."""
     shared_packages: set[str] = field(default_factory=set)
-    """The installed packages that are frozen like the program's own. With a further one, all revisions are void."""
+    """The installed packages that are frozen like the project. Adding one discards all other revisions."""
     settings: frozenset[VariableKey] = frozenset()
     """The computed variables that stay worker-supplied although a coroutine reads them."""
     choices: frozenset[VariableKey] = frozenset()
@@ -76,33 +76,34 @@ class UnitTable(abc.ABC):
         self.definitions: dict[Entry, AnyDefinition] = {}
         """The tasks and child workflows."""
         self.computed_records: dict[int, Global] = {}
-        """The variables of the records of which single fields are frozen, by the ids of their `__dict__`."""
+        """The globals with records of which only single fields are frozen, by the id of each record's `__dict__`."""
         self.service_code: dict[str, list[str]] = {}
-        """As `services` in `Provenance`."""
+        """The names of the frozen code in which a run may wait, by the `MODULE.NAME` of each service."""
         self.replaced_packages: set[str] = set()
-        """Those whose decorators `library/decorators` replaces in this workflow."""
+        """The packages whose decorators `library/decorators` replaces in this workflow."""
         self.policies: list[Unit] = []
         """The constants with the options of these decorators."""
         self.policy_expressions: set[ast.AST] = set()
-        """The expressions that give them options in a run."""
+        """The expressions in frozen code that create such a decorator or retry loop during a run."""
         self.read_variables: dict[VariableKey, tuple[Global, Entry]] = {}
         """The variables that the user's code names, with their entries. A module in a path has an empty entry."""
         self.global_names: dict[tuple[str, str], Global] = {}
-        """The project's globals among them, by the reading module and the name that frozen code has for them."""
+        """The project's globals in `read_variables`, by the reading module and their name in frozen code."""
         self.reading_lines: dict[str, str] = {}
-        """As in `OwnCode`."""
+        """A `FILE:LINE` that reads each variable, by `MODULE.NAME`."""
         self._known: dict[Hashable, Unit] = {}
         """The units by the ids of their objects, or by other keys where an id would depend on the interpreter."""
         self._worker_supplied_variables: dict[tuple[str, str], VariableKey] = {}
-        """The variable that each worker-supplied module and name stand for."""
+        """The variable behind the module and name of each worker-supplied unit, to keep these names unique."""
 
     @abc.abstractmethod
     def entry_of(
         self, value: object, variable: Global | None, user: Unit | None, is_needed: bool = False, line: int = 0
     ) -> Entry:
-        """Returns the entry for an object that a unit uses at a line, and adds its unit if it is new.
+        """Returns the entry of an object, and adds its unit if it is new.
 
-        A computed constant is frozen only if it `is_needed`.
+        `variable` holds the object, and the unit `user` refers to it at `line`. `is_needed` says that frozen code needs
+        the object itself, as when a coroutine reads it. Without it, a computed constant stays worker-supplied.
         """
 
     @abc.abstractmethod
@@ -113,11 +114,11 @@ class UnitTable(abc.ABC):
         """
 
     def refuse(self, reason: str, unit: Unit, line: int) -> None:
-        """Records a place that cannot be deployed."""
+        """Records that a line of a unit cannot be deployed."""
         self.refusals.add(reason, Location(unit.file, line), unit.callers)
 
     def unit(self, entry: Entry) -> Unit:
-        """Returns the unit of an entry that is not one of the runtime."""
+        """Returns the unit of an entry such as `u:3`. Entries of the machine (`rt:NAME`) have no unit."""
         return self.units[unit_index(entry)]
 
     def own_trees(self) -> dict[Unit, ast.AST]:
@@ -140,7 +141,7 @@ class UnitTable(abc.ABC):
         return name
 
     def has_methods(self, cls: type, is_wanted: Callable[[ast.AST], bool] = is_lowered) -> bool:
-        """Returns whether a class has frozen coroutines or generators."""
+        """Returns whether a class or a base has a wanted node in its frozen tree: by default, a lowered function."""
         for base in cls.__mro__:
             unit = self._known.get(id(base))
             if unit is not None and unit.tree is not None and any(map(is_wanted, walk(unit.tree))):
@@ -155,7 +156,7 @@ class UnitTable(abc.ABC):
         return self._make_worker_supplied(self._add(Unit(value, variable=variable), key))
 
     def _add(self, unit: Unit, key: Hashable = None) -> Unit:
-        """Gives a unit its entry. This precedes the units that it uses, which may use it in turn."""
+        """Gives a unit its entry. This happens before the units that it uses are added, since they may refer back."""
         unit.entry = unit_entry(len(self.units))
         self.units.append(unit)
         self._known[key or id(unit.value)] = unit

@@ -32,7 +32,7 @@ class Unit:
     """The object in this process."""
     entry: Entry = ""
     stored: StoredUnit = field(default_factory=lambda: ValueUnit(kind="value"))
-    """Its form in the bundle. That of a definition gets its tree last."""
+    """The unit as the bundle stores it. The tree of a definition is added last, by `bundling.py`."""
     data: ConstantRows | None = None
     """The rows of a computed constant, which are no part of the code."""
     uses: set[Entry] = field(default_factory=set)
@@ -41,13 +41,13 @@ class Unit:
     variable: Global | None = None
     callers: tuple[Location, ...] = ()
     origin: Origin = Origin.COMPUTED
-    """That of a constant, or of the variables in the closure of a function."""
+    """The origin of a constant, or of the variables in the closure of a function."""
     is_needed: bool = False
-    """Whether a coroutine names it."""
+    """Whether frozen code needs the object itself, as when a coroutine reads it."""
 
     # Only for a definition
     tree: ast.AST | None = None
-    """The passes change it in place. All workflows share those of `library/`, which they must not change."""
+    """The syntax tree, which the passes change in place. Trees of `library/` are shared, and must not change."""
     source: Module | None = None
     file: str = ""
     module: str = ""
@@ -59,7 +59,7 @@ class Unit:
 
     @property
     def kind(self) -> str:
-        """That of its stored form."""
+        """The kind of the stored unit. It is "live" for a worker-supplied unit."""
         return self.stored["kind"]
 
     @property
@@ -75,9 +75,9 @@ class Cells(dict[str, object]):
         self.label = label
         self.functions = functions
         self.holder: Global | None = None
-        """The global whose statement has made its function, if that is known."""
+        """The global whose statement has created the function, if that is known."""
         self.is_configured = False
-        """Whether the statement that has made its function reads a setting."""
+        """Whether the statement that has created the function reads a setting."""
         self.cells: dict[str, CellType] = {
             name: cell
             for function in functions
@@ -94,7 +94,10 @@ class Cells(dict[str, object]):
 
 
 def lasting_key(variable: Global) -> VariableKey:
-    """Identifies a variable in all compilations, each of which makes its own Cells."""
+    """Returns a key for a variable that stays the same when the workflow is compiled again in this process.
+
+    `Global.key` does not stay the same for a closure, because each compilation creates new `Cells`.
+    """
     if isinstance(variable.namespace, Cells) and variable.name in variable.namespace.cells:
         return id(variable.namespace.cells[variable.name]), variable.name
     if isinstance(variable.namespace, Cells) and variable.namespace.functions:  # a default
@@ -103,7 +106,10 @@ def lasting_key(variable: Global) -> VariableKey:
 
 
 def name_defaults(tree: Function, function: FunctionType, closure: Cells) -> None:
-    """Replaces the defaults of an inner function by names for their values, because their scope has ended."""
+    """Replaces the defaults of an inner function by names for their values, because their scope has ended.
+
+    The values are added to `closure`. Defaults that are literals stay as they are.
+    """
     values = enumerate([*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()])
 
     def named(default: ast.expr) -> ast.expr:
@@ -119,7 +125,11 @@ def name_defaults(tree: Function, function: FunctionType, closure: Cells) -> Non
 
 
 def renew_defaults(tree: ast.AsyncFunctionDef, function: FunctionType, closure: Cells) -> None:
-    """Gives each run of a decorated workflow its own `[]` or `{}`. As an argument, the decorator would see it."""
+    """Gives each run of a decorated workflow its own copy of a default such as `[]` or `{}`.
+
+    Passing the copy as an argument would show it to the decorator. So the function gets a first statement that replaces
+    the shared default.
+    """
     parameters = written_signature(function).parameters
     positional = [*tree.args.posonlyargs, *tree.args.args]
 
@@ -138,7 +148,7 @@ def renew_defaults(tree: ast.AsyncFunctionDef, function: FunctionType, closure: 
 
 
 def import_paths(unit: Unit, project: Project, origins: Origins) -> Iterator[tuple[str, str]]:
-    """Yields the installed modules that have an object, each with its name there. Public ones come first."""
+    """Yields the installed modules from which an object can be imported, each with its path. Public ones come first."""
     value = unit.value
     if unit.variable is not None:
         source = origins.defining(unit.variable)

@@ -1,7 +1,7 @@
 """Finds the definitions and constants of a project that must stay the worker's own, although they could be frozen.
 
 A frozen copy of a class is another class. If a worker-supplied object returned or raised the original, `except`,
-`isinstance` and `==` would fail without a word:
+`isinstance` and `==` would silently fail to match:
 
     client = Client()           # worker-supplied, and its methods raise Declined
     ...
@@ -50,7 +50,7 @@ def changed_by(namespaces: Iterable[Namespace], project: Project, origins: Origi
 
 
 class Reach:
-    """What some roots lead to, each of which is a `Global`, a function or a class."""
+    """The classes and modules that the source shows to be reachable from some globals, functions and classes."""
 
     def __init__(self, roots: Iterable[object], project: Project, origins: Origins) -> None:
         self.classes: dict[int, type] = {}
@@ -90,7 +90,7 @@ class Reach:
             yield from filter(_is_code, held)
 
     def _of_function(self, function: object) -> Iterator[object]:
-        """Does the same for a function, or a wrapper of one."""
+        """Yields the variables and the code that a function, or a wrapper of a function, leads to."""
         registry = getattr(function, "registry", {})  # of `singledispatch`
         yield from filter(_is_code, (getattr(function, "__wrapped__", None), *registry, *registry.values()))
         if not self._project.has_function(function):
@@ -101,7 +101,7 @@ class Reach:
             yield from _mentions([source.tree], function.__globals__)
 
     def _of_class(self, cls: type) -> Iterator[object]:
-        """Does the same for a class."""
+        """Records a class of the project, and yields the variables and the code that it leads to."""
         if not self._project.has_class(cls):
             return
         self.classes[id(cls)] = cls
@@ -125,7 +125,7 @@ def _is_code(value: object) -> bool:
 
 
 def _mentions(pending: list[ast.AST], namespace: Namespace) -> Iterator[Global]:
-    """Yields the globals that some trees name, also in annotations that are text."""
+    """Yields the globals that the trees in `pending` name, also in string annotations. It empties the list."""
     while pending:
         node = pending.pop()
         path = path_of(node)

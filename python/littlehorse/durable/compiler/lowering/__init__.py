@@ -8,9 +8,10 @@
                                             if _f_.pc == 1: x = _v_; return "return", x + 1
                                         return _rt_.Coroutine(_step_)
 
-Statements that cannot suspend stay as they are, and variables are cells, so CPython does all the rest.
+CPython cannot store a suspended coroutine, but a block number and some closure cells are ordinary data. Statements that
+cannot suspend stay as they are, so CPython still executes them with their usual meaning.
 
-This takes two passes, because the shortcuts are found in between, from the plain blocks.
+Lowering takes two passes, because the search for shortcuts reads the blocks before tracking is added to them.
 
 | File | Job |
 |---|---|

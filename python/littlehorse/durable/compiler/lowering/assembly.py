@@ -1,4 +1,8 @@
-"""Replaces each function that has blocks by one that returns a frame, whose step chooses the block to execute."""
+"""Turns the blocks of each lowered function back into valid Python.
+
+The result keeps the name and the parameters of the function, and returns a frame. Its inner function, the *step*,
+executes the block whose number is in `_f_.pc`. `lowering/__init__.py` shows an example.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from littlehorse.durable.compiler.syntax.trees import Transformer
 from littlehorse.durable.format.functions import STEP_NAME, FrameKind
 
 _LINEAR_BLOCKS_MAX = 4
-"""Number of blocks that a step tests one after the other. It finds one of more by bisection."""
+"""Maximum number of blocks that a step tests one after the other. Among more blocks, it searches by bisection."""
 
 
 @dataclass
@@ -82,7 +86,11 @@ class _Assembly(Transformer):
         return assembled
 
     def _reporting(self, block: list[ast.stmt], function: Blocks) -> list[ast.stmt]:
-        """Returns the statements of a block with their tracking, and with the hook for corrected variables."""
+        """Returns the statements of a block with tracking.
+
+        In the workflow function, `_f_.pin` follows each assignment, so that a corrected variable can keep its new
+        value.
+        """
         reporting: list[ast.stmt] = []
         for node in block:
             assigned = _assigned_names(node).intersection(function.locals) if function.is_main else set()
@@ -96,7 +104,7 @@ def _assigned_names(node: ast.stmt) -> set[str]:
 
 
 def _dispatch(blocks: list[list[ast.stmt]], first: int, at: ast.AST) -> list[ast.stmt]:
-    """Returns statements that execute the current one of some blocks, whose numbers begin at `first`."""
+    """Returns the statements that select and execute the block `_f_.pc`. The `blocks` are numbered from `first`."""
     if len(blocks) <= _LINEAR_BLOCKS_MAX:
         numbered = enumerate(blocks, first)
         tests = [statement(f"if _f_.pc == {number}: BODY", at, BODY=block) for number, block in numbered if block]

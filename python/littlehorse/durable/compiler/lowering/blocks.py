@@ -1,6 +1,6 @@
 """Holds the blocks of a function while they are built.
 
-`Blocks` is the first of three layers of one builder: `Expressions` and `Statements` add the rules for lowering.
+`Blocks` is the base class of the builder. Its subclasses `Expressions` and `Statements` add the rules for lowering.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class NumberedCallSite(Protocol):
 
     @property
     def kind(self) -> str | None:
-        """That of the operation."""
+        """The kind of the operation, as in `format/nodes.py`."""
 
 
 @dataclass(frozen=True)
@@ -39,22 +39,25 @@ class LoweringOptions:
     """What lowering must know from earlier passes. The defaults are those of `library/`."""
 
     refuse: Callable[[str, int], None]
-    """Records a reason and a line."""
+    """Records why a line cannot be deployed."""
     call_sites: Mapping[ast.AST, NumberedCallSite] = field(default_factory=dict)
-    """By their calls."""
+    """The call sites, by the nodes of their calls."""
     main: ast.AST | None = None
     """The workflow function, whose variables a correction can replace."""
     closures: Set[ast.AST] = frozenset()
-    """The coroutine functions inside it, which such a correction reaches too."""
+    """The coroutine functions inside the workflow function, which a correction reaches too."""
     is_standalone: bool = False
     """Whether shortcuts are to execute the whole workflow function, so that each of its branches must be a block."""
     outer_breaks: Mapping[ast.AST, int] = field(default_factory=dict)
-    """The `break` statements that stand for the `return` of an inlined helper, with the inner loops that they skip."""
+    """The `break` statements that replace the `return` of an inlined helper, with the number of loops to skip."""
 
 
 @dataclass
 class Site:
-    """An `await` or `yield` at which a function waits. Its block begins with the result, `_v_`. See `StoredSite`."""
+    """An `await` or `yield` at which a function waits. The next block gets the result as `_v_`.
+
+    `StoredSite` in `format/functions.py` explains `again`, `after`, `replaced` and `live`.
+    """
 
     operand: ast.expr
     statement: ast.stmt
@@ -104,14 +107,14 @@ class Blocks:
         self.locals = local_names(node)
         self.nonlocals = sorted(declared_names(node, ast.Nonlocal))
         self.temporaries: set[str] = set()
-        """Its hidden variables."""
+        """The hidden variables of the function, such as `_t1_`."""
         self.blocks: list[list[ast.stmt]] = [[]]
         self.handlers_of: dict[int, Handlers] = {0: ()}
         """The `try` statements that are open at some point of each block."""
         self.sites: dict[int, Site] = {}
-        """By the block that follows."""
+        """The sites, each by the number of the block that continues after it."""
         self.live: list[set[str]] = []
-        """The variables that may be read from the start of each block on."""
+        """For each block, the variables whose values at its start may still be read."""
 
         self._options = options
         self._statement: ast.stmt = node
@@ -121,7 +124,7 @@ class Blocks:
         self._handlers: Handlers = ()
         self._loops: list[OpenLoop] = []
         self._temporaries_in_use: list[str] = []
-        """For each, the first line of the statement that needs it."""
+        """For each hidden variable in use, the first line of the statement that needs it."""
 
     def _emit(self, template: str, **fillings: Filling) -> None:
         """Appends statements that do not suspend."""
@@ -144,7 +147,7 @@ class Blocks:
         self._current = then
 
     def _continue_in(self, block: int) -> None:
-        """Ends the current block with a jump to another one, and goes on to build that."""
+        """Ends the current block with a jump to `block`, and goes on to build `block`."""
         self._jump(block, then=block)
 
     def _temporary(self) -> str:
@@ -155,7 +158,10 @@ class Blocks:
         return name
 
     def _keep(self, value: ast.expr) -> ast.expr:
-        """Evaluates an expression now, and returns one for its value."""
+        """Evaluates an expression into a hidden variable now, and returns an expression that reads the variable.
+
+        Literals and global functions need no variable, and are returned unchanged.
+        """
         if isinstance(value, ast.Constant) or (is_resolved(value) and callable(static_value(value))):
             return value
         name = self._temporary()

@@ -9,7 +9,8 @@
         return _out_
     prices = await _comprehension0_(_rt_.iterate(items))
 
-CPython makes such functions itself, but a run cannot store their frames. These are lowered like any other.
+CPython creates similar functions itself, but a run cannot store their frames. The explicit functions are lowered like
+any other function.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _CONSUMERS = frozenset((
     "all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set", "sorted", "sum", "tuple",
     "update", "Counter", "deque",
 ))  # fmt: skip
-"""Functions that do not keep their first argument, which therefore stays a native generator."""
+"""Functions that do not keep their first argument. A generator expression in that position can stay native."""
 _EMPTY_RESULTS = {ast.ListComp: "[]", ast.DictComp: "{}", ast.SetComp: "{*()}"}
 
 
@@ -67,7 +68,7 @@ class Comprehensions(Transformer):
         return expression(call if is_lazy else f"await {call}", node, S=source)
 
     def _add_function(self, node: Comprehension, is_async: bool, assigned: list[str]) -> str:
-        """Adds the function of a comprehension whose `:=` binds some outer variables, and returns its name."""
+        """Adds the function of a comprehension, and returns its name. `assigned` has the targets of its `:=`."""
         name = f"{FUNCTION_PREFIX}{len(self.functions)}_"
         head = f"{'async def' if is_async else 'def'} {name}(_items_):"
         declarations = "".join(f"nonlocal {variable}; " for variable in assigned)
@@ -76,7 +77,7 @@ class Comprehensions(Transformer):
         else:
             body = f"_out_ = {_EMPTY_RESULTS[type(node)]}; BODY; return _out_"
         self.functions.append(statement(f"{head} {declarations}{body}", node, BODY=loops_of(node)))
-        for variable in assigned:  # keeps it a variable of the function around
+        for variable in assigned:  # `nonlocal` needs the enclosing function to bind the variable
             self.functions.append(statement("if False: N = None", node, N=variable))
         return name
 

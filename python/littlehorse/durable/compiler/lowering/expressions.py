@@ -44,7 +44,7 @@ class Expressions(Blocks, abc.ABC):
         """Appends statements that may suspend."""
 
     def _value(self, node: ast.expr) -> ast.expr:
-        """Emits the suspensions of an expression, and returns the rest of it."""
+        """Emits the blocks for the suspensions in an expression, and returns the expression that remains after them."""
         if not suspends(node):
             return node
         if isinstance(node, (ast.Await, ast.Yield, ast.YieldFrom)):
@@ -64,7 +64,7 @@ class Expressions(Blocks, abc.ABC):
         return node
 
     def _lower_operands(self, node: ast.expr) -> None:
-        """Does the same in place, for an expression that evaluates all its operands."""
+        """Lowers the operands of an expression that evaluates all of them, and changes the node in place."""
         method = _method_of(node) if isinstance(node, ast.Call) else None
         if isinstance(node, ast.Dict):
             parts = self._in_order([part for pair in zip(node.keys, node.values, strict=True) for part in pair])
@@ -81,7 +81,10 @@ class Expressions(Blocks, abc.ABC):
             self._replace_in_order(node, operands(node))
 
     def _lower_receiver(self, method: ast.Attribute, is_kept: bool) -> None:
-        """Keeps the object instead of its bound method, so that `items.append(await f())` does not touch all items."""
+        """Lowers the object of a method call. With `is_kept`, a hidden variable keeps it while the arguments wait.
+
+        Keeping the bound method instead would make `items.append(await f())` report all items as possibly changed.
+        """
         method.value = self._value(method.value)
         if not is_kept or (isinstance(method.value, ast.Name) and method.value.id == "_rt_"):
             return
@@ -138,7 +141,7 @@ class Expressions(Blocks, abc.ABC):
         replace_children(node, dict(zip(parts, self._in_order(parts), strict=True)))
 
     def _in_order(self, parts: Sequence[_OperandT]) -> list[_OperandT]:
-        """Lowers operands from left to right. Those before the last suspension are evaluated before it."""
+        """Lowers operands from left to right. Each operand before the last that suspends is kept in a variable."""
         last = max((index for index, part in enumerate(parts) if suspends(part)), default=-1)
         lowered: list[ast.expr | ast.keyword | None] = []
         for index, part in enumerate(parts):
@@ -156,7 +159,7 @@ class Expressions(Blocks, abc.ABC):
         return cast("list[_OperandT]", lowered)
 
     def _keep_operand(self, node: ast.expr) -> ast.expr:
-        """Like `_keep`, also for the operands that are no values by themselves."""
+        """Like `_keep`, but also for operands that cannot be assigned: `*items`, a field of an f-string, a slice."""
         if isinstance(node, ast.Starred):
             node.value = self._keep(expression("(*V,)", node, V=node.value))
             return node

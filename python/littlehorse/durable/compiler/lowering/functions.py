@@ -21,7 +21,7 @@ LoweredFunctions = dict[ast.AST, Blocks]
 
 
 def lower_functions(tree: ast.AST, options: LoweringOptions) -> LoweredFunctions:
-    """Lowers the functions in a tree, and returns their blocks. The tree is no valid Python until it is assembled."""
+    """Lowers the functions in a tree, and returns their blocks. The tree is invalid until it is assembled."""
     lowering = _Lowering(options)
     lowering.visit(tree)
     return lowering.functions
@@ -58,7 +58,7 @@ class _Lowering(Transformer):
         generators = {function.node.name for function in inner if function.kind == "Generator"}
         function = Statements(node, kind, self._options, generators)
         find_live_variables(function)
-        # The function around it still needs the names that it reads.
+        # The analysis of the enclosing function must still see the names that this function reads.
         node.body = [statement for block in function.blocks for statement in block]
         self.functions[node] = function
 

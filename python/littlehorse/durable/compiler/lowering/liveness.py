@@ -23,11 +23,11 @@ class _Effects(NamedTuple):
     """What one block does with variables."""
 
     reads: set[str]
-    """Those that it reads before assigning them."""
+    """The variables that the block reads before it assigns them."""
     exits: dict[int | None, set[str]]
-    """Those that it has assigned when it continues at each other block.
+    """For each block at which this block may continue, the variables that it has assigned by then.
 
-    None stands for the end of a handler, which continues the action that it has interrupted.
+    The key None stands for the end of a handler, which continues the action that the handler has interrupted.
     """
 
 
@@ -65,7 +65,7 @@ def _effects(block: list[ast.stmt]) -> _Effects:
         match statement:
             case ast.If(ast.UnaryOp(_, ast.Compare(ast.NamedExpr(ast.Name(item))))):  # the head of a `for` statement
                 assigned.add(item)
-            case ast.If(ast.UnaryOp(ast.Not(), ast.Constant(True)), [ast.Return()], []):  # that of `while True`
+            case ast.If(ast.UnaryOp(ast.Not(), ast.Constant(True)), [ast.Return()], []):  # the head of `while True`
                 continue
             case ast.Return(ast.Call()):  # the end of a handler
                 effects.exits.setdefault(None, set(assigned))
@@ -79,7 +79,7 @@ def _effects(block: list[ast.stmt]) -> _Effects:
 
 
 def _after_finally(function: Blocks, effects: list[_Effects]) -> set[int]:
-    """Returns the blocks at which a `finally` block may continue: wherever something has left its `try`."""
+    """Returns the blocks at which a `finally` block may continue: the targets of all jumps inside such a `try`."""
     blocks: set[int] = set()
     for number, handlers in function.handlers_of.items():
         if any(kind == "finally" for kind, _ in handlers):

@@ -1,7 +1,10 @@
 """Decides whether a repair may evaluate the arguments of an await a second time (03/E-1416).
 
-await charge(order.total)       after a correction of `order`, the statement is executed again
-await charge(queue.pop())       that would take a second item, so such a correction is refused
+After a variable is corrected, a worker executes the waiting statement again, so that the call gets the new value. That
+is safe only if evaluating the arguments has no side effects:
+
+    await charge(order.total)       after a correction of `order`, the statement is executed again
+    await charge(queue.pop())       that would take a second item, so such a correction is refused
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ _READING = {
 
 
 def is_repeatable(wait: ast.Await, statement: ast.stmt) -> bool:
-    """Returns whether the statement of an await changes nothing before it, as far as its source shows."""
+    """Returns whether a statement has no side effects before its await, as far as the source shows."""
     # The call that is awaited is meant to be repeated, and what contains the await is evaluated only after it.
     earlier = (node for node in walk(statement) if node is not wait.value and wait not in walk(node))
     return not any(map(_may_change, earlier))
@@ -42,7 +45,7 @@ def _may_change(node: ast.AST) -> bool:
         return not (isinstance(node.func, ast.Attribute) and node.func.attr in _READING)
     if isinstance(callee, FunctionType) and not inspect.iscoroutinefunction(callee):
         return _has_effects(callee)
-    is_task = hasattr(callee, "options")  # it may have any name
+    is_task = hasattr(callee, "options")  # a task may be named `send` or `remove` without changing anything here
     return getattr(callee, "__name__", "") in _TAKING and not is_task
 
 

@@ -1,6 +1,7 @@
 """Lowers the statements of a function.
 
-A statement that does not suspend goes into the current block as it is. One that does becomes jumps between blocks:
+A statement that does not suspend goes into the current block as it is. A statement that suspends becomes several blocks
+with jumps between them:
 
     while await has_more():         1:  return "await", has_more(), 4
         count += 1                  4:  if not _v_: return "jump", 2, 0
@@ -10,7 +11,7 @@ A statement that does not suspend goes into the current block as it is. One that
 `for`, `with` and `except*` are first rewritten with `while` and `try`, as the language reference defines them. A `try`
 statement adds its handler to `_f_.blocks`, and the frame goes there when an exception or a jump leaves it.
 
-Blocks are numbered in the order in which they are asked for, which is therefore part of the digest.
+Blocks are numbered in the order of the calls of `_new_block`, so changing that order changes the digest of a version.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _AWAIT_FIRST = "assign the result of this `await` to a variable first"
 _BRANCHING = (ast.If, ast.For, ast.While, ast.Try)
 """The statements that become blocks in any case if shortcuts are to execute the whole function."""
 
-# In both, MANAGER later says whether the body has ended without an exception.
+# Both templates reuse MANAGER as a flag, which stays True unless the body raises an exception.
 WITH_TEMPLATE = """\
 MANAGER = E
 EXIT = _rt_.exit_method(MANAGER, '')
@@ -87,7 +88,7 @@ finally:
 
 
 class _NativeStatement(Transformer):
-    """Adapts a statement that stays native: `return`, and `break` or `continue` of a lowered loop, leave the block."""
+    """Adapts a statement that is not split: its `return`, and its jumps out of a lowered loop, become actions."""
 
     def __init__(self, loop_jump: Callable[[ast.Break | ast.Continue], str]) -> None:
         self._loop_jump = loop_jump
@@ -127,7 +128,7 @@ class Statements(Expressions):
         self._add(statements(template, self._statement, **fillings), self._statement)
 
     def _add(self, body: Sequence[ast.stmt], source: ast.stmt | None = None) -> None:
-        """Appends statements. Those on the line of the `source` statement stand for that."""
+        """Lowers and appends statements. Those on the line of `source` are treated as parts of that statement."""
         outer = self._statement
         splits_all = self.is_main and self._options.is_standalone
         for node in body:
@@ -175,7 +176,11 @@ class Statements(Expressions):
         return self._goto(loop.break_block if isinstance(node, ast.Break) else loop.continue_block, loop.depth)
 
     def _simple(self, node: ast.stmt) -> None:
-        """Lowers a statement without a body, and gives repairs the blocks before and after it."""
+        """Lowers a statement without a body.
+
+        If possible, the statement's site gets two extra blocks for repairs. A correction continues at `again`, which
+        repeats the statement. A skip continues at `after`, which follows the statement.
+        """
         awaits = [inner for inner in own_nodes(node) if isinstance(inner, ast.Await)]
         is_correctable = len(awaits) == 1 and (self.is_main or self.node in self._options.closures)
         again = None
@@ -314,7 +319,7 @@ class Statements(Expressions):
         self._continue_in(end)
 
     def _try(self, node: ast.Try) -> None:
-        """Lowers `try` with either `except` clauses or `finally`. One with both is two nested ones."""
+        """Lowers a `try` statement. If it has both `except` and `finally`, it becomes two nested statements."""
         handler = self._new_block()
         otherwise = self._new_block()
         end = self._new_block()

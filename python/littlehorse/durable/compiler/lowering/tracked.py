@@ -1,8 +1,9 @@
 """Makes lowered code report the objects that it uses to `machine/tracking.py`.
 
-An activation compares only the objects that its code may have changed with their rows, so that a step costs no more
-with 100,000 records in the state. So each read of a variable is *touched*, which stands for all that it leads to,
-except in the forms that reach only a part of the value:
+To store its changes, an activation compares objects with their rows. Comparing all objects would be slow with 100,000
+records in the state, so it compares only those that the code may have changed. In general, reading a variable *touches*
+its value, which reports the object and everything that it refers to. Expressions that can reach only a part of the
+value report less:
 
     show(order)             show(_rt_.touch(order))
     order.lines[0]          _rt_.view(_rt_.holder(order, "lines").lines)[0]
@@ -29,7 +30,10 @@ _REPORTING_FUNCTIONS = {("_rt_", name) for name in ("iterate", "Enumerated", "Zi
 
 
 def _is_path(node: ast.AST) -> TypeGuard[ast.Name | ast.Attribute]:
-    """Returns whether an expression is a variable, or an attribute of a path. A private name would be mangled."""
+    """Returns whether an expression is a local variable or a chain of its attributes, such as `order.lines`.
+
+    An attribute that begins with two underscores does not count, because Python may mangle its name.
+    """
     if isinstance(node, ast.Attribute):
         return not node.attr.startswith("__") and _is_path(node.value)
     return isinstance(node, ast.Name) and not is_resolved(node) and node.id not in _OWN_VARIABLES
@@ -45,13 +49,13 @@ def _reports_arguments(call: ast.Call) -> bool:
 
 
 class Tracking(Transformer):
-    """Rewrites statements, with the plain functions in them. The blocks of `lowered` ones are rewritten separately."""
+    """Adds tracking to statements and their plain functions. The blocks of `lowered` functions get it separately."""
 
     def __init__(self, lowered: Set[ast.AST]) -> None:
         self._lowered = lowered
 
     def _untouched(self, node: ast.expr) -> ast.expr:
-        """Returns an expression whose value is not touched if it is a path."""
+        """Rewrites an expression. For a path, only the owners of its attributes are reported, and not its value."""
         if not _is_path(node):
             return self.rewrite(node)
         if isinstance(node, ast.Attribute):
@@ -59,7 +63,7 @@ class Tracking(Transformer):
         return node
 
     def _through(self, function: str, node: ast.expr) -> ast.expr:
-        """Returns an expression whose value passes through a function of the machine if it is a path."""
+        """Rewrites an expression. A path is wrapped in the tracking function `_rt_.FUNCTION`."""
         if not _is_path(node):
             return self.rewrite(node)
         return expression(f"_rt_.{function}(V)", node, V=self._untouched(node))
@@ -81,7 +85,7 @@ class Tracking(Transformer):
         return node
 
     def visit_Assign(self, node: ast.Assign) -> ast.stmt:
-        """Copies a path to a variable without touching it, since reading that variable does."""
+        """Does not touch a path that is only copied to a variable, because reading that variable will touch it."""
         is_copy = all(isinstance(target, ast.Name) for target in node.targets)
         node.value = self._untouched(node.value) if is_copy else self.rewrite(node.value)
         node.targets = self.visit_all(node.targets)
@@ -100,7 +104,7 @@ class Tracking(Transformer):
         return [ast.copy_location(touching, node), node]
 
     def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
-        """Reports one item."""
+        """Reports only the item that is accessed, instead of the whole container."""
         node.value = self._through("view", node.value)
         node.slice = self.rewrite(node.slice)
         return node
@@ -123,7 +127,7 @@ class Tracking(Transformer):
         return node
 
     def visit_If(self, node: ast.If | ast.While | ast.IfExp) -> ast.AST:
-        """Does the same for a condition."""
+        """Reports nothing for a built-in container that is only used as a condition."""
         self.visit_fields(node, ("body", "orelse"))
         node.test = self._through("inspected", node.test)
         return node

@@ -12,7 +12,7 @@ A run cannot tell where a text has come from, so the compiler lists for each val
 | `derivation.py` | interprets statements and expressions |
 | `derived_calls.py` | interprets calls |
 | `derived_values.py` | the abstract values on which both work |
-| `fields.py` | does so again for single fields |
+| `fields.py` | repeats the interpretation for single fields |
 | `_sources.py` | reads the sources from the result |
 | `library_effects.py` | what a call of code that is not frozen may do |
 | `masked_sources.py` | the reverse direction: masks the operations from which a masked variable derives |

@@ -1,7 +1,8 @@
 """Derives the sources of a workflow's values as exactly as a budget allows (03/E-4500).
 
-Any run may get a masked value from its parent or from an operator, so every workflow needs an answer. Each attempt
-masks all that the previous one would have masked:
+Any run may get a masked value from its parent or from an operator, so every workflow needs an answer. The exact
+analysis can take cubic time, so there are three attempts. Each is cheaper than the one before, and masks at least as
+much:
 
 1. A helper has variables of its own for each chain of calls.
 2. All calls of a helper share its variables.
@@ -32,10 +33,10 @@ _BUDGET = 5_000_000
 """What each attempt may spend on any workflow. It takes about 0.15 s; a usual workflow needs a tenth of it."""
 
 _BUDGET_PER_NODE = 2_000
-"""What each node of the syntax trees adds. Code without helpers needs half of it."""
+"""The additional budget for each node of the syntax trees. Code without helpers needs half of it."""
 
 _DECLARED_FACTOR = 6
-"""How much more a workflow with masks of its own gets, because all its runs would notice a coarser answer."""
+"""The factor for a workflow that declares masks itself, because a coarser answer would affect all its runs."""
 
 
 class Derivation(NamedTuple):
@@ -43,9 +44,9 @@ class Derivation(NamedTuple):
 
     flows: Flows
     returned: set[Source]
-    """Those that the result is or contains, as opposed to those that it is computed from."""
+    """The sources that the result is or contains, as opposed to those that it is only computed from."""
     parameter_sources: Callable[[str], set[Source]]
-    """Returns those of the parameters with a name, in all functions but the workflow's own."""
+    """Returns the sources of all parameters with a given name, in all functions except the workflow function."""
     is_exact: bool
     """Whether the first attempt has succeeded."""
 
@@ -97,7 +98,11 @@ def _interpret(workflow: FrozenWorkflow, call_sites: CallSites, variables: Colle
 
 
 def _from_everything(workflow: FrozenWorkflow, call_sites: CallSites, variables: Collection[str]) -> Derivation:
-    """Lists only what the compiler needs. A run takes any other value to derive from all sources."""
+    """Returns the third attempt, in which every value derives from every source.
+
+    It lists only the values that the compiler itself looks up. A run assumes all sources for a value that is not
+    listed.
+    """
     outcomes = {"#", *(f"{callee.name}#" for callee in workflow.freezer.definitions.values())}
     for call_site in call_sites.all:
         callees = [target.name for target in call_site.targets if isinstance(target, DEFINITION_CLASSES)]

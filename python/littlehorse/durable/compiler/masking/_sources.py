@@ -1,4 +1,4 @@
-"""Finds the sources of values after their interpretation has ended, with one visit of each datum for all values."""
+"""Collects the sources of values after the interpretation has ended, visiting each `Datum` only once."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from littlehorse.durable.format.flows import Source
 
 
 class SourceIndex:
-    """The sources that each datum leads to, as the bits of a number.
+    """The set of sources that each datum derives from, cached as the bits of an integer.
 
-    Data refer to each other in cycles, whose members all have the same sources. So this is the path-based search for
-    strongly connected components, without recursion.
+    Data can refer to each other in cycles, and all members of a cycle have the same sources. The index therefore uses
+    the path-based algorithm for strongly connected components, written without recursion.
     """
 
     def __init__(self) -> None:

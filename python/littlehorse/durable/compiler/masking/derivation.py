@@ -1,14 +1,15 @@
 """Finds from which inputs and outcomes each value that leaves a run can derive.
 
-The frozen code is interpreted on sets of `Datum`s, without regard to the order of statements or to conditions, again
-and again until no set grows. An assignment adds to a variable instead of replacing it:
+This is a flow-insensitive abstract interpretation. The frozen code is executed on sets of `Datum`s, without regard to
+the order of statements or to conditions, and that is repeated until no set grows. An assignment adds to a variable
+instead of replacing it:
 
     note = "none"
     await log(note)             # derives from `pin`, although the next line comes later
     note = f"tried {pin}"
 
-That masks more than necessary, but needs no model of loops, handlers or concurrent branches. What is not frozen gives a
-result that derives from all its arguments.
+That masks more than necessary, but needs no model of loops, handlers or concurrent branches. The result of code that is
+not frozen is assumed to derive from all its arguments.
 """
 
 from __future__ import annotations
@@ -69,11 +70,11 @@ class Interpreter(Calls):
         self._main = main
         self._result: Value = set()
         self._variables: dict[str, Value] = {}
-        """Those of the workflow function."""
+        """The values of the workflow function's variables."""
         self._returns: defaultdict[str, Value] = defaultdict(set)
         """What the workflow function returns, by line."""
         self._lines: defaultdict[str, Value] = defaultdict(set)
-        """All that each `FILE:LINE` computes with."""
+        """All values that each `FILE:LINE` computes with. An exception from that line may quote any of them."""
         self._comprehensions: dict[tuple[Call, Comprehension], Call] = {}
         self._shown_files = {unit.file: shown_path(unit.file) for unit in table.own_trees()}
         self._file = ""
@@ -120,13 +121,13 @@ class Interpreter(Calls):
         return self._index.sources_of(value)
 
     def parameter_sources(self, name: str) -> set[Source]:
-        """See `Derivation`."""
+        """Returns the sources of all parameters with this name, in all functions except the workflow function."""
         calls = (call for call in self._calls.values() if not self._is_main(call))
         values = [call.variables[name] for call in calls if name in parameter_names(call.function.node.args)]
         return set(self._index.sources_of(union(values)))
 
     def returned_sources(self) -> set[Source]:
-        """See `Derivation`."""
+        """Returns the sources that the workflow's result is or contains."""
         held: Value = set()
         more = self._result
         while more:
@@ -164,7 +165,7 @@ class Interpreter(Calls):
             self._raise(call.raised, self._raised_in_branches)
 
     def _variable(self, name: str) -> Value:
-        """Returns the set of a variable, which may belong to a function around the current one."""
+        """Returns the value of a variable, which may belong to an enclosing function. Callers add to this set."""
         call: Call | None = self._current
         while call is not None and name not in call.variables:
             call = call.function.outer
@@ -247,7 +248,11 @@ class Interpreter(Calls):
                     self._add(self._variable(pattern.rest), subject)
 
     def _try(self, node: ast.Try | ast.TryStar) -> None:
-        """Interprets a `try` statement. Only the project's code raises its own exceptions."""
+        """Interprets a `try` statement.
+
+        A clause that names only the project's classes catches only what was raised explicitly or by an operation. Any
+        other clause may catch the exception of a library, whose message may quote the library's arguments.
+        """
         outer = self._raised
         raised = self._raised = self._datum(node)
         self._execute(node.body)
@@ -427,7 +432,10 @@ class Interpreter(Calls):
         return {self._datum(node, [outcome], is_opaque=True)}  # `on` gives it to a handler
 
     def _method_call(self, node: ast.Call, method: ast.Attribute, arguments: Arguments) -> Value:
-        """Interprets `x.name(...)` as each of: a method of a task, a frozen one, a stored function, a library's one."""
+        """Interprets `x.name(...)`, and returns the union of the results of all possible callees.
+
+        These are a method of a task, a frozen method, a function in the attribute `name`, and a method of a library.
+        """
         receiver = self._value(method.value)
         name = method.attr
         definitions = {datum for datum in receiver if isinstance(datum.code, DEFINITION_CLASSES)}

@@ -43,15 +43,15 @@ from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.values.classes import is_record_type
 
 _CHAIN_START = 2
-"""Number of the first calls of a chain that keep the variables of a function apart."""
+"""Number of calls, counted from the workflow function, by which two chains are told apart, besides their last call."""
 
 
 class Argument(NamedTuple):
-    """What an operation gets for one parameter."""
+    """Identifies one parameter of an operation, as it is called from one line of the workflow function."""
 
     operation: Source
     line: str
-    """The line of the workflow function that calls the helper with the operation; empty for its own operations."""
+    """The line of the workflow function that calls the helper with the operation. It is empty without a helper."""
     parameter: str
 
 
@@ -70,13 +70,13 @@ class Calls(Values):
         """The methods of all frozen classes, by their names."""
         self._arguments: defaultdict[Argument, Value] = defaultdict(set)
         self._named_calls: set[ast.AST] = set()
-        """The awaited calls whose results a statement assigns or ignores."""
+        """The awaited calls whose result a statement directly assigns or ignores."""
         self._unnamed: set[Source] = set()
-        """The other operations of the workflow function."""
+        """The other operations of the workflow function, whose results a shortcut may keep in hidden variables."""
         self._retry_callbacks = {self._units[id(code)].tree for unit in table.policies for code in self._code_in(unit)}
         """The functions in the options of a library's decorator."""
         self._retry_state = self._datum("retry state", is_opaque=True)
-        """What they get. It has the arguments and the outcome of an attempt, so it may derive from any source."""
+        """The argument of these functions. It has an attempt's arguments and outcome, so it derives from any source."""
 
     def _is_frozen(self, value: object) -> bool:
         unit = self._units.get(id(value))
@@ -112,7 +112,7 @@ class Calls(Values):
         ]
 
     def _bound(self, at: Hashable, receiver: Value, name: str) -> Value:
-        """Returns the frozen methods with a name that a value may have, and the values of such properties."""
+        """Returns the frozen methods that `receiver.name` may stand for. For a property, it returns the result."""
         found: Value = set()
         for method in list(self._methods[name].values()):
             assert not isinstance(method.node, ast.Lambda)
@@ -158,7 +158,7 @@ class Calls(Values):
         self._retry_callbacks |= callbacks
 
     def _call_of(self, at: Hashable, function: Closure) -> Call:
-        """Returns the call that an expression makes. The body of a new one is interpreted later."""
+        """Returns the `Call` that an expression makes, and creates it if needed. `run` interprets its body later."""
         chain: tuple[Hashable, ...] = ()
         if self._call is not None:
             chain = (*self._call.chain[:_CHAIN_START], at) if self.is_exact else (None,)

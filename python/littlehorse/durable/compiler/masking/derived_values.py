@@ -5,8 +5,9 @@ may give. After
 
     lines = [f"{pin}!"]
 
-`lines` has one datum, whose `parts` have the datum of the text, whose `inputs` have the source `pin`. Parts and inputs
-are kept apart because a change of a part, as in `lines[0].append(x)`, reaches everything that contains it.
+the value of `lines` has one datum for the list. Its `parts` contain the datum of the string, and the `inputs` of the
+string contain the source `pin`. Parts and inputs are kept apart because a change of a part, as in `lines[0].append(x)`,
+reaches everything that contains it.
 
 Sets only grow, so the interpretation ends. That can take cubic time, so each step is paid for from a budget.
 """
@@ -30,7 +31,7 @@ ANY = "*"
 """The key of an argument whose position is unknown, and of the parts that any attribute may give."""
 
 _STEP_COST = 40
-"""What an operation on a set costs beside its members, each of which costs 1."""
+"""The fixed cost of an operation on a set. Each member of the set costs 1 more."""
 
 
 class OverBudget(Exception):
@@ -42,19 +43,22 @@ class Datum:
     """All objects that one expression creates."""
 
     parts: defaultdict[str, Value] = field(default_factory=lambda: defaultdict(set))
-    """What they contain, by attribute."""
+    """The objects that these objects contain, by attribute name."""
     inputs: Value = field(default_factory=set)
-    """What they are computed from."""
+    """The objects from which these objects are computed."""
     source: Source = ""
     code: object = None
-    """What calling it does: a `Closure`, a frozen class, a task or a workflow, or any object of a library."""
+    """What a call of the datum executes: a `Closure`, a frozen class, a task, a workflow, or an object of a library."""
     cls: type | None = None
     """Its class, if that is frozen or it is a list, dict or set."""
     number: int = field(default_factory=itertools.count().__next__)
 
     @cached_property
     def without_parts(self) -> Datum:
-        """Shares its set of inputs. What is read from a datum refers to this, instead of copying all those inputs."""
+        """A datum that shares only this datum's set of inputs.
+
+        A value that is read from this datum refers to it, instead of copying all the inputs.
+        """
         return Datum(inputs=self.inputs)
 
 
@@ -80,15 +84,15 @@ class Closure:
 
 @dataclass(eq=False)
 class Call:
-    """The calls of a function through one chain of others."""
+    """All calls of a function that are reached through the same chain of calls. They share their variables."""
 
     function: Closure
     chain: tuple[Hashable, ...]
-    """The expressions of the first two calls from the workflow function on, and that of the last one."""
+    """The expressions of the first two calls, counted from the workflow function, and of the last call."""
     variables: dict[str, Value]
     result: Value = field(default_factory=set)
     raised: Datum = field(default_factory=Datum)
-    """Its parts are the exceptions, and its inputs what these may quote."""
+    """The exceptions of the call as `parts`, and the values that their messages may quote as `inputs`."""
     generator: Datum | None = None
     """Has the yielded values as its parts."""
 
@@ -99,12 +103,15 @@ def union(values: Iterable[Value]) -> Value:
 
 
 def in_order(value: Value) -> list[Datum]:
-    """Returns data by age. The order of calls can affect the result, and that of a set differs between processes."""
+    """Returns the data of a value in the order of their creation.
+
+    The order of calls can affect the result, and the order of a set differs between processes.
+    """
     return sorted(value, key=lambda datum: datum.number)
 
 
 class Values:
-    """Creates and changes data. It is the first of three layers: `Calls` and `Derivation` add the language."""
+    """Creates and changes data. The subclass `Calls` adds calls, and `Interpreter` adds statements and expressions."""
 
     def __init__(self, budget: int) -> None:
         self._budget = budget
@@ -120,7 +127,10 @@ class Values:
         """What is raised outside the workflow function, and may come out of a future."""
 
     def _spend(self, steps: int, members: int = 0) -> None:
-        """Pays for work. Unlike a time, the count is the same for a deployment and for its workers."""
+        """Subtracts work from the budget. Raises OverBudget.
+
+        Work is counted instead of timed, so that a deployment and its workers come to the same result.
+        """
         self._budget -= steps * _STEP_COST + members
         if self._budget < 0:
             raise OverBudget
@@ -148,9 +158,10 @@ class Values:
         code: object = None,
         cls: type | None = None,
     ) -> Datum:
-        """Returns the datum of an expression in the current call; for a text, one that all calls share.
+        """Returns the datum for a key in the current call, and adds `inputs` to it.
 
-        An opaque datum is its own part, because nothing is known about its inside.
+        The key is usually the node of an expression. If it is a string, all calls share the datum. An opaque datum is
+        its own part, because nothing is known about its contents.
         """
         key = key if isinstance(key, str) else (self._call, key)
         datum = self._data.get(key)
@@ -170,7 +181,7 @@ class Values:
         return datum
 
     def _read(self, node: ast.AST, value: Value, *indexes: Value, name: str | None = None) -> Value:
-        """Returns the items of a value, or its attribute with a name. They derive from what the value does."""
+        """Returns the items of a value, or its attribute `name`. The result also derives from the value's inputs."""
         if name is None:
             found = self._parts_of(value)
         else:
@@ -178,7 +189,10 @@ class Values:
         return found | {self._datum((node, "read"), (*indexes, {datum.without_parts for datum in value}))}
 
     def _store(self, value: Value, stored: Value, key: Iterable[Datum] = (), name: str = ANY) -> None:
-        """Makes a value an item under a key, or an attribute with a name. Only plain objects keep attributes apart."""
+        """Adds `stored` to the objects in `value`, as an item under `key` or as the attribute `name`.
+
+        Attributes are kept apart only for objects whose class is known and is not a record type.
+        """
         keys = set(key)
         for datum in value:
             is_plain = datum.cls is not None and not is_record_type(datum.cls)

@@ -18,11 +18,11 @@ from littlehorse.durable.format.flows import FIELD_SEPARATOR, INSIDE, ITSELF, So
 from littlehorse.durable.format.nodes import RECEIVE
 
 _KEYS_MAX = 4
-"""Number of the keys that are told apart. It ends a loop such as `node = node.next`."""
+"""Maximum number of keys in the path of a field. Without it, a loop with `node = node.next` would never end."""
 
 
 class FieldInterpreter(Interpreter):
-    """Has a source for each field that the code reads."""
+    """An interpreter that has a separate source for each field that the code reads."""
 
     def _source(self, name: Source) -> Datum:
         stored = [{self._stored_in(name)}]
@@ -34,7 +34,7 @@ class FieldInterpreter(Interpreter):
         return datum
 
     def _stored_in(self, source: Source) -> Datum:
-        """Returns all that the code stores anywhere in a source. Each of its fields derives from that."""
+        """Returns the datum for everything that the code stores anywhere in a source. All its fields derive from it."""
         return self._datum(FIELD_SEPARATOR + source.partition(FIELD_SEPARATOR)[0])
 
     def _store(self, value: Value, stored: Value, key: Iterable[Datum] = (), name: str = ANY) -> None:
@@ -67,7 +67,7 @@ def _has_fields(datum: Datum) -> bool:
 
 
 def _key_of(node: ast.AST) -> str:
-    """Returns the key that an expression or a loop reads; nothing if it may not descend by exactly one level."""
+    """Returns the key that an expression or a loop reads, or an empty text unless it surely descends one level."""
     match node:
         case ast.Attribute():
             return node.attr

@@ -22,9 +22,9 @@ class Effect(NamedTuple):
     shares: bool = True
     """Whether the result may contain the arguments, or parts of them."""
     is_new: bool = False
-    """Whether the result is none of these itself."""
+    """Whether the result is a new object, and never an argument or a part of an argument."""
     has_key: bool = False
-    """Whether the first argument only selects."""
+    """Whether the first argument is only a key or an index, as for `dict.get`."""
     may_quote: bool = True
     """Whether its exceptions may quote the arguments."""
     may_give_errors: bool = False
@@ -52,7 +52,7 @@ _CHANGING_FUNCTIONS = re.compile("heap(push|replace|pushpop)|insort(_left|_right
 
 @functools.lru_cache(maxsize=1024)
 def effect_of_method(name: str) -> Effect:
-    """Returns the effect of the methods with a name. An unknown one may do anything."""
+    """Returns the effect of any method with this name. A method with an unknown name may do anything."""
     is_known = name in _KNOWN or name in _PASSING or name in _COPYING or name == "__init__"
     return Effect(
         is_method=True,

@@ -6,8 +6,8 @@
         pin = form.pin
         return form.approved
 
-Whatever derives from such an outcome is masked, too, except a result that is only computed from it: the caller must not
-lose `form.approved` because `pin` is masked.
+Whatever derives from such an outcome is masked too. The exception is a workflow's result that is only computed from the
+outcome. Such a result is *spared*, because the caller must not lose `form.approved` just because `pin` is masked.
 """
 
 from __future__ import annotations
@@ -38,11 +38,14 @@ class MaskedSources:
 
     nodes: frozenset[str]
     flows: Flows
-    """Those of the derivation, in which a spared result does not derive from these."""
+    """The flows of the derivation. The sources of a spared result no longer include these operations."""
 
     @property
     def spares_result(self) -> bool:
-        """Whether a result derives from one without being masked. Shortcuts could not tell it from the rest."""
+        """Whether the result derives from a masked operation, but stays readable.
+
+        Such a workflow gets no shortcuts, because the server would mask everything that it computes from the outcome.
+        """
         return "partly_masked" in self.flows
 
     def mark_nodes(self, graph: Graph) -> None:
@@ -125,7 +128,10 @@ def _source_of(step: Step) -> Source:
 
 
 def mark_returns(function: Blocks) -> None:
-    """Lets the workflow function tell which of several `return` statements ends it, since their masks may differ."""
+    """Makes the workflow function report which `return` statement ends it, since their masks may differ.
+
+    This is needed only if more than one of the statements returns a value.
+    """
     actions: list[ast.Tuple] = []
     for node in own_nodes(*(statement for block in function.blocks for statement in block)):
         match node:

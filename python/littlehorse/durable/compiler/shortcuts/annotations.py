@@ -1,8 +1,11 @@
 """Decides which annotations describe values that the server can hold without a worker.
 
 An annotation is *plain* if reading a value by it executes no code, so that the server's JSON and the worker's object
-have the same parts: `int`, `list[str]`, a dataclass without hooks. `plain` also leaves out what the server need not
-know, so that `Annotated[list[Literal["a"]] | None, ...]` becomes `list[str]`.
+have the same parts: `int`, `list[str]`, a dataclass without hooks. The function `plain` also simplifies an annotation
+to what the server needs, so that `Annotated[list[Literal["a"]] | None, ...]` becomes `list[str]`.
+
+A standalone workflow can also have values with an *opaque* annotation, such as a union or a tuple. In general, the
+server passes these values on without looking inside.
 """
 
 from __future__ import annotations
@@ -30,10 +33,10 @@ UNKNOWN_SCALAR: Annotation = NoneType
 
 
 class Opaque(NamedTuple):
-    """Stands for an annotation whose values the server only passes on, in the form that they have in the contract."""
+    """An annotation that is not plain. The server passes its values on in the encoding of the contract."""
 
     members: tuple[Annotation, ...]
-    """Those of the union, without None."""
+    """The members of the union without None, or the single type."""
 
 
 def list_of(item: Annotation) -> Annotation:
@@ -53,11 +56,15 @@ def item_of(container: Annotation) -> Annotation:
 
 
 def executes_code(annotation: Annotation) -> bool:
-    """Returns whether code checks or completes a value. A worker must then read it, and only once (03/E-1389)."""
+    """Returns whether reading a value of this annotation executes code, such as a validator.
+
+    The server cannot execute that code, so a worker must read the value, and only once (03/E-1389).
+    """
     return bool(classes_with_validators(annotation)) or is_completed_by_reader(annotation)
 
 
 def _is_passive(annotation: Annotation) -> bool:
+    """Returns whether an annotation determines how its values are read from JSON, and reading executes no code."""
     return is_checked(annotation) and not executes_code(annotation)
 
 
@@ -66,7 +73,7 @@ def _members_without_none(annotation: Annotation) -> list[Annotation]:
 
 
 def opaque(annotation: Annotation) -> Opaque:
-    """Returns the stand-in for an annotation. Raises Unsupported if reading it executes code."""
+    """Returns an annotation as an `Opaque`. Raises Unsupported if reading its values executes code."""
     if not _is_passive(annotation):
         raise Unsupported
     return Opaque(tuple(_members_without_none(annotation)))
@@ -97,6 +104,7 @@ def plain(annotation: Annotation) -> Annotation:
 
 
 def _is_plain_record(cls: object) -> bool:
+    """Returns whether a class is a dataclass or a Pydantic model whose attributes are just its stored fields."""
     if not isinstance(cls, type) or is_lh_struct(cls):
         return False
     if any("__getattribute__" in vars(base) for base in cls.__mro__[:-1]):
@@ -125,7 +133,7 @@ def is_immutable(annotation: Annotation) -> bool:
 
 
 def is_json(annotation: Annotation) -> bool:
-    """Returns whether the values of a plain annotation are read as they are stored."""
+    """Returns whether the Python values of a plain annotation are the same as their JSON, without a conversion."""
     if get_origin(annotation):
         return is_json(get_args(annotation)[-1])
     return annotation in (UNKNOWN_TYPE, NoneType, bool, int, str)

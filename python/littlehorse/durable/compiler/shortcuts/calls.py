@@ -3,8 +3,9 @@
     total = price * 2
     await charge(total, str(await fee()))
 
-A node evaluates its arguments after the mutations of the edge. So the first one stays the expression `total`, which a
-correction of that variable then reaches. The second one is written to a hidden variable by the edge.
+A node evaluates its arguments after the mutations of the edge. So the first argument can stay the expression `total`,
+and a later correction of `total` changes it too. The edge computes the second argument, and writes it to a hidden
+variable that the node reads.
 """
 
 from __future__ import annotations
@@ -93,7 +94,10 @@ def is_plain(step: Step) -> bool:
 
 
 def _is_always_readable(form: Annotation) -> bool:
-    """Returns whether a worker reads every answer that the server accepts. Only `ask` itself can repeat its task."""
+    """Returns whether every answer that the server accepts for a form is also valid for a worker.
+
+    Otherwise the form gets no shortcut, because only the code of `ask` can show the form again after an invalid answer.
+    """
     try:
         fields = map(plain, field_annotations(plain(form)).values())
         return not is_pydantic_model(form) and all(field is float or is_json(field) for field in fields)
@@ -102,7 +106,7 @@ def _is_always_readable(form: Annotation) -> bool:
 
 
 def result_annotation(step: Step) -> Annotation:
-    """Returns the annotation of what awaiting a step gives."""
+    """Returns the annotation of the value that awaiting a step returns."""
     if step.kind in (TASK, CHILD):
         is_none = is_void(step.definition) and not call_rules(step.definition).is_wrapped
         return NoneType if is_none else step.definition.result_type
@@ -115,7 +119,7 @@ def result_annotation(step: Step) -> Annotation:
 
 
 def result(step: Step, path: Conversions) -> Value:
-    """Returns what awaiting a step gives."""
+    """Returns the symbolic value that awaiting a step returns."""
     annotation = result_annotation(step)
     if annotation is NoneType:
         return NO_VALUE
@@ -127,7 +131,7 @@ def result(step: Step, path: Conversions) -> Value:
 
 
 def passed(node: ast.expr, annotation: Annotation, path: Path) -> Term:
-    """Returns an argument or a result that leaves the run."""
+    """Returns the term for an argument or a result that leaves the run."""
     return path.passed(node, annotation, accepts_int=True).term
 
 
@@ -138,7 +142,10 @@ def _content(node: ast.expr, path: Path) -> Term:
 
 
 def milliseconds(node: ast.expr, path: Path) -> Term:
-    """Returns a duration in seconds, rounded up. It leaves 0, which needs no timer, to a worker if there is one."""
+    """Returns the term that converts a duration from seconds to whole milliseconds, rounding up.
+
+    A duration of 0 needs no timer, so it is left to a worker, unless the workflow is standalone.
+    """
     seconds = passed(node, float, path)
     if seconds.is_constant:
         known = seconds.value
@@ -151,7 +158,10 @@ def milliseconds(node: ast.expr, path: Path) -> Term:
 
 
 def inputs_of(step: Step, has_binding: bool = False) -> dict[str, Input]:
-    """Returns the inputs of a task or a child run, by their names in the WfSpec. Raises Unsupported."""
+    """Returns the inputs of a task or a child run, by their names in the WfSpec. Raises Unsupported.
+
+    With `has_binding`, the call already has an argument binding from a worker, so it may have keyword arguments.
+    """
     assert step.call_site.call is not None
     callee = step.definition
     given = bound_arguments(callee.signature, step.call_site.call)
@@ -194,13 +204,17 @@ def with_inputs(node: Node, inputs: Mapping[str, Term]) -> Node:
 
 
 def from_variables(operand: Operand, variables: Locals, result: Callable[[Conversions], Value] | None = None) -> Term:
-    """Returns an operand as a node evaluates it: from the variables as they are then."""
+    """Returns the term by which a node computes an operand from the current values of the variables.
+
+    The term does not depend on the path to the node, so the server can evaluate it again after a correction. `result`
+    returns the outcome of the previous await.
+    """
     path = Path(variables, Point(0, {}, result=result))
     value = operand(path)
     read = set(leaves(value, VARIABLE))
     if len(read) < 2:
         return value
-    # When one variable is corrected, a large list in another one may be only a description, which is a text.
+    # When one variable is corrected, another one may hold only a text that describes its large list or dict.
     for name, stored in variables.stored.items():
         if stored in read and get_origin(path.retained_as(variables.annotation_of(name))):
             is_described = term("ok", term("concat", "", variable(stored)))
@@ -209,7 +223,7 @@ def from_variables(operand: Operand, variables: Locals, result: Callable[[Conver
 
 
 class Arrival:
-    """The nodes and ThreadSpecs that a path needs at its end."""
+    """The end of a path: the nodes and ThreadSpecs that it enters, and the hidden variables that they read."""
 
     def __init__(self, path: Path, graph: Graph, prefix: str = "") -> None:
         self.path = path
@@ -217,14 +231,17 @@ class Arrival:
         self.nodes: dict[str, Node] = {}
         self.threads: dict[str, ThreadSpec] = {}
         self.writes: dict[str, Term] = {}
-        """The hidden variables that these read. The names of their operands begin with the prefix."""
+        """The hidden variables that the edge must write for these nodes. Those of operands begin with the prefix."""
         self._prefix = prefix
 
     def operand(self, operand: Operand, is_direct: bool = True, has_outputs: bool = True) -> Term:
-        """Returns a term that the node can evaluate after the mutations of the edge.
+        """Returns the term for an argument of the node, which is evaluated after the mutations of the edge.
 
-        If the node `is_direct`ly after only this expression, that is the expression itself, provided that it reads only
-        variables, or only an output and the node `has_outputs`.
+        If possible, the node gets the expression itself, so that corrections reach it. The expression must then read
+        either only variables, or only the output of a node. Otherwise the edge writes its value to a hidden variable.
+
+        `is_direct` is False if the node is shared by several expressions, as by several `return` statements.
+        `has_outputs` is False if the node cannot read outputs, as in a fan-out.
         """
         value = operand(self.path)
         self.path.require(term("ok", value))
@@ -236,6 +253,7 @@ class Arrival:
         return self._kept(value)
 
     def _kept(self, value: Term) -> Term:
+        """Has the edge write a value to a new hidden variable, and returns that variable."""
         name = f"{self._prefix}-{len(self.writes)}"
         self.writes[name] = value
         return variable(name)

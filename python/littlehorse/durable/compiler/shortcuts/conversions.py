@@ -4,7 +4,8 @@ A task may return 1 where its annotation says `float`, and JSON may have any num
 would convert or refuse these. The server does neither, so the path gets a condition on the class of the value, and the
 rare run that fails it is continued by a worker.
 
-`Conversions` is the lowest layer of a path. `Expressions`, `Path` and `Route` add the language.
+`Conversions` is the base class of a path. Its subclasses add expressions (`Expressions`), statements (`Path`) and
+exception handlers (`Route`).
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class Conversions:
         self.is_standalone = is_standalone
 
     def require(self, test: Term) -> None:
-        """Takes the path only if a test holds."""
+        """Adds a condition to the path. Raises Unsupported if the condition is never true."""
         if test == FALSE:
             raise Unsupported
         if test != TRUE and test not in self.conditions:
@@ -60,7 +61,7 @@ class Conversions:
 
     @contextlib.contextmanager
     def only_if(self, test: Term) -> Iterator[None]:
-        """Limits the requirements of a block to the case that a test holds."""
+        """Makes the conditions that are added inside the `with` statement apply only if `test` is true."""
         count = len(self.conditions)
         yield
         added = self.conditions[count:]
@@ -68,7 +69,10 @@ class Conversions:
             self.conditions[count:] = [term("if", test, all_of(added), True)]
 
     def retained_as(self, annotation: Annotation) -> Annotation:
-        """Returns the plain form of the annotation of a variable, an argument or a result, or else an opaque one."""
+        """Returns the plain annotation by which the server holds a variable, an argument or a result.
+
+        If there is none, a standalone workflow gets an `Opaque`, and any other workflow raises Unsupported.
+        """
         if isinstance(annotation, Opaque):
             return annotation
         try:
@@ -79,7 +83,10 @@ class Conversions:
             return opaque(annotation)
 
     def require_literal(self, scalar: Term, annotation: Annotation) -> None:
-        """Requires a computed scalar to be one of its literals. The server has checked what has entered the run."""
+        """Requires a computed scalar to be among the values of its `Literal` annotation, if it has one.
+
+        Values from outside need no such condition, because the server checks them when they enter the run.
+        """
         literals = [member for member in members_of(annotation) if get_origin(member) is Literal]
         choices = [choice for literal in literals for choice in get_args(literal)]
         if choices:
@@ -87,7 +94,10 @@ class Conversions:
             self.require(has_class(scalar, type(choices[0])))
 
     def part(self, part: Term, annotation: Annotation, origin: Origin, accepts_int: bool = False) -> Value:
-        """Returns a field or an item. JSON may have other classes than its annotation says, and larger numbers."""
+        """Returns a field or an item of a JSON value, and requires a scalar to have the annotated class.
+
+        The condition is needed because JSON may contain other classes than the annotation says, and larger numbers.
+        """
         if self.is_standalone and {*members_of(annotation)} == {datetime}:
             return Value(term(TIME, part), opaque(annotation))
         cls = plain(annotation)
@@ -96,7 +106,7 @@ class Conversions:
         return Value(part, cls, origin)
 
     def unpacked(self, value: Value) -> tuple[Value, ...]:
-        """Returns the items of a tuple whose length is known; none for other values."""
+        """Returns the items of a tuple whose length is known, and an empty tuple for any other value."""
         match value.annotation:
             case Opaque([row]) if get_origin(row) is tuple and ... not in get_args(row):
                 items = enumerate(get_args(row))
@@ -104,7 +114,7 @@ class Conversions:
         return value.parts
 
     def scalar(self, value: Value) -> Value:
-        """Returns a value if it is a scalar."""
+        """Returns a value as a scalar. If its type is unknown, the path gets the condition that it is a scalar."""
         if isinstance(value.annotation, Opaque) and {*value.annotation.members} <= {*SCALARS}:
             unwrapped = term("getitem", value.term, WRAPPER)  # the contract has no unions, so one is an object
             value = Value(term("if", term("ok", unwrapped), unwrapped, value.term), UNKNOWN_TYPE)
@@ -118,7 +128,10 @@ class Conversions:
         return value
 
     def converted(self, value: Value, annotation: Annotation, accepts_int: bool = False) -> Value:
-        """Returns a value in the form that an annotation reads as the same. `accepts_int` lets an int be a float."""
+        """Returns a value in the encoding of an annotation, so that a worker would read it back unchanged.
+
+        With `accepts_int`, an int is also valid where the annotation says `float`.
+        """
         target = self.retained_as(annotation)
         given = value.annotation
         if isinstance(target, type) and target in SCALARS:
@@ -136,6 +149,6 @@ class Conversions:
 
 
 def _takes_as_json(target: Annotation, given: Annotation) -> bool:
-    """Returns whether an annotation allows any JSON, or any in its container, and the given values are plain JSON."""
+    """Returns whether `given` is plain JSON, and `target` is `Any` or the same container with items of any type."""
     is_same_container = get_origin(target) is get_origin(given) and get_args(target)[-1:] == (UNKNOWN_TYPE,)
     return (target is UNKNOWN_TYPE or is_same_container) and (is_json(given) or given is float)

@@ -1,9 +1,11 @@
 """Lets the correction of a variable reach the arguments of a task that has failed (03/E-1134).
 
     await charge(total)             the input of the node is `total`, so the server evaluates it again by itself
-    await charge(round(total))      it is `argument(total)`, which fails, so a worker executes the statement again
+    await charge(round(total))      the input is `argument(total)`, so a worker executes the statement again
 
-An activation supplies the arguments in both cases. These inputs only tell the server which variables they depend on.
+In both cases, an activation supplies the arguments until a variable is corrected. The inputs in the WfSpec tell the
+server which variables each argument depends on. Evaluating the function `argument` always fails, which leaves the call
+to a worker.
 """
 
 from __future__ import annotations
@@ -47,7 +49,11 @@ def add_corrections(graph: Graph, main: Blocks, lowered: LoweredFunctions, surve
 
 
 def _reach_in_main(call: ast.Call, site: Site | None, survey: Survey, variables: Locals) -> tuple[Set[str], bool]:
-    """Returns the variables that still mean what they did at a call, and whether a worker can make the call again."""
+    """Returns how far a correction reaches a call in the workflow function.
+
+    The first result has the variables that still have the values which the call has read. The second result says
+    whether a worker can repeat the call. `site` is the await around the call, if there is one.
+    """
     names = variables.stored.keys()
     if site is None:  # it is awaited later
         return names - survey.of_comprehensions - survey.rebound, False
@@ -57,7 +63,7 @@ def _reach_in_main(call: ast.Call, site: Site | None, survey: Survey, variables:
 
 
 def _reach_in_closure(call: ast.Call, function: Blocks, survey: Survey, variables: Locals) -> tuple[Set[str], bool]:
-    """Does the same for a call in an inner function, which corrections reach through unchanging variables."""
+    """Like `_reach_in_main`, for a call in an inner function. Only variables that are not reassigned count."""
     closure = survey.closures[function.node]
     outer = variables.stored.keys() - closure.shadowed
     is_awaited = any(site.operand is call and site.is_correctable for site in function.sites.values())
@@ -66,6 +72,8 @@ def _reach_in_closure(call: ast.Call, function: Blocks, survey: Survey, variable
 
 
 def _inputs(step: Step, call: ast.Call, variables: Locals, visible: Set[str], is_repeatable: bool) -> dict[str, Term]:
+    """Returns the inputs of a task's node: the term of an argument if possible, and otherwise `argument(...)`."""
+
     def left_to_worker(read: set[str]) -> Term:
         names = sorted(variables.stored[name] for name in read & visible) if is_repeatable else []
         return term("argument", *map(variable, names))

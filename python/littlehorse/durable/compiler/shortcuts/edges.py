@@ -3,8 +3,9 @@
 An edge has the conditions of its path, and one mutation for each variable that the path assigns. It also writes the
 hidden variables from which a worker can rebuild the frame, because the next edge may not apply.
 
-A worker in turn must write the variables that the edges from its point on read, before it allows shortcuts. These
-*needs* are found like live variables: what an edge reads, and what its sink needs and it does not write.
+In the other direction, a worker may allow shortcuts at a point only after it has written the variables that the
+following edges read. These are the *needs* of the point. They are found like live variables: a point needs what its
+edges read, and what the next points need unless the edge writes it.
 """
 
 from __future__ import annotations
@@ -39,7 +40,10 @@ _BYTES_MAX = 640 << 10
 
 _OF_HANDLERS = (names.ACTION_VARIABLE, names.OPERAND_VARIABLE, names.ERROR_VARIABLE)
 _OWN = "+"
-"""Precedes a variable that shortcuts need as they have written it, because they change it or no worker can write it."""
+"""A prefix that marks a need which only an earlier shortcut can meet.
+
+Either shortcuts change the object of the variable, or no worker can write the variable.
+"""
 
 
 class _Shortcut(NamedTuple):
@@ -61,19 +65,19 @@ class Edges:
         self._shortcuts: dict[Point, list[_Shortcut]] = defaultdict(list)
         self._bytes = 0
         self._stored = dict(variables.stored)
-        """The names in the WfSpec, with those of the exceptions."""
+        """The names of the variables in the WfSpec, by their Python names. It includes those of `except ... as`."""
         if variables.is_standalone:
             self._stored |= {name: names.ERROR_VARIABLE + name for name in variables.errors}
 
     def slots_of(self, point: Point) -> dict[str, Slot]:
-        """Returns the temporaries that a worker needs at a point."""
+        """Returns the temporaries that a worker needs to rebuild the frame at a point."""
         live = self._function.live[point.pc]
         return {
             name: slot for name, slot in point.slots.items() if name in live or (isinstance(slot, Loop) and slot.target)
         }
 
     def add(self, arrival: Arrival, node: str, sink: Point | None) -> None:
-        """Adds the edge to a node. Without a point, the run ends there."""
+        """Adds the edge from the start of a path to a node. `sink` is the node's point, or None if the run ends."""
         path = arrival.path
         writes = self._writes(arrival, sink)
         conditions = _needed_conditions(path.conditions, writes)
@@ -87,6 +91,7 @@ class Edges:
         self._shortcuts[path.start].append(_Shortcut(sink, arrival, edge, self._reads(path, writes), written))
 
     def _writes(self, arrival: Arrival, sink: Point | None) -> dict[str, Term]:
+        """Returns the terms that an edge assigns, by the names of the variables in the WfSpec."""
         writes = dict(arrival.writes)
         for name, value in arrival.path.values.items():
             if name in self._stored and isinstance(value, Value):
@@ -96,7 +101,10 @@ class Edges:
         return {name: value for name, value in writes.items() if value != variable(name) or name == names.EXCEPTION}
 
     def _frame_writes(self, path: Path, sink: Point) -> dict[str, Term]:
-        """Returns the hidden variables by which a worker can rebuild the frame at a point."""
+        """Returns the hidden variables by which a worker can rebuild the frame at a point.
+
+        Raises Unsupported if later code reads a value of this path for which the server has no variable.
+        """
         slots = self.slots_of(sink)
         live = self._function.live[sink.pc] | self._variables.captured
         lost_variables = (path.values.keys() & live) - self._function.temporaries - self._stored.keys()
@@ -122,6 +130,7 @@ class Edges:
         return writes
 
     def _reads(self, path: Path, writes: dict[str, Term]) -> set[str]:
+        """Returns the variables that an edge reads. Those that a worker cannot supply also appear with `_OWN`."""
         reads = {name for value in (*path.conditions, *writes.values()) for name in leaves(value, VARIABLE)}
         reads -= {names.EXCEPTION, names.CANCELLING}  # the server writes these
         own = {name for name in reads if name.startswith(_OF_HANDLERS)}
@@ -131,7 +140,7 @@ class Edges:
         return reads | {_OWN + name for name in own}
 
     def reached(self, start: Point) -> set[Point]:
-        """Returns the points to which shortcuts lead from one."""
+        """Returns all points that shortcuts can reach from `start`, including `start` itself."""
         reached = set()
         pending = [start]
         while pending:
@@ -154,7 +163,7 @@ class Edges:
         return needs
 
     def needs_of(self, point: Point) -> list[str] | None:
-        """Returns the variables that the shortcuts from a point on read; None if a worker cannot supply them."""
+        """Returns the variables that the shortcuts after a point read, or None if a worker cannot supply them."""
         needs = sorted(self._needs[point])
         return None if any(name.startswith(_OWN) for name in needs) else needs
 
@@ -178,7 +187,10 @@ class Edges:
 
 
 def _needed_conditions(conditions: list[Term], writes: dict[str, Term]) -> list[Term]:
-    """Leaves out `ok(x)` if the edge evaluates `x` anyway. Any mutation or condition that fails prevents a shortcut."""
+    """Returns the conditions without each `ok(x)` for which the edge evaluates `x` anyway.
+
+    Such a condition is redundant, because the server does not take a shortcut whose mutation or condition fails.
+    """
     evaluated = set(writes.values())
     for condition in conditions:
         if condition.arguments and condition.arguments[0].function == "is_none":
@@ -193,14 +205,18 @@ def _needed_conditions(conditions: list[Term], writes: dict[str, Term]) -> list[
 
 
 def _is_opaque(path: Path, name: str) -> bool:
-    """Returns whether a variable must have the form of the contract, in which a worker writes only parameters."""
+    """Returns whether a variable needs the encoding of the contract, which a worker writes only for parameters."""
     if name in path.variables.parameters:
         return False
     return isinstance(path.retained_as(path.variables.annotation_of(name)), Opaque)
 
 
 def _in_order(writes: dict[str, Term]) -> Iterator[tuple[str, Term]]:
-    """Yields mutations, each of which sees the earlier ones, that assign all terms at once."""
+    """Yields the assignments in an order in which each variable is read before it is overwritten.
+
+    The terms refer to the values at the start of the path, but the server applies mutations one after another. Raises
+    Unsupported if there is no such order, as for `a, b = b, a`.
+    """
     pending = {name: set(leaves(value, VARIABLE)) - {name} for name, value in writes.items()}
     while pending:
         still_read = set[str]().union(*pending.values())

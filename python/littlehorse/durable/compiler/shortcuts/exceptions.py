@@ -1,9 +1,10 @@
-"""Represents an exception as the object of its failure (03/E-1001), whose values have the annotation BaseException.
+"""Represents an exception as a term for the JSON object of its failure (03/E-1001).
 
     {"name": "TASK_FAILURE", "classes": ["KeyError", "LookupError", ...], "text": "'tea'", "fields": {...}}
 
 The server has this object when a node fails, so `except KeyError` is a test of its `classes`. A `raise` statement
-builds the object that a worker would report for the same exception.
+builds the object that a worker would report for the same exception. A symbolic `Value` with such a term has the
+annotation `BaseException`.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ _OF_BUSINESS_EXCEPTIONS = {"exception_name": "name", "message": "text"}
 
 
 def field(failure: Term, key: str) -> Term:
-    """Returns a part of a failure."""
+    """Returns the term for one key of a failure. If the workflow has built the failure, the key is looked up now."""
     if failure.function != "dict":
         return term("getitem", failure, key)
     parts = dict(zip(failure.arguments[::2], failure.arguments[1::2], strict=True))
@@ -49,7 +50,7 @@ def field(failure: Term, key: str) -> Term:
 
 
 def is_instance(failure: Term, node: ast.expr) -> Term:
-    """Returns whether an exception has one of the classes that an expression names."""
+    """Returns the term that tests whether an exception has one of the classes that `node` names."""
     named = tuple(map(static_value, node.elts)) if isinstance(node, ast.Tuple) else static_value(node)
     classes = named if isinstance(named, tuple) else (named,)
     if not classes or not all(isinstance(cls, type) and issubclass(cls, BaseException) for cls in classes):
@@ -69,7 +70,7 @@ def catches_cancellation(blocks: Blocks, handler: int) -> bool:
 
 
 def attribute(path: Conversions, failure: Term, name: str) -> Value:
-    """Returns an attribute that has arrived as JSON."""
+    """Returns an attribute of an exception, under the condition that the failure has it as plain JSON."""
     if name.startswith("_") or name in ("args", "content", "exceptions") or hasattr(OSError, name):
         raise Unsupported
     fields = field(failure, "fields")
@@ -90,7 +91,7 @@ def described(error: BaseException) -> Failure:
 
 
 def created(cls: object, arguments: list[Term]) -> Failure:
-    """Returns the failure for a call of an exception class, if that executes no code of the user."""
+    """Returns the failure for the call `cls(*arguments)`. Raises Unsupported if the call executes the user's code."""
     if not isinstance(cls, type) or not issubclass(cls, BaseException):
         raise Unsupported
     has_code = any(inspect.isfunction(getattr(cls, name)) for name in ("__new__", "__init__", "__str__"))
@@ -106,7 +107,7 @@ def created(cls: object, arguments: list[Term]) -> Failure:
 
 
 def linked(failure: Failure, name: str, earlier: Term) -> Failure:
-    """Returns a failure whose exception has an earlier one as its `__cause__` or `__context__`."""
+    """Returns a failure with an earlier failure as its attribute `name`, which is `__cause__` or `__context__`."""
     earlier_data = term("get", field(earlier, "fields"), EXCEPTION_DATA, {})
     link = bounded(constant(["error", field(earlier, "classes"), field(earlier, "text"), earlier_data]))
     fields = cast("dict[str, dict[str, Failure]]", failure["fields"])

@@ -1,4 +1,4 @@
-"""Rewrites the workflow function with fewer kinds of statements, and without calls of its helpers (03/E-1194).
+"""Rewrites a standalone workflow with fewer kinds of statements, and without calls of its helpers (03/E-1194).
 
     for number, name in enumerate(names):       _count_0_ = 0
         ...                                     for _item_1_ in names:
@@ -6,8 +6,9 @@
                                                     _count_0_ += 1
                                                     ...
 
-Paths then need to know only assignments, `if`, plain loops and `try`. Workers execute the result too, so it must mean
-the same as the source if the shortcuts can execute all of it. If they cannot, the workflow is compiled without this.
+Paths then need to know only assignments, `if`, plain loops and `try`. Workers execute the rewritten function too, so it
+must mean the same as the source whenever shortcuts can execute all of it. If they cannot, the workflow is compiled
+again without the expansion.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ while True:
 
 
 def expand(freezer: Freezer, function: NamedFunction) -> Expansion:
-    """Changes the tree of the workflow function, and empties the helpers that it has taken in."""
+    """Rewrites the workflow function in place, and empties the bodies of the helpers that it has inlined."""
     expander = _Expander(freezer, function)
     body = [node for node in function.body if not _is_idle_deletion(function, node)]
     function.body = expander.visit_all(body or statements("pass", function))
@@ -89,7 +90,7 @@ def _is_idle_deletion(function: NamedFunction, node: ast.stmt) -> bool:
 
 
 class _Expander(Hoisting):
-    """Replaces statements again and again. It leaves what it cannot rewrite."""
+    """Replaces each statement by simpler ones until no rule applies. Other statements stay as they are."""
 
     def visit(self, node: ast.AST) -> Replacement:
         if isinstance(node, (Definition, ast.expr)) or node in self._helper_loops:
@@ -100,7 +101,7 @@ class _Expander(Hoisting):
         return self.generic_visit(node)
 
     def _global(self, value: Callable[..., object], at: ast.AST) -> ast.expr:
-        """Returns a name for a function or a class that the source need not have."""
+        """Freezes a function or a class that the source may not mention, such as `len`, and returns a name for it."""
         main = self._freezer.main
         entry = self._freezer.entry_of(value, None, main)
         self._freezer.finish()
@@ -109,7 +110,7 @@ class _Expander(Hoisting):
         return name
 
     def _replacement(self, node: ast.AST) -> list[ast.stmt]:
-        """Returns simpler statements for one. Raises Unsupported if there are none."""
+        """Returns simpler statements that replace a statement. Raises Unsupported if no rule applies."""
         match node:
             case ast.Assign() | ast.AnnAssign() | ast.Return() | ast.Expr() | ast.AugAssign(ast.Name()) if node.value:
                 before, node.value = self._hoisted(node.value)
@@ -147,6 +148,7 @@ class _Expander(Hoisting):
         return node
 
     def _for(self, loop: ast.For) -> list[ast.stmt]:
+        """Replaces a loop over `enumerate`, `zip` or `reversed` by a plain loop, or else hoists from its iterable."""
         callee = static_callee(loop.iter)
         match loop:
             case ast.For(ast.Tuple([number, item]), ast.Call(_, [source, *start], [])) if (
@@ -174,13 +176,20 @@ class _Expander(Hoisting):
         return [*before, loop]
 
     def _item(self, items: str, index: str, at: ast.AST, *kinds: Annotation) -> ast.expr:
-        """Returns `items[index]`, which shortcuts evaluate only for the kinds of values that iterate like that."""
+        """Returns the expression `items[index]`, which stands for one step of an iteration.
+
+        Indexing and iterating differ for a dict, so shortcuts evaluate the expression only for values of the `kinds`.
+        """
         node = expression("A[B]", at, A=items, B=index)
         self.expansion.iterations[node] = kinds
         return node
 
     def _backwards(self, loop: ast.For, source: ast.expr) -> list[ast.stmt]:
-        """Reads a variable in place if the loop leaves it bound, since a list with two names cannot be changed."""
+        """Replaces a loop over `reversed(source)` by a `while` loop with an index.
+
+        If `source` is a variable that the loop does not assign, the loop indexes that variable directly. Otherwise the
+        list would get a second name, and shortcuts cannot change such a list.
+        """
         if isinstance(source, ast.Name) and not is_resolved(source) and source.id not in bound_names([loop]):
             items = source.id
             start = []

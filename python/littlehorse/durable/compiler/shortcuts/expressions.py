@@ -2,8 +2,9 @@
 
     f"{order.name}: {total / 2}"        str(get(order, "name"), ": ", truediv(total, 2))
 
-Each method has the forms for which the server has an exact equivalent, and raises Unsupported for all others. The order
-of evaluation decides the order of the conditions, and is therefore part of the WfSpec.
+The result is a term that the server can evaluate. Each method handles the expressions for which the server has an exact
+equivalent, and raises Unsupported for all others. The order of evaluation decides the order of the conditions, and is
+therefore part of the WfSpec.
 """
 
 from __future__ import annotations
@@ -72,7 +73,11 @@ class Expressions(Conversions, abc.ABC):
         """Returns a variable of the function."""
 
     def known(self, node: ast.expr) -> object:
-        """Returns a constant that the WfSpec may contain; UNKNOWN for any other expression."""
+        """Returns the value of a constant that may be written into the WfSpec, or UNKNOWN for any other expression.
+
+        A constant that was computed at import may be a secret, or differ on a worker. It therefore counts only in a
+        standalone workflow. Each global that is returned is recorded in `Locals.embedded`.
+        """
         value = static_value(node)
         is_computed = isinstance(node, ast.Name) and node.id in self.variables.computed
         is_frozen = isinstance(node, (ast.Constant, ast.Name)) or isinstance(value, enum.Enum)
@@ -88,7 +93,7 @@ class Expressions(Conversions, abc.ABC):
         return value
 
     def evaluate(self, node: ast.expr, expected: Annotation = UNKNOWN_TYPE) -> Value:
-        """Returns the value of an expression. A display gets the plain annotation `expected`."""
+        """Returns the symbolic value of an expression. A list or dict display takes its item type from `expected`."""
         known = self.known(node)
         if type(known) in (list, dict):
             return Value(bounded(constant(known)), plain(type(known)), SHARED)
@@ -98,11 +103,11 @@ class Expressions(Conversions, abc.ABC):
         return value._replace(term=bounded(value.term))
 
     def passed(self, node: ast.expr, annotation: Annotation, accepts_int: bool = False) -> Value:
-        """Returns an expression, in its JSON form, if that is read by an annotation as the same value."""
+        """Evaluates an expression, and converts its value to the encoding of an annotation."""
         return self.converted(self.evaluate(node, self.retained_as(annotation)), annotation, accepts_int)
 
     def test(self, node: ast.expr) -> Term:
-        """Returns the truth of an expression."""
+        """Returns the term for the truth value of an expression."""
         if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
             return negated(self.test(node.operand))
         if isinstance(node, ast.BoolOp):
@@ -117,21 +122,21 @@ class Expressions(Conversions, abc.ABC):
         return is_present(value.term)
 
     def text(self, node: ast.expr) -> Term:
-        """Returns an expression that must be a str."""
+        """Returns the term for an expression, under the condition that its value is a str."""
         text = self.passed(node, str).term
         if text == NONE or not (text.is_constant or text.function == "str"):
             self.require(is_present(text))
         return text
 
     def mapping(self, node: ast.expr) -> Value:
-        """Returns an expression that must be a dict."""
+        """Returns the value of an expression. Raises Unsupported unless it is a dict."""
         value = self.evaluate(node)
         if get_origin(value.annotation) is not dict:
             raise Unsupported
         return value
 
     def items(self, node: ast.expr) -> Value:
-        """Returns a list for an expression whose items are only read."""
+        """Returns the items that iterating over an expression gives, as a list."""
         known = self.known(node)
         if type(known) is list or type(known) is tuple:
             return Value(bounded(constant(list(known))), list_of(UNKNOWN_TYPE))
@@ -157,12 +162,12 @@ class Expressions(Conversions, abc.ABC):
         return self.scalar(self.evaluate(node)).term
 
     def _printable(self, node: ast.expr) -> Term:
-        """Returns a scalar that has the same text as an expression."""
+        """Returns a scalar term for which `str` gives the same text as for the expression."""
         value = self.evaluate(node)
         return exceptions.field(value.term, "text") if value.annotation is BaseException else self.scalar(value).term
 
     def _container(self, node: ast.expr) -> Value:
-        """Returns an expression that has a length and items."""
+        """Returns the value of an expression. Raises Unsupported unless it may have a length and items."""
         is_tuple = isinstance(node, ast.Tuple) or type(self.known(node)) is tuple
         value = self.items(node) if is_tuple else self.evaluate(node)
         if value.annotation not in (str, UNKNOWN_TYPE) and not get_origin(value.annotation):
@@ -178,7 +183,7 @@ class Expressions(Conversions, abc.ABC):
         return result
 
     def _reached(self, node: ast.expr) -> Value | None:
-        """Returns a value that exists already."""
+        """Evaluates a variable, an attribute, a subscript or a call of `get`. Returns None for other expressions."""
         match node:
             case ast.Name(name):
                 return self.read(name)
@@ -227,7 +232,7 @@ class Expressions(Conversions, abc.ABC):
         return field
 
     def _built(self, node: ast.expr, expected: Annotation) -> Value | None:
-        """Returns a new list, dict or dataclass, or one of two values."""
+        """Evaluates a display, a constructor, a slice or a conditional expression. Returns None for other nodes."""
         match node:
             case ast.List(elements):
                 annotation, items = self._display(elements, expected, list)
@@ -262,6 +267,7 @@ class Expressions(Conversions, abc.ABC):
         return None
 
     def _choice(self, node: ast.IfExp, expected: Annotation) -> Value:
+        """Evaluates `a if test else b`. The conditions of each operand apply only if that operand is chosen."""
         holds = self.test(node.test)
         with self.only_if(holds):
             first = self.evaluate(node.body, expected)
@@ -275,7 +281,7 @@ class Expressions(Conversions, abc.ABC):
         return Value(term("if", holds, first.term, second.term), annotation)
 
     def _display(self, elements: list[ast.expr], expected: Annotation, cls: type) -> tuple[Annotation, list[Value]]:
-        """Returns the annotation and the values of the items of a display."""
+        """Returns the item annotation and the item values of a list or dict display."""
         annotation = item_of(expected) if get_origin(expected) is cls else UNKNOWN_TYPE
         values = [self.evaluate(element, annotation) for element in elements]
         if annotation is UNKNOWN_TYPE and self.is_standalone:

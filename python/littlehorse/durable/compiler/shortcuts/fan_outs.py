@@ -45,26 +45,29 @@ from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 
 _THREADS_MAX = 10_000
-"""The server's limit for the threads of one node (03/E-441)."""
+"""The server's limit on the number of threads that one node starts (03/E-441)."""
 _AT_ONCE_MAX = 1_024
-"""Its limit for those that run at the same time (03/E-1005)."""
+"""The server's limit on how many of these threads run at the same time (03/E-1005)."""
 
 _ITEM_NODES = (ast.Name, ast.Attribute, ast.Constant, ast.JoinedStr, ast.FormattedValue)
-"""What an argument that reads the item may consist of. A thread cannot leave a failed computation to a worker."""
+"""The syntax that is allowed in an argument that reads the loop variable.
+
+The thread evaluates such an argument, and a thread cannot leave a failed computation to a worker.
+"""
 
 Position = tuple[int, int]
 
 
 def position_of(node: ast.expr) -> Position:
-    """Returns the line and the column of an expression, which what replaces it has too."""
+    """Returns the line and the column of an expression. They also identify the code that lowering puts there."""
     return node.lineno, node.col_offset
 
 
 class FanOut:
-    """The threads of one await. Raises Unsupported.
+    """The threads of one awaited `gather` or `each`. Creating it raises Unsupported for any other operand.
 
-    `generators` are the generator expressions as they were before lowering, and `steps` the plain calls. Unless the
-    result `is_read`, the threads return nothing.
+    `generators` has the generator expressions as they were before lowering, and `steps` has the steps of the plain
+    calls. `is_read` says whether the function uses the results. If it does not, the threads return nothing.
     """
 
     def __init__(
@@ -82,9 +85,9 @@ class FanOut:
         self._generators = generators
         self._at_once: ast.expr = ast.Constant(_AT_ONCE_MAX)
         self._source: ast.expr | None = None
-        """What a comprehension iterates over."""
+        """The iterable of the comprehension, or None if the calls are listed, as in `gather(a(), b())`."""
         self._item = ""
-        """Its variable."""
+        """The loop variable of the comprehension."""
         self._steps: list[Step] = []
         for call in self._calls_in(operand):
             if call not in steps or steps[call].kind not in (TASK, CHILD):
@@ -108,7 +111,7 @@ class FanOut:
         raise Unsupported
 
     def _element(self, node: ast.expr) -> ast.expr:
-        """Returns the call in a comprehension with one plain loop, and notes that loop."""
+        """Returns the call in a comprehension with one plain loop, and records the loop's iterable and variable."""
         match node:
             case ast.ListComp(element, [loop]) | ast.GeneratorExp(element, [loop]):
                 if isinstance(loop.target, ast.Name) and not (loop.ifs or loop.is_async):
@@ -155,7 +158,7 @@ class FanOut:
         )
 
     def _store_items(self, source: ast.expr, arrival: Arrival) -> tuple[Term, object]:
-        """Has the edge write the items to a hidden variable. Returns that, and the plain annotation of an item."""
+        """Has the edge write the items to a hidden variable. Returns that variable and the annotation of an item."""
         items = arrival.path.items(source)
         arrival.path.require(term("le", term("len", items.term), _THREADS_MAX))
         annotation = item_of(items.annotation)
@@ -178,6 +181,7 @@ class FanOut:
         thread.nodes[end].exit.return_content.CopyFrom(message(content))
 
     def _argument(self, given: Input, arrival: Arrival, inside: Path) -> Term:
+        """Returns the term for an argument. The thread computes it only if it reads the loop variable."""
         parts = walk(given.expression)
         names = [part for part in parts if isinstance(part, ast.Name)]
         if all(name.id != self._item for name in names):
@@ -190,6 +194,7 @@ class FanOut:
         return given.operand(inside)
 
     def _limit(self, arrival: Arrival) -> Term:
+        """Returns the term for the number of threads that may run at the same time."""
         known = static_value(self._at_once)
         if known is not UNKNOWN:
             if not isinstance(known, (int, float)) or known not in range(1, _AT_ONCE_MAX + 1):

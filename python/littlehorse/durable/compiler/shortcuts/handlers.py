@@ -5,8 +5,10 @@
     finally:
         await release()             # while this waits, the server must remember which of the two it was
 
-A handler that is running at a point has the shape of the action that it has interrupted in one hidden variable, and the
-exception or the result in another. The end of the handler divides the path by that shape.
+A handler *interrupts* an action: a jump, a `return` or an exception. The action continues when the handler ends. If the
+handler awaits, that happens on a later edge, so the server keeps the action in two hidden variables. The first has its
+*shape*, which is its kind and the target of a jump. The second has the exception or the result. At the end of the
+handler, the path splits into one path for each possible shape.
 """
 
 from __future__ import annotations
@@ -27,14 +29,18 @@ from littlehorse.durable.compiler.syntax.resolution import static_value
 
 
 class Deferral(NamedTuple):
-    """How a path changes `CANCELLING`, which counts the handlers entered since a cancellation was deferred."""
+    """The effect of a path on the variable `CANCELLING`, which becomes `max(minimum, CANCELLING + change)`.
+
+    The variable counts the handlers that were entered, and not yet left, since a cancellation was deferred. It is null
+    while no cancellation is deferred.
+    """
 
     minimum: int = 0
     change: int = 0
 
 
 def _shape_text(action: Action) -> str:
-    """Returns what the hidden variable of an action holds, which is its form in a frame without the operand."""
+    """Returns the shape of an action as the JSON text that its hidden variable holds."""
     return json.dumps([action.kind, action.block, action.depth] if action.kind == "jump" else [action.kind])
 
 
@@ -44,18 +50,18 @@ class Route(Path):
     def __init__(self, variables: Locals, start: Point) -> None:
         super().__init__(variables, start)
         self.actions: dict[int, Action] = {}
-        """What the handlers that it has entered have interrupted, by their depths in `handlers`."""
+        """The action that each handler entered on this path has interrupted, by the handler's index in `handlers`."""
         self.deferral: Deferral | None = Deferral()
-        """None once it has raised the cancellation."""
+        """None after the path has raised the deferred cancellation."""
 
     def fork(self) -> Self:
-        """Returns a copy that continues by itself."""
+        """Returns an independent copy of the path."""
         other = super().fork()
         other.actions = self.actions.copy()
         return other
 
     def evaluate(self, node: ast.expr, expected: Annotation = UNKNOWN_TYPE) -> Value:
-        """Also evaluates what lowered `except` clauses call."""
+        """Evaluates an expression, including the calls of `_rt_` in lowered `except` clauses."""
         match node:
             case ast.Call(ast.Attribute(ast.Name("_rt_"), "exception")):
                 return Value(self._current_error(), BaseException)
@@ -76,7 +82,10 @@ class Route(Path):
         return [shape if shape.kind == "jump" else shape._replace(operand=operand) for shape in shapes]
 
     def cases(self, statement: ast.stmt) -> list[Route]:
-        """Divides the path by what a handler has interrupted, if a `raise` or the end of a handler depends on that."""
+        """Splits the path into one path for each action that a running handler may have interrupted.
+
+        `statement` is a `raise` or the end of a handler. The result is empty if the action is already known.
+        """
         relevant = self._running() if isinstance(statement, ast.Raise) else self._running()[:1]
         depth = next((depth for depth in relevant if len(self._possible(depth)) > 1), None)
         if depth is None:
@@ -117,7 +126,7 @@ class Route(Path):
         return value.term
 
     def raised(self, statement: ast.Raise, call_site: int | None) -> Term:
-        """Returns the exception of a `raise` statement, which has the number of a call site."""
+        """Returns the failure that a `raise` statement raises. `call_site` is the number of the statement."""
         match statement.exc:
             case None:
                 return self._current_error()
@@ -136,7 +145,10 @@ class Route(Path):
         return constant(failure | {"place": call_site})
 
     def unwind(self, action: Action) -> int | None:
-        """Leaves `try` statements for an action. Returns the block of the handler that interrupts it, if any."""
+        """Leaves `try` statements for an action, until a handler interrupts it.
+
+        Returns the first block of that handler, or None if no handler applies.
+        """
         while len(self.handlers) > action.depth:
             kind, block = self.handlers[-1]
             self.handlers = self.handlers[:-1]
@@ -156,13 +168,20 @@ class Route(Path):
             self.deferral = Deferral(max(0, self.deferral.minimum + change), self.deferral.change + change)
 
     def is_cancelled(self) -> Term:
-        """Returns whether the next await is cancelled, because the work that a cancellation has met has succeeded."""
+        """Returns the term that tests whether the next await raises a deferred cancellation.
+
+        A cancellation is deferred if the operation that it should have cancelled has ended anyway (03/E-2901). It is
+        not raised inside a handler that was entered since then.
+        """
         if not self.is_standalone or self.deferral is None or self.deferral.minimum:
             return FALSE
         return term("contains", list(range(1 - self.deferral.change)), variable(CANCELLING))
 
     def handler_writes(self, sink: Point) -> dict[str, Term]:
-        """Returns the hidden variables for the handlers that run at a point, and tells the point of their actions."""
+        """Returns the hidden variables that an edge must write for the handlers that are running at `sink`.
+
+        It also adds the shapes of the interrupted actions to `sink.actions`, for the paths that start there.
+        """
         writes: dict[str, Term] = {}
         if not self.is_standalone:
             return writes

@@ -56,14 +56,14 @@ _EAGER = (
 )  # fmt: skip
 """The nodes that evaluate all their operands, from left to right."""
 _PARTLY_EAGER: dict[type, int] = {ast.BoolOp: 1, ast.IfExp: 1, ast.Compare: 2}
-"""Others, with the number of operands that they evaluate in any case."""
+"""The nodes that may skip operands, with the number of leading operands that they always evaluate."""
 
 _REDUCTIONS = {
     id(sum): ("R = 0", "R += V"),
     id(any): ("R = False", "if V: R = True; break"),
     id(all): ("R = True", "if not V: R = False; break"),
 }
-"""The start of each, and its step for a value."""
+"""For `sum`, `any` and `all`: the statement before the loop, and the statement for each value `V`."""
 
 
 @dataclass
@@ -71,13 +71,16 @@ class Expansion:
     """What later passes must know of the rewritten function."""
 
     variables: list[str] = field(default_factory=list)
-    """The new ones."""
+    """The variables that the expansion has added."""
     moved: set[str] = field(default_factory=set)
-    """Those of them that take an object from a variable, or give it to one, which is then the only one in use."""
+    """The added variables that pass an object on, after which only the receiving variable is used.
+
+    Assigning to or from such a variable does not count as giving the object a second name.
+    """
     outer_breaks: dict[ast.AST, int] = field(default_factory=dict)
     """The `break` statements that stand for a `return`, with the number of the helper's own loops around them."""
     inlined_calls: dict[ast.AST, tuple[int, ...]] = field(default_factory=dict)
-    """The calls inside helpers, with the lines that have called these, outermost first."""
+    """The calls inside inlined helpers, each with the lines at which the helpers were called, outermost first."""
     sums: set[ast.AST] = field(default_factory=set)
     """The statements `result += value` that stand for `sum`."""
     iterations: dict[ast.AST, tuple[Annotation, ...]] = field(default_factory=dict)
@@ -85,7 +88,7 @@ class Expansion:
 
 
 class Hoisted(NamedTuple):
-    """Statements, and the expression that remains after them."""
+    """The statements that were taken out of an expression, and the expression that remains after them."""
 
     statements: list[ast.stmt]
     rest: ast.expr
@@ -112,7 +115,7 @@ class Hoisting(Transformer):
         self._freezer = freezer
         self._callers = [function]
         self._line = 0
-        """That of the current statement."""
+        """The line of the current statement."""
         self._helper_loops: set[ast.AST] = set()
 
     def _variable(self, name: str) -> str:
@@ -130,13 +133,17 @@ class Hoisting(Transformer):
         return name
 
     def _hoisted(self, node: ast.expr, is_first: bool = True) -> Hoisted:
-        """Takes the first such part out of an expression, unless an await precedes it. Raises Unsupported."""
+        """Takes the first part that needs statements out of an expression.
+
+        Raises Unsupported if there is no such part, or if an await precedes it. `is_first` says that the statement
+        evaluates nothing before `node`.
+        """
         with contextlib.suppress(Unsupported):
             return self._whole(node, is_first)
         return Hoisted(self._hoist_operand(node, is_first), node)
 
     def _hoist_operand(self, node: ast.expr | ast.keyword, is_first: bool) -> list[ast.stmt]:
-        """Does the same in place for the operands of a node."""
+        """Hoists from the first operand of a node that needs it, changes the node, and returns the statements."""
         eager = operands(node) if isinstance(node, _EAGER) else operands(node)[: _PARTLY_EAGER.get(type(node), 0)]
         if static_callee(node) is primitives.each:
             raise Unsupported
@@ -152,7 +159,7 @@ class Hoisting(Transformer):
         raise Unsupported
 
     def _whole(self, node: ast.expr, is_first: bool) -> Hoisted:
-        """Replaces an expression itself. It `is_first` if nothing is evaluated before it."""
+        """Replaces `node` itself, instead of an operand, by statements. Raises Unsupported if no rule applies."""
         callee = static_callee(node)
         match node:
             case ast.NamedExpr(ast.Name(name), value) if is_first:
@@ -170,7 +177,7 @@ class Hoisting(Transformer):
         raise Unsupported
 
     def _with_own_variables(self, node: Comprehension) -> Comprehension:
-        """Returns a copy of a comprehension whose variables are new ones of the function."""
+        """Returns a copy of a comprehension whose loop variables are renamed to new variables of the function."""
         if any(loop.is_async for loop in node.generators):
             raise Unsupported
         renamed = _renamed(node, {name: self._variable(name) for name in loop_variables(node)})
@@ -202,7 +209,13 @@ class Hoisting(Transformer):
         return Hoisted([start, *inside_loops(renamed, [step])], expression(result, call))
 
     def _fan_out_arguments(self, calls: ast.expr) -> list[ast.stmt]:
-        """Has a fan-out take the one argument that varies from a list, unless its threads can compute that."""
+        """Simplifies the comprehension of a fan-out, and returns the statement that must precede it.
+
+            gather(*(quote(x + 1) for x in xs))     _arguments_0_ = [x + 1 for x in xs]
+                                                    gather(*(quote(_item_) for _item_ in _arguments_0_))
+
+        Raises Unsupported if the threads can compute the argument themselves, or unless exactly one argument varies.
+        """
         if not isinstance(calls, (ast.ListComp, ast.GeneratorExp)) or not isinstance(calls.elt, ast.Call):
             raise Unsupported
         loops = calls.generators
@@ -235,6 +248,7 @@ class Hoisting(Transformer):
         return helper
 
     def _inline(self, call: ast.Call) -> Hoisted:
+        """Returns the body of an awaited helper with renamed variables, after the assignments of its parameters."""
         function = static_callee(call)
         helper = self._helper(function)
         assert callable(function)

@@ -5,8 +5,9 @@
 
 All terms read the variables as they are at the start of the path, so its edge can assign them in one step.
 
-The server changes a list by assigning a changed copy. That is exact only if the object has no second name, and no
-worker has seen it, so only standalone workflows do it, and `Locals.aliased` collects where they must not.
+The server changes a list by assigning a changed copy to its variable. That equals Python's behaviour only if the object
+has no second name, and no worker has seen it. So only standalone workflows change objects, and only in variables that
+are not in `Locals.aliased`.
 """
 
 from __future__ import annotations
@@ -38,27 +39,31 @@ from littlehorse.values.converter.reflection import field_annotations
 
 
 def indexed(items: Value) -> Term:
-    """Returns a list to store. Reading an item of an Array takes constant time, but its ints may become floats."""
+    """Returns the term by which a list is stored for a loop or a fan-out.
+
+    That is an Array, whose items are read in constant time. A list of floats stays as it is, because an Array might
+    turn the ints among them into floats.
+    """
     return items.term if item_of(items.annotation) is float else term("array", items.term)
 
 
 class Path(Expressions):
-    """One way from a point."""
+    """The symbolic state of one path through the blocks, starting at a point."""
 
     def __init__(self, variables: Locals, start: Point) -> None:
         super().__init__(variables)
         self.start = start
         self.handlers = start.handlers
         self.values: dict[str, Value | Cursor] = {}
-        """The variables and temporaries that it has assigned."""
+        """The values of the variables and temporaries that the path has assigned."""
         self.changed: set[str] = set()
-        """The variables whose objects it changes."""
+        """The variables whose objects the path changes in place, as by `append`."""
         self.visited: set[int] = set()
-        """Its blocks."""
+        """The blocks that the path has entered."""
         self.line = 0
 
     def fork(self) -> Self:
-        """Returns a copy that continues by itself."""
+        """Returns an independent copy of the path."""
         other = copy.copy(self)
         other.conditions = self.conditions.copy()
         other.values = self.values.copy()
@@ -67,7 +72,10 @@ class Path(Expressions):
         return other
 
     def enter(self, pc: int, live: set[str]) -> None:
-        """Continues at a block, from which on some variables may be read. It may be outside of the current loops."""
+        """Continues at block `pc`, where the variables in `live` may still be read.
+
+        In a standalone workflow, it drops the cursors of the loops that the path has left.
+        """
         self.visited.add(pc)
         if self.is_standalone:
             self.values |= dict.fromkeys(self._cursors().keys() - live, NO_VALUE)
@@ -89,7 +97,7 @@ class Path(Expressions):
         return self._read_stored(name)
 
     def _read_stored(self, name: str) -> Value:
-        """Returns a variable as it is at the start."""
+        """Returns the value that a variable has on the server at the start of the path."""
         if name not in self.variables.stored:
             raise Unsupported
         stored = variable(self.variables.stored[name])
@@ -98,7 +106,7 @@ class Path(Expressions):
         return Value(stored, self.retained_as(self.variables.annotation_of(name)), (name,))
 
     def cursor(self, name: str) -> Cursor:
-        """Returns the state of the loop that a temporary has."""
+        """Returns the state of the loop whose iterator is in the temporary `name`."""
         state = self.values.get(name, self.start.slots.get(name))
         if isinstance(state, Loop):
             return Cursor(state, variable(state.name), variable(state.end_name))
@@ -111,14 +119,17 @@ class Path(Expressions):
         return {name: self.cursor(name) for name, state in states.items() if isinstance(state, (Cursor, Loop))}
 
     def test(self, node: ast.expr) -> Term:
-        """Also handles the head of a lowered `for` statement: `(item := _rt_.next(cursor, END)) is not END`."""
+        """Evaluates a test, or the head of a lowered `for`: `(item := _rt_.next(cursor, END)) is not END`."""
         match node:
             case ast.Compare(ast.NamedExpr(ast.Name(item), ast.Call(ast.Attribute(_, "next"), [ast.Name(name), _]))):
                 return self._advance(name, item)
         return super().test(node)
 
     def _advance(self, name: str, item: str) -> Term:
-        """Advances a loop, and returns whether it has an item. Its cursor and its item are not used otherwise."""
+        """Advances the cursor `name`, assigns the temporary `item`, and returns the test whether there is an item.
+
+        Both temporaries are assigned in any case, because no code reads them after the loop has ended.
+        """
         loop, index, end = self.cursor(name)
         self.values[name] = Cursor(loop, term("add", index, loop.step or 1), end)
         if loop.step is not None:
@@ -218,13 +229,13 @@ class Path(Expressions):
         return NO_VALUE
 
     def _variable_with(self, whole: Value) -> str:
-        """Returns the variable whose object, or a field of whose object, is to be changed."""
+        """Returns the variable that holds an object directly or in a field, so that the object can be changed."""
         if not self.is_standalone or len(whole.origin) not in (1, 2) or whole.origin[0] not in self.variables.stored:
             raise Unsupported
         return str(whole.origin[0])
 
     def _item_for(self, whole: Value, item: Value) -> Term:
-        """Returns an item that the list or the dict of a variable gets."""
+        """Returns the term for an item that is added to a list or a dict, and records that its object is shared."""
         name = self._variable_with(whole)
         keys = get_args(whole.annotation)[:-1]
         shown = UNKNOWN_TYPE if item.annotation is UNKNOWN_SCALAR else item.annotation
@@ -235,7 +246,7 @@ class Path(Expressions):
         return self.converted(item, item_of(container)).term
 
     def _change(self, whole: Value, changed: Term) -> None:
-        """Binds a variable to a changed copy of its object."""
+        """Changes the object `whole` by assigning a changed copy to its variable."""
         name = self._variable_with(whole)
         is_field = len(whole.origin) > 1
         if name in self.variables.aliased or (is_field and f"{name}." in self.variables.aliased):
@@ -257,7 +268,10 @@ class Path(Expressions):
         return term("masked", value) if name in self.variables.masked else value
 
     def _infer(self, name: str, annotation: Annotation) -> None:
-        """Gives a variable the annotation of a value, if it has none, or only that of a container without items."""
+        """Gives a local variable the annotation of a value that it gets.
+
+        This applies only if the variable has no annotation yet, or only a bare `list` or `dict` without an item type.
+        """
         variables = self.variables
         known = variables.annotations.get(name)
         adds_items = known is get_origin(annotation) and item_of(annotation) is not UNKNOWN_TYPE
@@ -305,7 +319,12 @@ class Path(Expressions):
         self._change(record, term("setitem", record.term, name, field.term))
 
     def _stored_in(self, name: str, value: Value) -> Value:
-        """Returns what a variable gets. If a worker may change objects, only the item of a loop may be shared."""
+        """Returns the value that the variable `name` has after `value` is assigned to it.
+
+        The server copies an object where Python shares it, and a worker may later change the object. So unless the
+        workflow is standalone, the only shared object that can be assigned is the current item of a loop, whose
+        identity a worker restores.
+        """
         self._infer(name, value.annotation)
         item_of_loop = value.origin[0] if len(value.origin) == 1 and isinstance(value.origin[0], Loop) else None
         for loop, _, _ in self._cursors().values():  # a worker rebuilds a loop from its variables
@@ -323,7 +342,7 @@ class Path(Expressions):
         return Value(stored, value.annotation if annotation is UNKNOWN_TYPE else annotation)
 
     def _note_aliases(self, name: str, value: Value) -> None:
-        """Records that a variable gets an object which others may have too."""
+        """Records which variables share an object after `value` is assigned to the variable `name`."""
         aliased = self.variables.aliased
         source, *fields = value.origin or SHARED
         is_only_holder = not fields and source in self.variables.stored and source not in aliased
@@ -335,7 +354,7 @@ class Path(Expressions):
             aliased.add(f"{name}.")
 
     def storable(self, value: Value, annotation: Annotation) -> Term:
-        """Returns what a variable with an annotation must hold for a value."""
+        """Returns the term that the server must store for a value in a variable with this annotation."""
         if self.retained_as(annotation) not in (NoneType, bool, int, str):  # these are read as they are stored
             return self.converted(value, annotation).term
         self.require_literal(value.term, annotation)

@@ -58,11 +58,11 @@ class Plan:
     ) -> None:
         self.variables = variables
         self.points: dict[int, Point] = {}
-        """By their blocks, like the next two."""
+        """The points by the numbers of their blocks. `steps` and `timeouts` have the same keys."""
         self.steps: dict[int, Step | FanOut] = {}
         """What the function awaits before a block."""
         self.timeouts: dict[int, ast.expr] = {}
-        """The seconds of a `wait_for` around that."""
+        """The timeout in seconds, if a `wait_for` surrounds that step."""
         self.edges = Edges(graph, function, variables)
         self._definition = definition
         self._survey = survey
@@ -74,7 +74,11 @@ class Plan:
         self._forks = 0
 
     def explore(self) -> None:
-        """Finds the shortcuts of all points. What one path shows may change others, so they are repeated until then."""
+        """Finds the shortcuts of all points.
+
+        One path can show something that changes other paths, such as a second name of a list. So the search is repeated
+        until it shows nothing new.
+        """
         self.variables.is_final = True
         while True:
             known = self._knowledge()
@@ -91,7 +95,7 @@ class Plan:
         return [point for point in self.points.values() if point.node and point not in self._gaps]
 
     def _knowledge(self) -> int:
-        """Returns a number that grows with everything that one path can tell others."""
+        """Returns a number that grows whenever a path shows something that affects other paths."""
         actions = sum(len(shapes) for point in self.points.values() for shapes in point.actions.values())
         return actions + len(self._forced_pauses) + len(self.variables.aliased)
 
@@ -146,6 +150,7 @@ class Plan:
             path.execute(statement)
 
     def _branch(self, path: Route, statement: ast.If, rest: Sequence[ast.stmt]) -> None:
+        """Follows each branch of an `if` that can be taken, and then the statements in `rest`."""
         holds = path.test(statement.test)
         if holds not in (TRUE, FALSE):
             self._forks += 1
@@ -181,7 +186,7 @@ class Plan:
                 self._leave(path, path.interrupted(len(path.handlers) - 1))
 
     def _leave(self, path: Route, action: Action) -> None:
-        """Continues with a jump, an exception, or a result that a `finally` block precedes."""
+        """Continues with a jump, an exception or a `return`, through the first handler that interrupts it."""
         self._offer_cancellation(path, action)
         handler = path.unwind(action)
         if handler is not None:
@@ -201,6 +206,7 @@ class Plan:
         return is_long or pc in path.visited or pc in self._forced_pauses
 
     def _pause(self, path: Route, point: Point) -> None:
+        """Ends a path at a NOP node, from which new paths start. Only a standalone workflow can do that."""
         if not path.is_standalone:
             raise Unsupported
         point.node = f"{point.pc}-loop-INTERNAL"
@@ -227,7 +233,7 @@ class Plan:
         self._add_edge(path, arrival, step.name, point)
 
     def _fork_if_cancelled(self, path: Route) -> None:
-        """Adds the path on which a postponed cancellation is raised here."""
+        """Adds the path that raises a deferred cancellation here. `path` continues if there is no cancellation."""
         is_cancelled = path.is_cancelled()
         if is_cancelled == FALSE:
             return
@@ -239,7 +245,10 @@ class Plan:
         path.require(negated(is_cancelled))
 
     def _offer_cancellation(self, path: Route, action: Action) -> None:
-        """Does so before a jump or a `return` leaves a `try` that could handle the cancellation (03/E-2901)."""
+        """Raises a deferred cancellation before a jump or a `return` leaves a `try` that would catch it.
+
+        Otherwise the `except` clause would miss the cancellation (03/E-2901).
+        """
         if not path.is_standalone or action.kind == "raise":
             return
         for depth in reversed(range(action.depth, len(path.handlers))):
@@ -251,7 +260,7 @@ class Plan:
                 self._fork_if_cancelled(path)
 
     def _add_edge(self, path: Route, arrival: Arrival, node: str, sink: Point) -> None:
-        if self.timeouts:  # that of an earlier step must not apply to this one
+        if self.timeouts:  # the timeout of an earlier step must not apply to this step
             arrival.writes = {TIMEOUT: NONE} | arrival.writes
         arrival.writes |= path.handler_writes(sink)
         self.edges.add(arrival, node, sink)
@@ -295,12 +304,15 @@ class Plan:
         self.edges.add(arrival, RETURN_NODE, None)
 
     def first_gap(self) -> int | None:
-        """Returns the first line that needs a worker for other reasons than unusual values."""
+        """Returns the first line that the server cannot execute, or None if the workflow needs no worker.
+
+        Conditions that only unusual values fail, such as an overflow, do not count.
+        """
         start = next(point for point in self.points.values() if point.node == ENTRY_NODE)
         lines = [line for point in self.edges.reached(start) for line in self._gaps[point]]
         if lines:
             return min(lines)
-        # Only a computation can lead to any other handler, and the server does not know its exceptions.
+        # A handler that no path enters can only catch the exception of a computation, which the server cannot raise.
         opened = {handler for handlers in self._function.handlers_of.values() for handler in handlers}
         clauses = {block for kind, block in opened if kind == "except" and block is not None}
         return min((self._function.blocks[block][0].lineno for block in clauses - self._entered_handlers), default=None)

@@ -23,19 +23,19 @@ class Locals:
     """What all paths know about the variables of the function."""
 
     stored: dict[str, str]
-    """The names in the WfSpec, by those in the function."""
+    """The names of the variables in the WfSpec, by their Python names."""
     annotations: dict[str, Annotation]
-    """By which a worker reads them. Until they are settled, assignments add what the source does not show."""
+    """The annotations by which a worker reads the variables. Until `is_final`, assignments add missing ones."""
     parameters: Set[str]
     masked: Set[str]
     unbound: Set[str]
-    """Those that may be read before they have a value, which the server cannot tell from None."""
+    """The variables that may be read before they have a value. The server cannot tell that state from None."""
     captured: Set[str]
-    """Those that inner functions use."""
+    """The variables that inner functions use."""
     computed: Set[str]
     """The constants that a deployment computes. They may be secrets, and differ from those of a worker."""
     errors: Set[str]
-    """The names in `except` clauses."""
+    """The variables that `except ... as` binds."""
     is_standalone: bool
     # These three are as in `Expansion`.
     moved: Set[str] = frozenset()
@@ -43,17 +43,19 @@ class Locals:
     sums: Set[ast.AST] = frozenset()
 
     aliased: set[Holder] = field(default_factory=set)
-    """Those whose objects may have another name or holder; with a dot, whose fields may. The server copies these, so
-    they must not be changed."""
+    """The variables whose objects may also be reached in another way. `NAME.` stands for the fields of a variable.
+
+    The server has separate copies of such an object, so a shortcut must not change it.
+    """
     loops: dict[ast.AST, Loop] = field(default_factory=dict)
-    """By the expressions that they iterate over."""
+    """The `for` loops, by the expressions that they iterate over."""
     is_final: bool = False
     worker_defaults: tuple[str, ...] = ()
-    """The parameters whose Variables may lack their values."""
+    """The parameters whose defaults a worker supplies, so that the server may lack their values."""
     embedded: set[str] = field(default_factory=set)
     """The globals whose values a shortcut may contain."""
     embeds_mutable: bool = False
-    """Whether it may contain a value that a program can change without assigning a global."""
+    """Whether a shortcut may contain a value that a program can change without assigning a global."""
 
     def annotation_of(self, name: str) -> Annotation:
         """Returns the annotation by which a worker reads a variable."""
@@ -61,7 +63,7 @@ class Locals:
 
 
 class Cursor(NamedTuple):
-    """The state of a loop."""
+    """The state of a loop on a path: the next number and the stop of a range, or the next index and the list."""
 
     loop: Loop
     next: Term
@@ -69,7 +71,10 @@ class Cursor(NamedTuple):
 
 
 class Kept(NamedTuple):
-    """Where the server has a temporary across an await: in a hidden variable, or in the variable that it copies."""
+    """Where the server keeps a temporary across an await.
+
+    `name` is a hidden variable or, if `is_copy`, a variable of the function that has the same value.
+    """
 
     name: str
     annotation: Annotation
@@ -77,11 +82,11 @@ class Kept(NamedTuple):
 
 
 Slot = Loop | Kept | Value | None
-"""How the server has a temporary at a point. A value is a constant, and None stands for one that only a worker has."""
+"""How the server keeps a temporary. A `Value` needs no variable, and None means that only a worker has it."""
 
 
 class Action(NamedTuple):
-    """What ends a block, as in `machine/frames.py`, apart from an await."""
+    """A way to end a block other than an await, as in `machine/frames.py`."""
 
     kind: Literal["jump", "raise", "return"]
     block: int = 0
@@ -92,13 +97,13 @@ class Action(NamedTuple):
 
     @property
     def shape(self) -> Action:
-        """What is known of it at compile time."""
+        """The action without its operand, which is the part that is known at compile time."""
         return self._replace(operand=NONE)
 
 
 @dataclass(eq=False)
 class Point:
-    """The start of a block. At those with a `node`, shortcuts begin and end."""
+    """The start of a block. Shortcuts begin and end only at the points that have a `node`."""
 
     pc: int
     slots: dict[str, Slot]
@@ -108,4 +113,4 @@ class Point:
     result: Callable[[Conversions], Value] | None = None
     """Returns the value of the await on a path, if the server has it."""
     actions: dict[int, set[Action]] = field(default_factory=dict)
-    """The shapes of what each running handler may have interrupted, by its depth in `handlers`."""
+    """The shapes of the actions that each running handler may have interrupted, by its index in `handlers`."""

@@ -59,26 +59,27 @@ class NeedsWorker(Exception):
 
 
 class ShortcutsResult(NamedTuple):
-    """What the bundle must have of the shortcuts."""
+    """What the search for shortcuts contributes to the bundle."""
 
     stored: StoredShortcuts
     annotations: Mapping[str, Annotation]
-    """Those of all variables, with the hidden ones and those that only the shortcuts have found."""
+    """The annotations of all variables, including hidden variables and the types that the search has inferred."""
     # These two are as in `Locals`.
     embedded: frozenset[str] = frozenset()
     embeds_mutable: bool = False
 
 
 def may_stand_alone(table: UnitTable) -> bool:
-    """Returns whether a workflow has only external tasks, so that a Python worker may exist for nothing else."""
+    """Returns whether a workflow may be standalone: all its tasks are external, so it may have no Python worker."""
     tasks = [callee for callee in table.definitions.values() if isinstance(callee, TaskDefinition)]
     return shortcuts.IS_ENABLED and all(task.is_external for task in tasks) and not _may_catch_by_name(table)
 
 
 def _may_catch_by_name(table: UnitTable) -> bool:
-    """Returns whether another program's child may raise a class of the code from another module (02/E-4262).
+    """Returns whether the code may catch an exception of a child workflow that belongs to another program.
 
-    The server compares whole names, so only a worker would match them.
+    That program may define the same class in another module (02/E-4262). The server compares whole names, so only a
+    worker would match the two classes.
     """
     own = ("", compiled_application.get())
     children = [callee for callee in table.definitions.values() if not isinstance(callee, TaskDefinition)]
@@ -98,7 +99,11 @@ def add_shortcuts(
     annotations: Mapping[str, Annotation],
     only_corrects: bool,
 ) -> ShortcutsResult:
-    """Changes the WfSpec. With an expansion, it raises NeedsWorker unless the shortcuts execute everything."""
+    """Adds the shortcuts and the inputs for corrections to the WfSpec.
+
+    With an `expansion`, it raises NeedsWorker unless shortcuts execute the whole function. With `only_corrects`, it
+    adds no shortcuts.
+    """
     function = lowered[workflow.tree]
     first_block = _split_off_definitions(function)
     variables = _locals(workflow, survey, expansion, function, variable_names, annotations)
@@ -131,7 +136,11 @@ def add_shortcuts(
 
 
 def _split_off_definitions(function: Blocks) -> int:
-    """Leaves only the functions of comprehensions in block 0, for a worker. Returns the block after them."""
+    """Moves all statements of block 0 after the functions of comprehensions to a new block, and returns its number.
+
+    The server starts at the new block. A worker executes block 0 to define the functions before it continues at a
+    point. Returns 0 if there are no such functions.
+    """
     first = function.blocks[0]
     count = 0
     while isinstance(definition := first[count], NamedFunction) and definition.name.startswith(FUNCTION_PREFIX):
@@ -187,7 +196,10 @@ class _PointFinder:
         }
 
     def find_all(self, first_block: int) -> None:
-        """Visits the blocks; in a standalone workflow again, because a list's type may show only after its use."""
+        """Finds all points. A standalone workflow is visited again until the annotations no longer change.
+
+        The reason is that the item type of a list may show only after the first use of the list.
+        """
         while True:
             earlier = dict(self._variables.annotations)
             self._variables.loops.clear()
@@ -257,7 +269,10 @@ class _PointFinder:
             path.start.slots[name] = self._slot(path, name, is_head=isinstance(statement, ast.If))
 
     def _slot(self, path: Path, name: str, is_head: bool) -> Slot:
-        """Returns how the server has a temporary that a path has assigned, perhaps in the head of a `for` statement."""
+        """Returns how the server keeps a temporary that a path has assigned.
+
+        `is_head` says that the assignment is in a condition, such as the head of a lowered `for` statement.
+        """
         value = path.values.get(name)
         if isinstance(value, Cursor):
             return value.loop

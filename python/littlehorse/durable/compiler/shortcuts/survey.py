@@ -1,4 +1,4 @@
-"""Reads what shortcuts and corrections must know of the workflow function, and what lowering would hide."""
+"""Collects the facts about the workflow function that shortcuts and corrections need, before lowering hides them."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from littlehorse.durable.format.units import UNIT_PREFIX
 
 
 class ClosureVariables(NamedTuple):
-    """How a coroutine function inside the workflow function sees the variables of that."""
+    """How an inner coroutine function sees the variables of the workflow function."""
 
     shadowed: Set[str]
-    """The names that may mean something else there."""
+    """The names that the inner function, or a scope around or inside it, binds itself."""
     changing: Set[str]
-    """The variables that may be assigned again once it exists."""
+    """The variables that may be assigned again after the inner function is defined."""
 
 
 @dataclass(frozen=True)
@@ -39,9 +39,9 @@ class Survey:
     computed: Set[str]
     """The globals that are computed constants."""
     errors: Set[str]
-    """The names in its `except` clauses."""
+    """The variables that `except ... as` binds."""
     captured: Set[str]
-    """The names in its inner definitions."""
+    """The names that inner functions and classes use."""
     of_comprehensions: Set[str]
     """The variables of its comprehensions."""
     rebound: Set[str]
@@ -51,13 +51,13 @@ class Survey:
     raising_call_sites: Mapping[int, int]
     """In a standalone workflow: the call sites of its `raise` statements, by their lines."""
     has_one_return: bool
-    """Whether its only `return` is its last statement."""
+    """Whether the function has only one `return`, which is its last statement."""
 
 
 def survey(
     freezer: Freezer, function: NamedFunction, parameters: Iterable[str], call_sites: CallSites, is_standalone: bool
 ) -> Survey:
-    """Surveys a function that is not lowered yet. In a standalone one, each `raise` gets a call site."""
+    """Surveys a function that is not lowered yet. In a standalone workflow, it adds a call site for each `raise`."""
     nodes = list(own_nodes(*function.body))
     definitions = [node for node in nodes if isinstance(node, Definition)]
     entries = freezer.namespaces[freezer.main.namespace]["names"]

@@ -2,8 +2,8 @@
 
     total + 1       term("add", variable("total"), 1)
 
-The functions are those of the server, whose results are Python's wherever they do not fail. `ok(x)` says whether `x`
-can be computed, and `if(test, a, b)` evaluates only one of its cases. Terms are compared by value.
+A term calls functions of the server. Each of them either gives the same result as Python, or fails. `ok(x)` says
+whether `x` can be computed, and `if(test, a, b)` evaluates only one of its cases. Terms are compared by value.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ from littlehorse.values.converter.type_hints import to_typed_value
 
 SCALARS = (NoneType, bool, int, float, str)
 
-# The functions of the leaves, and one that `message` replaces
+# Names that are no functions of the server: the three kinds of leaves, and a conversion that `message` expands
 VARIABLE = "@variable"
 OUTPUT = "@output"
 CONSTANT = "@constant"
 TIME = "@time"
-"""Gives the TIMESTAMP for a text."""
+"""Converts a text to a TIMESTAMP."""
 
 _SIZE_MAX = 200
-"""Number of the parts of one expression."""
+"""Maximum number of calls and leaves in one expression."""
 _DEPTH_MAX = 14
-"""Its nesting. Decoders limit the nesting of messages, and each call takes two levels."""
+"""Maximum nesting of one expression. Decoders limit the nesting of messages, and each call takes two levels."""
 
 
 class Unsupported(Exception):
-    """Only a worker can do this."""
+    """The server cannot execute this code exactly as Python does, so it is left to a worker."""
 
 
 class Term(NamedTuple):
@@ -44,7 +44,7 @@ class Term(NamedTuple):
     function: str
     arguments: tuple[Term, ...] = ()
     value: object = None
-    """That of a constant, or the name of a variable or of the node whose output it is."""
+    """The value of a constant, the name of a variable, or the name of the node whose output is read."""
     serialized: bytes = b""
     """The VariableValue of a constant. It also tells 1 from 1.0 and True."""
     size: int = 1
@@ -57,7 +57,7 @@ class Term(NamedTuple):
 
 
 def term(function: str, *arguments: object) -> Term:
-    """Returns a call. Arguments that are no terms are constants."""
+    """Returns the call of a function of the server. Arguments that are not terms become constants."""
     parts = tuple(map(constant, arguments))
     size = 1 + sum(part.size for part in parts)
     depth = 1 + max((part.depth for part in parts), default=0)
@@ -75,7 +75,7 @@ def output(node: str) -> Term:
 
 
 def constant(value: object) -> Term:
-    """Returns JSON data, which may contain terms and members of enums. Raises Unsupported for other values."""
+    """Returns the term for JSON data, which may contain terms and enum members. Raises Unsupported otherwise."""
     if isinstance(value, Term):
         return value
     if isinstance(value, enum.Enum):
@@ -98,7 +98,7 @@ NONE = constant(None)
 
 
 def bounded(whole: Term) -> Term:
-    """Returns a term unless it is too large."""
+    """Returns a term unchanged. Raises Unsupported if it is too large."""
     if whole.size > _SIZE_MAX or whole.depth > _DEPTH_MAX:
         raise Unsupported
     return whole
@@ -112,12 +112,12 @@ def negated(test: Term) -> Term:
 
 
 def is_present(value: Term) -> Term:
-    """Returns whether a value is not None."""
+    """Returns the term for `value is not None`."""
     return term("not", term("is_none", value))
 
 
 def unless_none(value: Term, result: object) -> Term:
-    """Returns a result, or None if a value is None."""
+    """Returns the term for `None if value is None else result`."""
     return term("if", term("is_none", value), None, result)
 
 
@@ -138,7 +138,11 @@ def all_of(tests: Sequence[Term]) -> Term:
 
 
 def has_class(value: Term, cls: type, accepts_int: bool = False) -> Term:
-    """Returns whether a scalar is None or has a class; for float, possibly int. The server may also fail at it."""
+    """Returns the term that tests whether a scalar is None or has the class `cls`.
+
+    With `accepts_int`, an int also counts as a float. For a value of another class, the term may fail instead of being
+    false, which prevents the shortcut just as well.
+    """
     is_number = cls is float and accepts_int
     if value.is_constant:
         return constant(type(value.value) in (cls, NoneType) or (is_number and type(value.value) is int))
@@ -157,9 +161,12 @@ def has_class(value: Term, cls: type, accepts_int: bool = False) -> Term:
 
 @functools.lru_cache(maxsize=4096)
 def message(whole: Term, is_part: bool = False) -> VariableAssignment:
-    """Returns a term as a call, whose result the server neither converts nor checks at the registration.
+    """Converts a term to a message of the contract.
 
-    Edges repeat many terms, so the message is shared, and must not be changed.
+    Unless the term `is_part` of another, a leaf is wrapped in the function `same`. The server then neither converts the
+    result nor checks its type at the registration.
+
+    Edges repeat many terms, so the message is cached and must not be changed.
     """
     if whole.function == TIME:  # the server converts only the items of a list from their JSON form (01/CST-7)
         listed = call("list", message(whole.arguments[0], True))

@@ -1,10 +1,10 @@
-"""Defines a symbolic value: a term, with what Python would have in its place.
+"""Defines a symbolic value: a term, with the type and the identity of the Python object that it stands for.
 
 The server has no identities, and copies a value when it is assigned. That is exact only while nothing changes the
 object or can tell it from a copy, so each value also knows its *origin*:
 
     order                   ("order",)                  the object of a variable
-    order.lines             ("order", "lines")          a field of that
+    order.lines             ("order", "lines")          a field of that object
     line, in a `for` loop   (Loop,)                     the current item of a list that has an origin
     order.lines[0]          SHARED                      held by another object
     [order, other]          (CONTAINING, "order", ...)  a new object with shared parts
@@ -28,16 +28,19 @@ class Loop:
 
     name: str
     step: int | None
-    """That of a range, for which they have the next number and the stop. Otherwise they have an index and a list."""
+    """The step of a range, or None for a list.
+
+    The two variables hold the next number and the stop of a range, or the next index and the list.
+    """
     item: Annotation = int
     origin: Origin = ()
-    """That of the list."""
+    """The origin of the list."""
     target: str = ""
     """The variable that is the same object as the current item."""
 
     @property
     def end_name(self) -> str:
-        """See the class."""
+        """The name of the variable with the stop of the range, or with the list."""
         return f"{self.name}-end"
 
 
@@ -49,35 +52,35 @@ CONTAINING = "+"
 
 
 class Value(NamedTuple):
-    """What a worker reads from `term` by `annotation`, which is plain or opaque."""
+    """A symbolic value: the object that a worker would read from `term` by a plain or opaque `annotation`."""
 
     term: Term
     annotation: Annotation
     origin: Origin = ()
     parts: tuple[Value, ...] = ()
-    """What unpacking it gives."""
+    """The values that unpacking gives, if their number is known."""
 
     @property
     def is_shared(self) -> bool:
-        """Whether a copy would lose an identity."""
+        """Whether the object, or a part of it, is mutable and also held elsewhere."""
         return bool(self.origin) and not is_immutable(self.annotation)
 
     @property
     def holders(self) -> Origin:
-        """The variables whose objects it is, contains, or is a field of."""
+        """The variables that hold this object, a part of it, or the object of which it is a field."""
         if self.origin[:1] == (CONTAINING,):
             return self.origin[1:]
         return self.origin[:1] if self.is_shared else ()
 
     @property
     def json(self) -> Term:
-        """Its JSON form. A list or a dict may otherwise be an Array or a Map."""
+        """The term for the value as JSON. In `term`, a list or a dict may be an Array or a Map of the contract."""
         is_ready = not get_origin(self.annotation) or self.term.function in ("json", "list", "dict", "append")
         return self.term if is_ready else term("json", self.term)
 
 
 NO_VALUE = Value(NONE, UNKNOWN_SCALAR)
-"""None."""
+"""The symbolic value of None."""
 
 
 def built(whole: Term, annotation: Annotation, *parts: Value) -> Value:

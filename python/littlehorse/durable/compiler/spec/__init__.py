@@ -15,4 +15,6 @@ so that the server can execute and show it, and a variable for each local of the
 | `annotations.py` | evaluates the annotations in the source |
 | `masked_defaults.py` | hides the defaults of masked parameters |
 | `source_map.py` | says which line each node stands for |
+| `mistakes.py`, `_undeployed.py` | find code that is certain to fail, such as a forgotten `await` |
+| `_untyped_events.py` | lets a `receive` without an annotation return the content of its event |
 """

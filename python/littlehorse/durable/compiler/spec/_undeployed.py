@@ -3,7 +3,8 @@
     backend = import_string(PATH)()         service = orders
     await backend.pay()                     await service.charge()      # a task method
 
-The source does not show the class of an object. So an await counts only if nothing in the version has that name.
+The source does not show the class of an object. So an await is refused only if nothing in the version has the name of
+the awaited method.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ _BEHIND_ALIAS = "a run cannot reach the task {task} through another variable: wr
 
 
 def undeployed_calls(table: UnitTable) -> Iterator[CompileError]:
-    """Yields an error for each such await. Call it before lowering."""
+    """Yields an error for each await of a method that the version does not have. Call it before lowering."""
     classes = [cast(type, unit.value) for unit in table.units if issubclass(type(unit.value), type)]
     members = (item for cls in classes for base in cls.__mro__ for item in vars(base).items())
     task_methods = {name: member.__qualname__ for name, member in members if type(member) is TaskMethod}

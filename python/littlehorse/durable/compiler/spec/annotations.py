@@ -44,7 +44,7 @@ def evaluated(node: ast.AST | None, unit: Unit, with_bounds: bool = False) -> An
 
 
 def _calls_outside_metadata(node: ast.AST) -> bool:
-    """Returns whether an expression calls a function outside the metadata of `Annotated`, unless one like `conint`."""
+    """Returns whether an annotation has a call, other than in `Annotated` metadata or of a type such as `conint`."""
     match node:
         case ast.Subscript(value=ast.Name(id="Annotated") | ast.Attribute(attr="Annotated"), slice=ast.Tuple(items)):
             return any(map(_calls_outside_metadata, items[:1]))
@@ -54,7 +54,7 @@ def _calls_outside_metadata(node: ast.AST) -> bool:
 
 
 def passed_type(annotation: Annotation) -> Type:
-    """Returns how the values of an annotation are passed; as any JSON if that is unknown, or if they cannot be."""
+    """Returns how the values of an annotation are passed. An unknown or unsupported annotation counts as `Any`."""
     try:
         return type_of(Any if annotation is UNKNOWN else annotation)
     except (UnsupportedAnnotation, Unstorable):
@@ -62,7 +62,7 @@ def passed_type(annotation: Annotation) -> Type:
 
 
 def helper_types(table: UnitTable, main: Unit) -> dict[str, Outline]:
-    """Returns the outlines of the annotations in all other functions than that of the workflow, by their locations."""
+    """Returns the outlines of the annotations in the workflow's helpers, by keys such as `total of price()`."""
     outlines = {}
     for unit in table.own_trees():
         owner = f"{unit.value.__name__}." if isinstance(unit.value, type) else ""

@@ -5,7 +5,7 @@
     await steps[name]()         only the run knows the callee, so each task in `steps` gets a call site without a line
 
 An `await` of any kind has a call site too, so that a step can record the calls that have led to it. Call sites are
-numbered in the order in which they are added, which is therefore part of the digest.
+numbered in the order in which they are added, so changing that order changes the digest of a version.
 """
 
 from __future__ import annotations
@@ -63,12 +63,12 @@ _KINDS_OF_FUNCTIONS: dict[object, NodeKind] = {
     primitives.emit: EMIT,
     primitives.send_event: SEND,
 }
-"""The functions that start operations. What replaces each in `library/` takes the call site's number as `_place_`."""
+"""The functions that start operations. Their replacements in `library/` take the call site's number as `_place_`."""
 _KINDS_OF_METHODS: dict[str, NodeKind] = {"start": START, "continue_as_new": RENEW}
 _KINDS_WITH_DEFINITIONS = (TASK, CHILD, START, RENEW)
 
 _ASSIGNMENTS_MAX = 4
-"""Number of the assignments and calls through which the name of an event is followed."""
+"""Maximum number of assignments and calls through which the name of an event is followed."""
 
 
 @dataclass(eq=False)
@@ -77,9 +77,9 @@ class CallSite:
 
     number: int
     kind: NodeKind | None
-    """None for one without a node, such as an await that only calls further code."""
+    """The kind of its nodes, or None if it has no node, like the await of a helper."""
     targets: Sequence[Target] = (None,)
-    """It has a node for each."""
+    """What the call may execute. Each target gets a node of its own."""
     unit: Unit | None = None
     """None for the call site of calls that the source does not show."""
     function: NamedFunction | None = None
@@ -89,9 +89,9 @@ class CallSite:
     call: ast.Call | None = None
     site: Site | None = None
     label: str = ""
-    """What an await waits for."""
+    """For an await without an operation: the name that people see, such as `gather`."""
     written_names: Sequence[str] = ()
-    """The names of its events as the source has them. Its targets are their names on the server."""
+    """The names of its events as they are written in the source. `targets` has their names on the server."""
 
 
 class _Position(NamedTuple):
@@ -125,7 +125,7 @@ class CallSites:
         self._add_hidden_calls(placed_callees)
 
     def add_statement(self, unit: Unit, function: NamedFunction | None, statement: ast.stmt | ast.expr) -> CallSite:
-        """Adds a call site without a node in a statement, of which only the head counts."""
+        """Adds a call site without a node for a statement. Its lines exclude the body of a compound statement."""
         body = getattr(statement, "body", None)
         end_line = body[0].lineno - 1 if isinstance(body, list) and body else statement.end_lineno or 0
         call_site = CallSite(len(self.all), None, (), unit, function, statement.lineno, max(statement.lineno, end_line))
@@ -133,7 +133,7 @@ class CallSites:
         return call_site
 
     def add_site(self, unit: Unit, function: Blocks, site: Site) -> CallSite:
-        """Adds the call site of an await. It has a node unless the await leads to that of another call site."""
+        """Adds the call site of a `Site`. An await gets a WAIT node, unless it awaits an operation or a helper."""
         callee = static_callee(site.operand)
         is_helper = inspect.iscoroutinefunction(callee) and not callee.__module__.startswith(("asyncio", "littlehorse"))
         is_operation = isinstance(site.operand, ast.Call) and _kind_of_call(site.operand) not in (None, DEADLINE)
@@ -208,7 +208,10 @@ class CallSites:
         return names
 
     def _constants(self, node: ast.AST | None, function: NamedFunction | None, depth: int) -> Iterator[object]:
-        """Yields the values that an argument can have, as far as the source shows them; UNKNOWN for any other."""
+        """Yields the values that an argument can have, and UNKNOWN for each value that the source does not show.
+
+        It follows local variables to their assignments, and parameters to the calls of their function.
+        """
         value = static_value(node)
         if depth and isinstance(value, (list, tuple, set, frozenset, dict)):  # a loop takes its items
             yield from value
@@ -229,7 +232,7 @@ class CallSites:
             yield UNKNOWN
 
     def _passed(self, name: str, function: NamedFunction) -> Iterator[tuple[ast.AST | None, NamedFunction | None]]:
-        """Yields what the calls with the name of a function give a parameter, each with the calling function."""
+        """Yields the arguments for the parameter `name`, each with its calling function. Calls are matched by name."""
         parameters = parameter_names(function.args)
         if name not in parameters:
             return
@@ -277,7 +280,7 @@ class Numbering(Transformer):
         call_site = self._unnumbered.pop(node, None)
         if call_site is None:
             return node
-        if call_site.kind in _KINDS_WITH_DEFINITIONS:  # all their keywords belong to the user
+        if call_site.kind in _KINDS_WITH_DEFINITIONS:  # `_place_` could collide with the user's own keywords
             return expression(f"_rt_.placed(V, {call_site.number})", node, V=node)
         on_server = {name: event_name(name) for name in call_site.written_names}
         if any(name != encoded for name, encoded in on_server.items()):
@@ -311,7 +314,7 @@ def _assigned(name: str, function: NamedFunction) -> Iterator[tuple[ast.AST | No
 
 
 def _callee(call: ast.Call) -> ast.expr:
-    """Returns the function of a call; for `f.with_options(...).start(...)` and its like, that is `f`."""
+    """Returns the expression that a call calls. For `f.with_options(...).start(...)` and similar calls, that is `f`."""
     callee = call.func
     if isinstance(callee, ast.Attribute) and callee.attr in _KINDS_OF_METHODS:
         callee = callee.value

@@ -1,7 +1,8 @@
 """Finds which call site can follow which, for the diagram. No run depends on it, so it guesses what the source hides.
 
-It walks the source with the *front*: the stops that the current statement can follow. A new stop gets an edge from each
-of them, and becomes the front.
+A *stop* is a node of the diagram, usually a call site. The visitor walks the source and keeps the *front*: the stops
+that can come directly before the current statement. A new stop gets an edge from each stop of the front, and then
+becomes the front.
 
     await reserve()                 front: reserve
     if is_large:
@@ -42,11 +43,11 @@ def find_flow(call_sites: CallSites, main: NamedFunction) -> set[tuple[Stop, Sto
 
 @dataclass
 class _Walk:
-    """The stops of one function, by what follows them."""
+    """The state of the visit of one function: its stops, grouped by how control leaves them."""
 
     front: Stops = frozenset([ENTRY_NODE])
     first: Stops = _NONE
-    """Those that follow its call."""
+    """The stops that can come first when the function is called."""
     returned: Stops = _NONE
     raised: Stops = _NONE
     broken: Stops = _NONE
@@ -54,9 +55,9 @@ class _Walk:
     branches: Stops = _NONE
     """The last stops of the branches that nothing has awaited yet."""
     forks: Stops = _NONE
-    """Those at which these branches begin."""
+    """The stops after which these branches begin."""
     seen: list[Stop] = field(default_factory=list)
-    """All so far, in their order."""
+    """All stops so far, in the order of the visit."""
 
     def take_branches(self) -> tuple[Stops, Stops]:
         """Returns `branches` and `forks`, and clears both."""
@@ -97,7 +98,7 @@ class _Flow(ast.NodeVisitor):
                 self._edges.update((source, sink) for sink in sinks)
 
     def _enter(self, stop: Stop, sources: Stops) -> Stops:
-        """Adds a stop after some others, and returns it as a front."""
+        """Adds edges from `sources` to a stop, and returns the new front, which has only that stop."""
         self._link(sources, [stop])
         self._walk.seen.append(stop)
         return frozenset([stop])
@@ -142,7 +143,7 @@ class _Flow(ast.NodeVisitor):
         return self._functions_by_name.get(str(getattr(value, "__name__", None) or last_name(node)), [])
 
     def _fork(self, last: Stops) -> None:
-        """Starts a branch at the front, which has come as far as some stops."""
+        """Records a branch that starts at the front, and whose last stops are `last`."""
         if last - self._walk.front:
             self._walk.branches |= last
             self._walk.forks |= self._walk.front
@@ -152,7 +153,7 @@ class _Flow(ast.NodeVisitor):
         self._walk.front = self._enter(stop, self._walk.front - forks | branches)
 
     def visit_Name(self, node: ast.Name | ast.Attribute) -> None:
-        """Takes the mention of a function or a task for the start of a branch."""
+        """Treats the mention of a function or a task as the start of a branch."""
         self.generic_visit(node)
         for function in self._functions_of(node):
             self._fork(self._call(function))
@@ -178,7 +179,7 @@ class _Flow(ast.NodeVisitor):
             self._fork(self._enter(call_site, walk.front))
 
     def visit_Await(self, node: ast.Await) -> None:
-        """Continues after the branches that the operand starts, or else after those that are open."""
+        """Moves the front to the end of the branches that the operand starts, or else joins all open branches."""
         walk = self._walk
         outer = walk.take_branches()
         self.visit(node.value)
@@ -241,7 +242,7 @@ class _Flow(ast.NodeVisitor):
         self._walk.front = (_NONE if has_default else front).union(*ends)
 
     def _loop(self, test: ast.expr | None, body: Sequence[ast.AST], orelse: Sequence[ast.AST]) -> None:
-        """Draws a loop; a `for` loop has no test. The edge that skips that is left out, unless it has no stop."""
+        """Draws a loop. `test` is None for a `for` loop, which gets no edge around its body unless that has no stop."""
         walk = self._walk
         before = walk.front
         outer_broken = walk.broken
@@ -289,7 +290,7 @@ class _Flow(ast.NodeVisitor):
     visit_ListComp = visit_SetComp = visit_DictComp = visit_GeneratorExp = _comprehension
 
     def generic_visit(self, node: ast.AST) -> None:
-        """Follows the parts of a node in their order, and leaves at a jump."""
+        """Visits the children of a node in order. After a jump such as `return`, the front is empty."""
         for child in children(node):
             self.visit(child)
         walk = self._walk
@@ -321,7 +322,7 @@ class _Flow(ast.NodeVisitor):
         walk.forks = outer_forks
 
     def visit_Try(self, node: ast.Try | ast.TryStar) -> None:
-        """Leads from each stop of the body to the handlers, and from all ends through the `finally` block."""
+        """Draws edges from each stop of the body to the handlers, and from all exits through the `finally` block."""
         walk = self._walk
         stops_before = len(walk.seen)
         outer_raised = walk.raised

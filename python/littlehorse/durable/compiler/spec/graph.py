@@ -2,10 +2,13 @@
 
     0-entrypoint-ENTRYPOINT    1-charge-TASK    2-sleep-SLEEP    ...    @return    @end    @raise    @activation
 
-The contract has no node that a worker can send a thread to, so its messages are used in a further way, which
-`definitions/spec_extensions.py` defines. The arguments of a node are `UNSET`, because an activation supplies them. Its
-*marks* are failure handlers with reserved names. Its edges have the condition false: they exist for the diagram, and
-because the contract wants every node to be reachable. Only `shortcuts/` adds edges that the server takes by itself.
+In the contract, edges decide which node comes next. In a Python workflow an activation decides, so the contract's
+messages get additional meanings, which `definitions/spec_extensions.py` defines:
+
+* The arguments of a node are `UNSET`, because an activation supplies them.
+* The *marks* of a node are failure handlers with reserved names, which serve as flags.
+* The edges have the condition false. They exist for the diagram, and because every node must be reachable. Only
+  `shortcuts/` adds edges that the server takes by itself.
 """
 
 from __future__ import annotations
@@ -53,10 +56,16 @@ _HAND_BACKS_MAX = 50
 """Number of retries of an activation after which the next one gets a NodeRun of its own."""
 
 _HAND_BACK_DELAY = Backoff(initial=0.05, multiplier=1.2, maximum=10)
-"""It grows slowly, because an activation must pass the waiting polls of all workers of earlier releases."""
+"""The delay between these retries.
+
+It grows slowly, because an activation may have to be handed back by each waiting worker of an earlier release.
+"""
 
 _DRAWN_EDGES_MAX = 4_000
-"""Number of edges of a diagram, of which the shortest are kept. Consecutive conditions need quadratically many."""
+"""Maximum number of edges in a diagram. The shortest are kept.
+
+A series of `if` statements would otherwise need a quadratic number of edges.
+"""
 
 _MARKS: dict[NodeKind, list[str]] = {
     CHILD: [],
@@ -66,7 +75,7 @@ _MARKS: dict[NodeKind, list[str]] = {
     SEND: [names.AWAITED, names.SENDING],
     REPLY: [names.AWAITED, names.REPLYING],
 }
-"""Those of other kinds are only AWAITED."""
+"""The marks of each kind of node, besides GUARDED. Kinds that are not listed have the mark AWAITED."""
 _LABELS: dict[NodeKind, str] = {START: "start {}", RENEW: "continue as new", SEND: "send {}", REPLY: "reply to {}"}
 _LATEST = -1
 """Major version that the server replaces by the child's latest one when the parent is registered (03/E-481)."""
@@ -74,7 +83,7 @@ _LATEST = -1
 
 @dataclass(eq=False)
 class Step:
-    """The node of a call site and one of its targets. A child workflow has a second one, at which the thread waits."""
+    """The node for one target of a call site. A child workflow has a second node, at which the thread waits."""
 
     call_site: CallSite
     kind: NodeKind
@@ -141,11 +150,11 @@ class Graph:
         return Step(call_site, kind, target, name, label, awaited)
 
     def _node(self, call_site: CallSite, kind: NodeKind, target: Target) -> tuple[str, Node]:
-        """Returns the node of each kind, after what its label is about."""
+        """Returns the subject of a step's label, such as the name of its task, and its node."""
         if kind == TASK and isinstance(target, TaskDefinition):
             arguments = [UNSET] * len(target.signature.parameters)
-            # Even without an argument binding, this keeps the version from servers that would lose the marks of
-            # omissions.
+            # The input is added even if no argument binding is needed. It keeps the version away from servers that
+            # would lose the marks of omitted arguments.
             if call_rules(target) != PLAIN_CALLS and not target.is_external:
                 arguments.append(argument_binding(literal(USUAL_BINDING)))
             return target.name, Node(task=target.node(arguments))
@@ -174,7 +183,7 @@ class Graph:
         return call_site.label or "wait", Node(wait_for_condition={"condition": call("bool", UNSET)})
 
     def draw(self, edges: Iterable[tuple[Stop, Stop]]) -> None:
-        """Adds the edges of the diagram. They follow the shortcuts of their nodes."""
+        """Adds the edges of the diagram. Call it after adding the shortcuts, whose edges must come first."""
         steps_at: dict[Stop, list[Step]] = {}
         for step in self.steps:
             steps_at.setdefault(step.call_site, []).append(step)
@@ -222,7 +231,7 @@ class Graph:
                 self._draw(name, names.ACTIVATION_NODE)
 
     def _reach(self, start: str, reached: set[str]) -> None:
-        """Adds the nodes to which edges lead from one."""
+        """Adds `start` to `reached`, with all nodes that edges lead to from there."""
         pending = [start]
         while pending:
             name = pending.pop()

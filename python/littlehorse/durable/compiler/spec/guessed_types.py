@@ -33,7 +33,7 @@ _CLASSES: dict[object, Annotation] = {
     "split": list,
     range: list[int],
 }
-"""The classes that nodes, built-in functions and names of attributes give."""
+"""The type of the result, by the class of a syntax node, by a built-in function, or by the name of an attribute."""
 
 _CLASSES_BY_NAME = {cls.__name__: cls for cls in (bool, int, float, str, date, list)}
 _DECIMAL_METHODS = ("copy_abs", "copy_negate", "normalize", "quantize", "scaleb", "to_integral_value")
@@ -50,7 +50,7 @@ def guess_types(function: NamedFunction, annotations: _Types) -> dict[str, Annot
 
 
 def _assigned(node: ast.AST, target: ast.expr, known: _Types) -> list[tuple[ast.expr, Annotation]]:
-    """Returns the types that a statement gives a target, or the parts of that."""
+    """Returns the type that a statement gives its target, or each variable of a tuple target."""
     if isinstance(node, (ast.For, ast.AsyncFor)):
         items = _guess(node.iter, known)
         return [(target, get_args(items)[0] if get_origin(items) is dict else _item(items))]

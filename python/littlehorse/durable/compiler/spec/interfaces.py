@@ -57,11 +57,11 @@ class Interfaces:
         """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
         self._table = table
         self._forms: dict[str, type] = {}
-        """By the names of their UserTaskDefs."""
+        """The classes of the forms, by the names of their UserTaskDefs."""
         self._contents: dict[str, list[Annotation]] = {}
         """The annotations by which each event is read."""
         self._request_events: set[str] = set()
-        """The events of requests, whose content has an id around it."""
+        """The events that carry requests. Their content is an object with the keys `id` and `content`."""
 
     def _refuse(self, reason: str, call_site: CallSite) -> None:
         assert call_site.unit is not None
@@ -103,6 +103,7 @@ class Interfaces:
         return has_key
 
     def _add_event_request(self, request: PutExternalEventDefRequest) -> None:
+        """Adds the definition of an event. If the code reads the event with different types, it declares no type."""
         events = [other for other in self.requests if isinstance(other, PutExternalEventDefRequest)]
         same_named = [other for other in events if other.name == request.name]
         if any(other.content_type != request.content_type for other in same_named):
@@ -155,7 +156,8 @@ class Interfaces:
     def schemas(self, workflow: AnyWorkflow, variables: Mapping[str, Annotation], decimals: Iterable[str]) -> Schema:
         """Returns the schemas of a workflow whose events and forms were added.
 
-        The variables that are guessed to be `decimals` get a format for searches, which refuses no value (03/E-1551).
+        `variables` has the stated types of local variables. `decimals` names the variables that are guessed to be
+        Decimals. They only get a format for searches, so that a wrong guess refuses no value (03/E-1551).
         """
         schemas = (
             function_schemas(workflow.signature, input_name) | {"tasks": {}, "children": {}} | workflow.masked_fields

@@ -1,9 +1,9 @@
-"""Keeps the defaults of masked parameters from those who can read a WfSpec, but not its stored code (03/E-1357).
+"""Hides the defaults of masked parameters from users who may read a WfSpec, but not its stored code (03/E-1357).
 
     @workflow(masked=["pin", "key"])
     async def unlock(pin: str = "0000", key: str = os.environ["KEY"]): ...
 
-The server supplies the default of `pin`, and leaves it out of what it returns. That of `key` is *hidden*: it is
+The server supplies the default of `pin`, and leaves it out of what it returns. The default of `key` is *hidden*: it is
 computed, so only a worker supplies it. The stored source shows neither.
 """
 
@@ -39,7 +39,7 @@ def masked_defaults(definition: AnyDefinition) -> list[str]:
 
 
 def hidden_defaults(definition: AnyDefinition) -> list[str]:
-    """Returns those of them that only a worker supplies."""
+    """Returns the masked parameters whose defaults are not literals, so that only a worker supplies them."""
     masked = masked_defaults(definition)
     if not masked:
         return []
@@ -51,7 +51,7 @@ def hidden_defaults(definition: AnyDefinition) -> list[str]:
 
 
 def without_defaults(source: str, names: list[str]) -> str:
-    """Returns the text of a function with the mask in place of the defaults of some parameters. Its lines stay."""
+    """Returns the source of a function with the named parameters' defaults masked. Line numbers do not change."""
     if not names:
         return source
     lines = source.encode().splitlines(keepends=True)  # columns count bytes

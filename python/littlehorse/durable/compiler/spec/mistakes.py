@@ -1,4 +1,4 @@
-"""Finds what a workflow cannot mean, and syntax that the compiler does not know."""
+"""Finds code that is certain to be a mistake, and syntax of later Python versions that the compiler does not know."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _KNOWN_CLASSES = frozenset("""
     Tuple TypeAlias TypeVar TypeVarTuple UAdd USub UnaryOp While With Yield YieldFrom alias arg arguments
     comprehension keyword match_case withitem
 """.split())  # fmt: skip # noqa: SIM905
-"""The nodes of Python 3.14."""
+"""The classes of syntax nodes that the compiler knows, which are those of Python 3.14."""
 
 _KNOWN_FIELDS = frozenset("""
     annotation arg args asname attr bases body bound cases cause cls comparators context_expr conversion ctx
@@ -37,7 +37,7 @@ _KNOWN_FIELDS = frozenset("""
 
 
 def unknown_syntax(node: ast.AST) -> str | None:
-    """Names what a later Python has added to a node, because the compiler might give it another meaning."""
+    """Describes the syntax of a later Python in a node, which the compiler might get wrong. Returns None otherwise."""
     unpacks_items = isinstance(getattr(node, "elt", None), ast.Starred)
     if unpacks_items or (isinstance(node, ast.DictComp) and not node.value):
         return "unpacking in a comprehension"
@@ -48,7 +48,7 @@ def unknown_syntax(node: ast.AST) -> str | None:
 
 
 def refuse_unknown_syntax(trees: Mapping[Unit, ast.AST], refusals: Refusals) -> None:
-    """Refuses each statement or expression that has such a part."""
+    """Refuses each statement or expression with syntax that the compiler does not know."""
     for unit, tree in trees.items():
         line = 1
         for node in ast.walk(tree):

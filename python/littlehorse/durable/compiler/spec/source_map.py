@@ -98,9 +98,9 @@ class _SourceMap:
 
 
 def _function_around(unit: Unit, line: int) -> ast.AST:
-    """Returns the outermost function around a line that is in a unit, or else the tree of the unit.
+    """Returns the outermost function of a unit that contains a line, or else the tree of the unit.
 
-    The line may be in another function of the module, because a standalone workflow contains its helpers.
+    The line may be in another function of the module, because a standalone workflow has its helpers inlined.
     """
     assert unit.source is not None
     assert unit.tree is not None

@@ -1,14 +1,15 @@
 """Finds the types of the workflow function's variables, and declares them in the WfSpec.
 
-Three questions have different answers, because a wrong one costs more or less:
+Three functions infer types. They differ in how much they guess, because a wrong type does more damage in some uses than
+in others. For the variable `count`:
 
     count = 0
     count += await weigh(item)
 
-| Function | Used for | Here |
+| Function | Used for | Type of `count` |
 |---|---|---|
 | `local_annotations` | reading what the server has written | `int`, from the first assignment |
-| `stated_annotations` | the schema that refuses a wrong correction | nothing, since the second may assign a float |
+| `stated_annotations` | the schema that refuses a wrong correction | none, since `+=` may assign a float |
 | `guess_types` (`guessed_types.py`) | the declared type, by which clients parse searches | the result of `weigh` |
 """
 
@@ -58,7 +59,7 @@ _CLASSES_OF_NODES: dict[type, type] = {
 
 
 def shown_locals(function: NamedFunction) -> list[str]:
-    """Returns the variables of a function that people see: not its inner definitions, its exceptions and `_`."""
+    """Returns the variables of a function that users see: not its inner definitions, its exceptions or `_`."""
     hidden = {"_"}
     for node in own_nodes(*function.body):
         if isinstance(node, (NamedFunction, ast.ClassDef, ast.alias, ast.ExceptHandler)) and node.name:
@@ -114,7 +115,10 @@ def assigned_results(tree: ast.AST) -> set[str]:
 
 
 def _assigned_type(value: ast.expr, unit: Unit) -> Annotation:
-    """Returns what a correction may put in place of an outcome, a constant or a new object; UNKNOWN for anything."""
+    """Returns the type that a correction may give a variable to which `value` is assigned, or UNKNOWN for any type.
+
+    An awaited result keeps its annotation. Other values also allow None, and an int also allows a float.
+    """
     annotation = _annotation_of(value, unit)
     if isinstance(value, ast.Await):
         return annotation
@@ -143,7 +147,7 @@ def _annotation_of(value: ast.expr | None, unit: Unit) -> Annotation:
 
 
 def local_definition(name: str, annotation: Annotation = None, is_searchable: bool = False) -> ThreadVarDef:
-    """Returns the variable of a local. Its declared type only informs people and clients: values are not converted."""
+    """Declares a local variable in the WfSpec. Its type only informs people and clients, and converts no value."""
     passed = passed_type(annotation)
     if passed.kind is Kind.ENUM:
         has_texts = all(isinstance(member.value, str) for member in passed.cls)
@@ -159,7 +163,7 @@ def local_definition(name: str, annotation: Annotation = None, is_searchable: bo
 def input_definition(
     parameter: inspect.Parameter, rules: CallRules, hides_default: bool, location: Location, refusals: Refusals
 ) -> ThreadVarDef:
-    """Returns the variable of a parameter of the workflow."""
+    """Declares the variable of a workflow's parameter, with its default if the server supplies that."""
     declared = ThreadVarDef(access_level=WfRunVariableAccessLevel.PRIVATE_VAR, var_def={"name": input_name(parameter)})
     variable = declared.var_def
     variable.type_def.CopyFrom(declared_type(parameter.annotation))

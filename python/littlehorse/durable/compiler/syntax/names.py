@@ -1,4 +1,4 @@
-"""Tells the names that a function binds from those that it finds outside."""
+"""Finds the names that a function binds itself, and the nodes that are evaluated in its own scope."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OUTER_FIELDS = FIELDS | {
     cls: [name for name in FIELDS[cls] if name != "body"]
     for cls in (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)
 }
-"""The fields of each class that are evaluated in the scope around its nodes."""
+"""For each class of nodes, the fields that are evaluated in the enclosing scope: all but the body of a definition."""
 
 
 def own_nodes(*roots: ast.AST | None) -> Iterator[ast.AST]:

@@ -1,7 +1,7 @@
-"""Records what freezing has found out about a name.
+"""Records which object a global name stands for, and which annotation a variable had, on the nodes of a tree.
 
-Every other result of a pass is a table beside the trees. These two facts stay on their nodes instead, because later
-passes copy and move names freely, and each copy must still have them.
+Freezing finds both facts. Every other result of a pass is a table beside the trees. These two are stored on the nodes
+instead, because later passes copy and move names freely, and each copy must still have them.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ def resolve(node: ast.expr, value: object) -> None:
 
 
 def is_resolved(node: ast.AST | None) -> bool:
-    """Returns whether a node is such a name or path, rather than a variable of the function."""
+    """Returns whether a node stands for a known object outside the function, rather than for a local variable."""
     return hasattr(node, _VALUE)
 
 

@@ -30,12 +30,12 @@ def statements(template: str, at: ast.AST, **fillings: Filling) -> list[ast.stmt
 
 
 def statement(template: str, at: ast.AST, **fillings: Filling) -> ast.stmt:
-    """Does the same for a template with one statement."""
+    """Like `statements`, for a template with one statement."""
     return statements(template, at, **fillings)[0]
 
 
 def expression(template: str, at: ast.AST, **fillings: Filling) -> ast.expr:
-    """Does the same for an expression."""
+    """Like `statements`, for a template that is an expression."""
     assignment = cast(ast.Assign, _parse(f"_ = {template}").body[0])
     return cast(ast.expr, _filled(assignment.value, at, fillings))
 

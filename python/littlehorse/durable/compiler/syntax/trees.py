@@ -112,7 +112,7 @@ class Transformer:
         return replacement
 
     def rewrite(self, node: NodeT) -> NodeT:
-        """Like `visit`, for a node that is replaced by one of its kind: an expression, or a whole definition."""
+        """Like `visit`, for a node that is replaced by a single node of the same type, such as an expression."""
         return cast(NodeT, self.visit(node))
 
     def generic_visit(self, node: ast.AST) -> Replacement:
@@ -132,7 +132,7 @@ class Transformer:
                 held[name] = self.visit(part)
 
     def visit_all(self, nodes: list[NodeT]) -> list[NodeT]:
-        """Returns what replaces the items of a list. Those that are no nodes stay."""
+        """Visits the items of a list, and returns their replacements. Items that are not nodes stay."""
         replaced: list[object] = []
         for node in nodes:
             replacement = self.visit(node) if type(node) in FIELDS else node

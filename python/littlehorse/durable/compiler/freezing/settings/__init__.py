@@ -8,7 +8,7 @@
 | `choices.py` | the variables of those two kinds, and code that a setting selects | `Rules = A if IS_LIVE else B` |
 | `services.py` | settings that hold code in which a run waits | `bank = Bank(KEY)` |
 | `_stored.py` | the settings that a variant still stores, so that `variants.py` can make them worker-supplied | |
-| `provenance.py` | what workers need in order to notice a setting that all of these have missed | |
+| `provenance.py` | digests by which workers notice a setting that this analysis has missed | |
 
 After the compiler, settings are the subject of these modules in `durable/`:
 

@@ -1,9 +1,10 @@
-"""Finds out whether the variables of a closure are settings, from the statement that has made it (03/E-4505).
+"""Decides whether the variables of a closure are settings, from the statement that has created it (03/E-4505).
 
-    payout = create_workflow(Config(os.environ["MODE"]))        they are
-    double = multiplier(2)                                      they follow from the source
+    payout = create_workflow(Config(os.environ["MODE"]))        the variables are settings
+    double = multiplier(2)                                      the variables follow from the source
 
-If no statement of a module shows it, they are stored, and each worker replaces those that it has otherwise.
+If no top-level statement shows where a closure comes from, its variables are stored. Each worker then replaces the
+stored values that differ from its own.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from littlehorse.durable.definitions import WorkflowDefinition
 
 
 def trace_closure(closure: Cells, unit: Unit, function: FunctionType, table: UnitTable) -> None:
-    """Sets the `holder` of a function's closure, and whether it `is_configured`."""
+    """Finds the global whose statement has created a closure, and sets `holder` and `is_configured` from it."""
     variable = unit.variable or _workflow_variable(function)
     if variable is not None and isinstance(variable.namespace, Cells):
         closure.holder = variable.namespace.holder
@@ -53,7 +54,7 @@ def _workflow_variable(function: FunctionType) -> Global | None:
 
 
 def _results_of_factory(function: FunctionType, project: Project) -> Iterator[Global]:
-    """Yields the globals whose statements call the function or the class around a function."""
+    """Yields the globals whose statements call the top-level function or class in which `function` is defined."""
     name = function.__code__.co_qualname.partition(".")[0]
     factory = function.__globals__.get(name)
     home = str(function.__globals__.get("__name__"))

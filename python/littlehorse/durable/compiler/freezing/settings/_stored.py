@@ -23,7 +23,7 @@ class Setting(NamedTuple):
     key: VariableKey
     name: str
     is_constant: bool = False
-    """Whether only earlier releases have taken it for a setting."""
+    """Whether the variable is a constant such as `A, B = "a", "b"`, which earlier releases took for a setting."""
 
 
 def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
@@ -40,14 +40,17 @@ def stored_settings(table: UnitTable) -> tuple[Setting, ...]:
 
 
 def _outermost(variable: Global, table: UnitTable) -> Global:
-    """Returns the variable whose record has a field, or a variable itself."""
+    """Returns the global that holds the record if `variable` is a frozen field, and otherwise `variable` itself."""
     while id(variable.namespace) in table.computed_records:
         variable = table.computed_records[id(variable.namespace)]
     return variable
 
 
 def path_of_options(variable: Global, attributes: Path, table: UnitTable) -> OptionsPath | None:
-    """Returns where a worker has the options in a variable; None if they follow from the source, or in a closure."""
+    """Returns the path at which a worker finds the object in a variable, such as the options of a decorator.
+
+    The result is None if the object follows from the source, or if the variable belongs to a closure.
+    """
     origins = Origins(table.project, OF_DECORATORS)
     variable = origins.defining(variable)
     if isinstance(variable.value, type):
@@ -60,7 +63,7 @@ def path_of_options(variable: Global, attributes: Path, table: UnitTable) -> Opt
 
 
 def path_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> OptionsPath | None:
-    """Returns the same for a wrapper of a function, which may be below other decorators."""
+    """Like `path_of_options`, for the wrapper in `unit`. The path leads through the `__wrapped__` of outer wrappers."""
     for variable in filter(None, (Global(function.__globals__, function.__name__), unit.variable)):
         value = variable.value
         attributes: Path = ()
@@ -73,7 +76,7 @@ def path_of_wrapper(unit: Unit, function: FunctionType, table: UnitTable) -> Opt
 
 
 def varying_data(table: UnitTable) -> Iterator[Entry]:
-    """Yields the stored constants that a worker may have otherwise."""
+    """Yields the entries of the computed constants for which a worker may have another value."""
     origins = Origins(table.project, IN_DATA)
     for unit in table.units:
         if unit.data is None or (unit in table.policies and not _is_in_closure(unit, table)):
@@ -89,7 +92,10 @@ def varying_data(table: UnitTable) -> Iterator[Entry]:
 
 
 def _is_in_closure(policy: Unit, table: UnitTable) -> bool:
-    """Returns whether a policy is that of an inner function. Any other is literal, or has a place in the worker."""
+    """Returns whether a policy belongs to an inner function, so that a worker cannot look up its own options.
+
+    Any other policy either follows from the source, or has a path in the worker's program.
+    """
     users = (unit.value for unit in table.units if policy.entry in unit.uses)
     has_place = getattr(policy.value, "func", None) in (apply_with_settings, with_settings)
     return not has_place and any("<locals>" in getattr(user, "__qualname__", "") for user in users)

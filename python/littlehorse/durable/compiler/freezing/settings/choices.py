@@ -3,8 +3,8 @@
     Rules = RealRules if os.getenv("STAGE") == "production" else AllowAll
 
 Both classes follow from the source, but the variable does not. It is therefore a setting like any other, and a run
-reads the variable of its worker. That is impossible if a run must wait inside the chosen code, which must be frozen.
-Such a choice is stored, and workers compare it with their own (`serving/comparison.py`).
+reads the variable of its worker. That is impossible if a run must wait inside the chosen code, which must be frozen. In
+that case the deployer's choice is stored, and each worker compares it with its own choice (`serving/comparison.py`).
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
 
 
 def settings_in_definitions(workflow: AnyWorkflow, table: UnitTable, inlines_helpers: bool) -> Iterator[str]:
-    """Names the defaults and enum values that may be settings, and that a WfSpec or a bundle could contain."""
+    """Yields the names of the defaults and enum values that may be settings, and that a version could store."""
     for definition in (workflow, *table.definitions.values()):
         yield from (f"{definition.__name__}({name})" for name in definition.call_rules.worker_defaults)
     for unit in table.units:

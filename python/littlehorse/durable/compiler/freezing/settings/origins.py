@@ -4,9 +4,10 @@
     KEY = os.environ["KEY"]                 COMPUTED: it may be a secret, and differ between processes
     CACHE = {}   # a function fills it      CHANGING: it belongs to the worker
 
-Only the source decides, and not the object, because every process must come to the same result. An expression is
-literal if all that it *uses* is: it may hold any function, as in `HANDLERS = [send]`, but the functions that it calls
-must themselves read only constants and pure modules.
+Only the source decides, and not the object, because every process must come to the same result.
+
+An expression is literal if everything that it *evaluates* is literal. It may merely hold any function, as in
+`HANDLERS = [send]`. But a function that it calls, as in `RATE = compute()`, must read only constants and pure modules.
 """
 
 from __future__ import annotations
@@ -39,14 +40,14 @@ FURTHER_PURE_MODULES = frozenset((
     "base64", "binascii", "bisect", "calendar", "copy", "hashlib", "heapq", "http", "ipaddress", "itertools", "pytz",
     "statistics", "struct", "unicodedata",
 ))  # fmt: skip
-"""What these compute from constants follows from the source too. It stays stored as data, for its digest."""
+"""Further modules whose results follow from the source. These results stay in `data`, so that digests stay the same."""
 _OPTION_MODULES = frozenset((*RETRY_FACTORIES, "logging", "loguru", "opentelemetry"))
-"""These make the options of decorators. They only hold the functions and classes that they are given."""
+"""The modules that create the options of decorators. They only hold the functions and classes that they get."""
 _VARYING = frozenset((
     "now", "today", "utcnow", "uuid1", "uuid4", "uuid6", "uuid7", "uuid8", "getnode", "getcontext", "astimezone",
     "open", "input", "eval", "exec", "globals", "hash", "id", "__import__",
 ))  # fmt: skip
-"""The names in those modules whose results differ between processes."""
+"""The names in pure modules whose results differ between processes."""
 _HOLDERS = ("MappingProxyType", "dict", "frozenset", "len", "partial", "set", "sorted")
 """Functions that neither call their arguments nor depend on the order of a set."""
 
@@ -54,7 +55,7 @@ _CONTAINERS = ("Counter", "OrderedDict", "defaultdict", "deque", "dict", "list",
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 
 _IMPORTS_MAX = 16
-"""Number of the modules through which an imported variable is followed. They may import from each other."""
+"""Maximum number of imports through which a variable is followed, since modules may import from each other."""
 
 
 @dataclass(frozen=True)
@@ -71,17 +72,17 @@ class OriginRules:
 
 
 IN_CODE = OriginRules(PURE_MODULES)
-"""For what becomes part of a version's code, and thereby of its digest."""
+"""The rules for constants that become part of a version's code, and thereby of its digest."""
 IN_DATA = OriginRules()
-"""For what may be stored beside that code."""
+"""The rules for constants that are stored beside that code."""
 VERIFIED = OriginRules(verifies_values=True)
 OF_DECORATORS = OriginRules(IN_DATA.pure_modules | _OPTION_MODULES, knows_decorators=True)
 _IMMUTABLE = OriginRules(verifies_values=True, trusts_mutable=False)
-"""For defaults and enum values, which no worker can compare with its own."""
+"""The rules for defaults and enum values. They are strictest, because no worker compares these values with its own."""
 
 
 class Origin(enum.IntEnum):
-    """Where the value of a global comes from. A higher one is less constant."""
+    """Where the value of a global comes from. A higher member is less constant."""
 
     LITERAL = 0
     COMPUTED = 1
@@ -100,7 +101,7 @@ def is_empty_container(node: ast.AST | None) -> bool:
 
 
 def contradicts(node: ast.expr, value: object) -> bool:
-    """Returns whether an expression is a literal with another value, which the program has therefore replaced."""
+    """Returns whether an expression is a literal that differs from `value`, so the program must have changed it."""
     try:
         return bool(ast.literal_eval(node) != value)
     except (ValueError, TypeError):
@@ -114,7 +115,7 @@ class Origins:
         self._project = project
         self._rules = rules
         self._is_strict = rules.verifies_values or not stores_settings.get()
-        """False in the forms of earlier releases, which ignore a lambda's defaults and a rebound `def`."""
+        """False in the variants of earlier releases, which ignore the defaults of a lambda and a reassigned `def`."""
         self._visited: set[tuple[VariableKey, bool]] = set()
         self._selected: dict[VariableKey, bool] = {}
 
@@ -126,7 +127,7 @@ class Origins:
         return module.bindings.get(variable.name) or module.bindings.get("*", [])
 
     def changers(self, variable: Global) -> list[Function]:
-        """Returns the functions of its module that do so."""
+        """Returns the functions in a variable's module that assign the variable, or change its object."""
         module = self._project.source(variable.namespace)
         if module is None:
             return []
@@ -134,14 +135,14 @@ class Origins:
         return [function for path, functions in changes if path[0] == variable.name for function in functions]
 
     def registrations(self, variable: Global) -> list[ast.stmt]:
-        """Returns the statements of its module that consist of a call of such a function."""
+        """Returns the top-level statements that only call one of the `changers`, such as `register(Card)`."""
         module = self._project.source(variable.namespace)
         names = {(changer.name,) for changer in self.changers(variable) if not isinstance(changer, ast.Lambda)}
         bare = [node for node in module.tree.body if isinstance(node, ast.Expr)] if module is not None else []
         return [node for node in bare if isinstance(node.value, ast.Call) and path_of(node.value.func) in names]
 
     def defining(self, variable: Global, imports_left: int = _IMPORTS_MAX) -> Global:
-        """Returns the variable from which one was imported, or that itself. It does not follow installed modules."""
+        """Follows `from ... import` statements of the project, and returns the variable that was originally defined."""
         if not imports_left or self._is_definition(variable):
             return variable
         nodes = (node for statement in self.statements(variable) for node in walk(statement))
@@ -160,7 +161,7 @@ class Origins:
         return any(isinstance(statement, _DEFINITIONS) for statement in self.statements(variable))
 
     def of(self, variable: Global) -> Origin:
-        """Returns how constant a variable is. For a function, it is about the variables of its decorators."""
+        """Returns the origin of a variable. For a function, it is the origin of its decorators with their arguments."""
         source = self.defining(variable)
         if self.changers(variable) or self.changers(source):
             return Origin.CHANGING
@@ -175,12 +176,15 @@ class Origins:
         return Origin.LITERAL if is_literal else Origin.COMPUTED
 
     def is_constant(self, variable: Global, is_evaluated: bool = False) -> bool:
-        """Begins a search with `_is_constant`."""
+        """Returns whether a variable follows from the source. `_is_constant` explains `is_evaluated`."""
         self._visited = set()
         return self._is_constant(variable, is_evaluated)
 
     def is_unpacked_constant(self, variable: Global) -> bool:
-        """Returns whether a variable is as in `A, B = "a", "b"`. `of` calls it computed, on which digests depend."""
+        """Returns whether a variable is a constant that is assigned as in `A, B = "a", "b"`.
+
+        `of` returns COMPUTED for such a variable, and must keep doing so, because released digests depend on it.
+        """
         match self.statements(variable):
             case [ast.Assign([ast.Tuple(targets)], ast.Tuple(values))] if len(targets) == len(values):
                 value = dict(zip(map(path_of, targets), values, strict=True)).get((variable.name,))
@@ -197,7 +201,10 @@ class Origins:
         return self._is_literal(node, namespace, False)
 
     def is_selected(self, variable: Global) -> bool:
-        """Returns whether a statement on the way to the definition of a variable may select another object."""
+        """Returns whether the environment may decide which object a variable gets, as in `A if IS_LIVE else B`.
+
+        The modules through which the variable is imported count too.
+        """
         if variable.key not in self._selected:
             self._selected[variable.key] = False  # for a statement that reads the variable itself
             visited = self._visited
@@ -229,18 +236,20 @@ class Origins:
         return not self._rules.verifies_values or self._has_written_value(variable)
 
     def _has_written_value(self, variable: Global) -> bool:
+        """Returns whether a variable still has the value that its only assignment gives it."""
         match self.statements(variable):
             case [ast.Assign([ast.Name()], value) | ast.AnnAssign(value=ast.expr() as value)]:
                 return not (self._may_be_rebound(variable) or gives_other_value(value, variable))
         return True
 
     def _may_be_rebound(self, variable: Global) -> bool:
-        """Returns whether another machine may replace a value that a shortcut could contain."""
+        """Returns whether a module may replace a scalar through `globals()`. A shortcut could contain such a value."""
         module = self._project.source(variable.namespace)
         is_scalar = type(variable.value) in (bool, int, float, str)
         return is_scalar and module is not None and exposes_globals(module.tree)
 
     def _has_constant_source(self, variable: Global, is_evaluated: bool) -> bool:
+        """Returns whether the statements that define a variable read only constants and pure modules."""
         if self._project.is_foreign(variable.namespace):
             is_pure = variable.module.partition(".")[0] in self._rules.pure_modules and variable.name not in _VARYING
             return is_pure or (callable(variable.value) and not is_evaluated)
@@ -255,7 +264,7 @@ class Origins:
         return bool(statements) and all(self._is_literal(node, variable.namespace, is_evaluated) for node in statements)
 
     def _is_literal(self, node: ast.AST, namespace: Namespace, is_evaluated: bool) -> bool:
-        """Returns the same for a statement or an expression."""
+        """Like `_is_constant`, for a statement or an expression."""
         if not self._rules.trusts_mutable and self._reads_mutable(node, namespace):
             return False
         if self._rules.verifies_values and self._reads_selected(node, namespace):
@@ -268,6 +277,7 @@ class Origins:
         return self._has_literal_parts(node, namespace, is_evaluated)
 
     def _reads_mutable(self, node: ast.AST, namespace: Namespace) -> bool:
+        """Returns whether a node reads an attribute or an item of a project's global that may be mutable."""
         if not (isinstance(node, ast.Attribute | ast.Subscript) and (path := path_of(node.value))):
             return False
         owner, _ = variable_at(namespace, path)
@@ -292,6 +302,7 @@ class Origins:
         return variable.name == "__name__" or self.defining(variable).module.startswith("littlehorse.")
 
     def _has_literal_parts(self, node: ast.AST, namespace: Namespace, is_evaluated: bool) -> bool:
+        """Returns whether the children of a node are literal. It decides for each child whether it is evaluated."""
         parts = [(child, is_evaluated) for child in children(node)]
         match node:
             case ast.Name(ctx=ast.Load()) | ast.Attribute(ctx=ast.Load()) if path_of(node):
@@ -325,7 +336,7 @@ class Origins:
 
 
 def follows_from_source(expression: ast.expr, namespace: Namespace) -> bool:
-    """Returns whether a default or the value of a member is the same on every machine."""
+    """Returns whether the expression of a default or of an enum member has the same value on every machine."""
     names = [node for node in walk(expression) if isinstance(node, ast.Name)]
     own = {name.id for name in names if not isinstance(name.ctx, ast.Load)}
     variables = [variable_at(namespace, (name.id,))[0] for name in names if name.id not in own]
@@ -342,7 +353,10 @@ def _is_placeholder(node: ast.expr, variable: Global) -> bool:
 
 
 def _executed(function: ast.FunctionDef) -> list[ast.stmt]:
-    """Returns the body of a function without the innermost functions that it only returns, as a decorator does."""
+    """Returns the statements that a call of a function executes.
+
+    An innermost function that is defined but not called, such as the wrapper in a decorator, is left out.
+    """
     called = {path_of(node.func) for node in walk(function) if isinstance(node, ast.Call)}
 
     def is_only_returned(statement: ast.stmt) -> bool:

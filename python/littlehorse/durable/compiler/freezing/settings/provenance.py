@@ -1,4 +1,9 @@
-"""Records which source a version was compiled from, and what its globals were (03/E-3312)."""
+"""Records which source a version was compiled from, and what its globals were (03/E-3312).
+
+The analysis of the source can take a setting for a constant, and the version then stores the deployer's value. So a
+version also has a digest of each module and of each stored global. If a worker has the same source but another value,
+the global must be a setting (`serving/comparison.py`).
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ _PLAIN_DATA = (bool, int, float, str, bytes, tuple, list, dict)
 
 
 def provenance_of(table: UnitTable, main: Unit, in_wf_spec: Set[str]) -> Provenance:
-    """Describes a frozen workflow. `in_wf_spec` has the globals of its function whose values shortcuts contain."""
+    """Returns the provenance of a frozen workflow. `in_wf_spec` names the globals whose values are in shortcuts."""
     main_module = stable_module_name(main.module)
     found: list[FrozenGlobal] = []
     for (module, name), variable in table.global_names.items():
@@ -60,7 +65,7 @@ def replaced_globals(table: UnitTable) -> frozenset[tuple[str, str]]:
 
 
 def _has_replaced_attribute(value: object) -> bool:
-    """Returns whether a value is a class of the program with other plain data than its statement has."""
+    """Returns whether a value is a program's class with an attribute that differs from its literal in the source."""
     if type(value) is not type or is_installed(value):
         return False
     data = {name: member for name, member in vars(value).items() if type(member) in _PLAIN_DATA}
@@ -68,7 +73,10 @@ def _has_replaced_attribute(value: object) -> bool:
 
 
 def _parts(unit: Unit, value: object) -> Iterator[tuple[str, object]]:
-    """Yields an object, and the literal attributes of a class. Each worker computes the other attributes itself."""
+    """Yields a global's object under an empty name and, for a class, its literal attributes under their names.
+
+    Each worker computes the other attributes itself.
+    """
     yield "", value
     for name, expression in unit.statement.values.items() if unit.statement else ():
         if name != "model_config" and not any(isinstance(node, ast.Name) for node in walk(expression)):
@@ -83,6 +91,7 @@ def digest_of(value: object) -> str:
 
 
 def _described(value: object, holders: frozenset[int]) -> object:
+    """Returns nested data that describes a value without addresses. `holders` has the ids around it, to end cycles."""
     if type(value) in (type(None), bool, int, float, str, bytes):
         return value
     if id(value) in holders:

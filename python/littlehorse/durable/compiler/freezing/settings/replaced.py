@@ -1,4 +1,4 @@
-"""Finds the globals that look constant in the source, but that the program has changed by some other way.
+"""Finds the globals that look constant in the source, but that the program has changed in some other way.
 
     CONFIG = {"mode": "dry-run", "fee": Decimal(1)}
     apply_environment(CONFIG)
@@ -23,7 +23,7 @@ from littlehorse.durable.discovery import is_mock
 
 
 def selectors_of(variable: Global, statements: list[ast.stmt]) -> Iterator[ast.AST]:
-    """Yields what decides which of several existing objects some statements bind to a variable."""
+    """Yields the conditions and expressions that decide which object the statements bind to a variable."""
     nodes = list(own_nodes(*statements))
     has_alternatives = sum(_binds(node, variable.name) for node in nodes) > 1
     is_alias = _has_other_name(variable)
@@ -47,7 +47,7 @@ def _binds(node: ast.AST, name: str) -> bool:
 
 
 def _has_other_name(variable: Global) -> bool:
-    """Returns whether a variable has code that its own statement has not made."""
+    """Returns whether a variable may be an alias for code that is defined elsewhere, as in `Rules = RealRules`."""
     value = variable.value
     if type(value) is ModuleType or is_table(value):
         return True
@@ -76,7 +76,10 @@ def exposes_globals(module: ast.Module) -> bool:
 
 
 def gives_other_value(expression: ast.expr, variable: Global) -> bool:
-    """Evaluates a pure expression, unless it calls a function, which might have an effect."""
+    """Evaluates the expression that defines a variable again, and returns whether the variable now differs.
+
+    The result is False if the expression calls anything but a class, because a function might have side effects.
+    """
     for call in (node for node in walk(expression) if isinstance(node, ast.Call)):
         owner, rest = variable_at(variable.namespace, path_of(call.func) or ("",))
         if not isinstance(attribute(owner.value, *rest), type):

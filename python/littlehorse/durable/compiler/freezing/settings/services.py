@@ -1,4 +1,12 @@
-"""Finds the settings that hold code in which a run waits, and the code to freeze for them (`durable/services.py`)."""
+"""Finds the *services* of a workflow: the settings that hold code in which a run waits.
+
+    bank = Bank(os.environ["KEY"])
+    ...
+    await bank.pay(order)
+
+The key must come from the worker, but a run can wait only in frozen code. So the version freezes the class `Bank`, and
+each worker combines the frozen class with its own object (`durable/services.py`).
+"""
 
 from __future__ import annotations
 
@@ -22,7 +30,7 @@ from littlehorse.durable.services import code_of, name_of_code, objects_in
 
 
 def find_services(table: UnitTable) -> Iterator[VariableKey]:
-    """Yields the services among the globals that are stored or worker-supplied as a whole. Call it before lowering."""
+    """Yields the keys of the services that are still stored or worker-supplied as a whole. Call it before lowering."""
     origins = Origins(table.project, VERIFIED)
     own = [
         (unit, unit.variable) for unit in table.units if unit.variable and not unit.variable.module.startswith(LIBRARY)
@@ -54,6 +62,7 @@ def _is_retained_service(variable: Global, table: UnitTable) -> bool:
 
 
 def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
+    """Returns whether a variable holds an object, rather than plain code, in whose code a run may wait."""
     value = variable.value
     if unit.entry in table.definitions:  # a test may have put a fake into its variable
         return False
@@ -72,7 +81,10 @@ def _is_awaited(unit: Unit, variable: Global, table: UnitTable) -> bool:
 
 
 def code_to_freeze(service: Global, table: UnitTable) -> dict[str, object]:
-    """Returns the code in this machine's service, and the classes that another environment may choose, by name."""
+    """Returns the code to freeze for a service, by name.
+
+    That is the code in this process's object, and the classes that the source could choose in another environment.
+    """
     objects = objects_in(service.value)
     table.methods.named.update(member.__name__ for member in objects if type(member) is MethodType)
     in_source = Reach([service], table.project, table.origins).classes.values()
