@@ -7,15 +7,16 @@ version. `tests/released` has open runs and bundles of earlier releases, which f
 | File | Declares |
 |---|---|
 | `bundle.py` | the frozen code of a version, and its digests |
-| `own_code.py` | what a worker has besides, of the version that it has compiled itself |
-| `units.py`, `trees.py` | its definitions and constants, and their syntax trees |
+| `own_code.py` | what a worker also knows about the version that it has compiled itself |
+| `units.py`, `trees.py` | the definitions and constants of a bundle, and their syntax trees |
 | `line_tables.py`, `breakpoints.py` | the lines that compiled trees show to tracebacks and debuggers |
-| `functions.py` | its functions, and the sites at which they wait |
-| `handlers.py` | what the `try` and `with` statements in their blocks catch |
+| `functions.py` | the functions of a bundle, and the sites at which they wait |
+| `corrections.py` | the fixes that a worker applies to stored trees when it loads them |
+| `handlers.py` | what the `try` and `with` statements of a lowered function catch |
 | `nodes.py` | the kinds of operations, and their nodes in the WfSpec |
 | `shortcuts.py` | the points to which the server can take a run by itself |
 | `flows.py` | which values derive from which, for masks |
-| `outlines.py` | the annotations of its helpers, for migrations |
+| `outlines.py` | the annotations of a workflow's helpers, for migrations |
 | `rows.py` | the state of a run |
 | `notes.py` | what activations record beside that state |
 | `host.py` | what frozen code calls in its worker |

@@ -2,7 +2,7 @@
 
 A bundle has three parts, because they change for different reasons:
 
-* `code` follows from the source. Its digest decides whether a worker has this version as its own.
+* `code` follows from the source. A worker recognises the version that it has compiled itself by this part's digest.
 * `data` has the constants that were computed at import, for example from the environment.
 * `lines` has what can change without a change in behaviour, such as line numbers. No digest covers it.
 """
@@ -30,20 +30,20 @@ RELIED_ON: Final = "relied_on"
 WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 
 COMPILER: Final = 1
-"""It grows whenever a release compiles some unchanged workflow to other code."""
+"""The version of the compiler. It grows whenever a release compiles an unchanged workflow to different code."""
 
 _BUNDLE_BYTES_MAX = 128 << 20
-"""Size of the JSON at which decompression ends."""
+"""Maximum size of the decompressed JSON."""
 
 
 class Interface(TypedDict):
-    """What the decorator and the source of the workflow function say about it."""
+    """The facts about a workflow that follow from its decorator, its signature and its variables."""
 
     hidden_defaults: NotRequired[list[str]]
     """The masked parameters whose defaults only a worker supplies (03/E-1357)."""
     workflow: str
     signature: ConstantRows
-    """An `rt:Definition` with its parameters and its result."""
+    """The rows of an `rt:Definition` with the workflow's parameters and result."""
     variables: dict[str, str]
     """The Python names of its parameters and variables, by their names in the WfSpec."""
     types: dict[str, ConstantRows]
@@ -61,26 +61,26 @@ class Code(Interface):
 
     shortcuts: StoredShortcuts
     declares_children: NotRequired[bool]
-    """Present if its exception classes may stand for those of an `@external_workflow`."""
+    """Present if the code names exception classes of its own, and calls an `@external_workflow` that may raise them."""
     unchecked_events: NotRequired[list[str]]
     """The events and requests whose types only a run knows, so that its worker checks them (03/E-1550)."""
     calls: NotRequired[dict[str, StoredCallRules]]
-    """The rules of the workflow and of its callees by `call_key`, unless they are plain (04/E-3300)."""
+    """The rules for calling the workflow and its callees, by `call_key`. Plain rules are left out (04/E-3300)."""
     external: list[str]
     """The names of the tasks that other programs execute."""
     aliases: dict[str, str]
-    """The names of exception classes, by further names that their modules have for them (03/E-1367)."""
+    """The name of each exception class, by each other name under which its module has it (03/E-1367)."""
     machine: int
-    """The `VERSION` of `machine/runtime.py` that it needs."""
+    """The lowest `VERSION` of `machine/runtime.py` that can execute the code."""
     units: list[StoredUnit]
     """The unit at index N has the entry `u:N`."""
     namespaces: list[StoredNamespace]
     functions: list[StoredFunction]
-    """By the numbers with which rows refer to them."""
+    """All functions. Rows refer to a function by its index in this list."""
     main_step: int | None
-    """The number of the step of the workflow function; None if a decorator wraps that."""
+    """The number of the workflow function's step, or None if a decorator wraps the function."""
     nodes: dict[str, StoredNode]
-    """By their names in the WfSpec."""
+    """The nodes of operations, by their names in the WfSpec."""
     packages: list[str]
     """The installed packages that it uses, whose classes rows may therefore name."""
     uses_context: bool
@@ -97,7 +97,7 @@ class UnitLines(TypedDict):
 
 
 class ReliedOn(TypedDict):
-    """What the code may use of a class that the exceptions of its tasks can bring (03/E-1362)."""
+    """The bases and attributes that the code may use of a class that can arrive in a task's exception (03/E-1362)."""
 
     bases: list[str]
     attributes: list[str]
@@ -108,7 +108,7 @@ class FrozenGlobal(TypedDict):
 
     module: str
     name: str
-    """Its name in the namespaces of the module that reads it."""
+    """The name of the global in the frozen code of the module that reads it."""
     attribute: str
     entry: Entry
     digest: str
@@ -123,13 +123,13 @@ class Provenance(TypedDict):
     """The digests of the modules that the compiler has read."""
     globals: list[FrozenGlobal]
     compiler: NotRequired[int]
-    """The `COMPILER` that has made it. The releases up to 0.2.0 have recorded none."""
+    """The `COMPILER` that has compiled the version. The releases up to 0.2.0 did not record it."""
     services: NotRequired[dict[str, list[str]]]
     """The names of the code that is frozen for each service."""
 
 
 class Lines(TypedDict):
-    """What a version knows beyond its behaviour. A deployment adds the keys that are not required."""
+    """The part of a bundle that no digest covers. A deployment adds the keys that are not required."""
 
     units: dict[Entry, UnitLines]
     sites: list[dict[str, int]]
@@ -138,7 +138,7 @@ class Lines(TypedDict):
     """For each function, the text of its sites."""
     flows: Flows
     helper_types: dict[str, Outline]
-    """The annotations in other functions than the workflow's, by where they are written (03/E-1391)."""
+    """The annotations in the workflow's helpers, by keys such as `total of price()` (03/E-1391)."""
     raised: NotRequired[list[str]]
     """The exception classes that the code names, and that its tasks or children know too."""
     relied_on: NotRequired[dict[str, ReliedOn]]
@@ -181,12 +181,12 @@ class Bundle:
 
     @cached_property
     def header(self) -> str:
-        """The first input of the version's activations."""
+        """The JSON text with both digests, which is the first input of each activation of the version."""
         return json.dumps({"code": self.code_digest, "data": self.data_digest})
 
     @property
     def has_earlier_compiler(self) -> bool:
-        """Whether a stored version may have another form than this release makes of the same source."""
+        """Whether an earlier compiler has made this bundle, so that this release may compile its source differently."""
         provenance = self.lines.get("provenance")
         return provenance is None or provenance.get("compiler", 0) < COMPILER
 
@@ -208,7 +208,7 @@ class Bundle:
 
 
 def digests_in(header: str) -> tuple[str, str]:
-    """Returns the digests of the code and of the data; empty ones for a text that is no header."""
+    """Returns the digests of the code and of the data in a header, or two empty texts if it is not valid."""
     try:
         digests = json.loads(header)
         return digests["code"], digests["data"]

@@ -1,6 +1,13 @@
-"""Corrects the trees of frozen code when they are loaded, so that versions of all releases keep their digests.
+"""Fixes the trees of frozen code when a worker loads them.
 
-A correction calls a function of `machine/corrections.py`, which frozen code sees as `_fix_`.
+Fixing the compiler's output instead would change the digests of unchanged workflows, and would not reach the versions
+that are already stored. There are three fixes:
+
+* A call that nothing can await fails if it returns a coroutine or the call of a task.
+* `async for` ends normally if `__anext__` raises StopAsyncIteration before it returns an awaitable.
+* Each exception handler can tell the machine which classes it catches.
+
+The fixed code uses `machine/corrections.py`, which it sees as `_fix_`.
 """
 
 from __future__ import annotations
@@ -19,7 +26,7 @@ from littlehorse.text.python_syntax import parse_expression
 CORRECTIONS = "_fix_"
 
 _PLAIN_METHODS = frozenset(name for cls in (str, bytes, list, dict, set, deque, logging.Logger) for name in dir(cls))
-"""Their results are no new calls. `pending.pop()` may drop an older call on purpose."""
+"""Methods whose results are not checked. They create no calls, and `pending.pop()` may drop a call on purpose."""
 
 
 def correct(tree: ast.AST, is_library: bool) -> ast.AST:
@@ -30,7 +37,10 @@ def correct(tree: ast.AST, is_library: bool) -> ast.AST:
 
 
 def _checked_calls(tree: ast.AST) -> set[ast.Call]:
-    """Returns the calls that nothing awaits, and of which the deployment could not know the function (03/E-2251)."""
+    """Returns the calls that nothing awaits, and whose callee only a run knows (03/E-2251).
+
+    The deployment could not tell whether such a call lacks an `await`, so the run checks its result.
+    """
     variables = {node.arg for node in ast.walk(tree) if isinstance(node, ast.arg)}
     for node in ast.walk(tree):
         if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
@@ -89,7 +99,10 @@ def _call(function: str, argument: ast.expr) -> ast.Call:
 
 
 def _add_answers(step: ast.FunctionDef) -> None:
-    """Has each handler return what it catches when `machine/catchers.py` asks (03/E-2901)."""
+    """Makes each handler of a step return the classes that it catches, when it gets `QUESTION` as its input.
+
+    `machine/catchers.py` asks in order to decide whether a `try` could handle a cancellation (03/E-2901).
+    """
     blocks = blocks_of(step.body)
     for handler in list(except_handlers(blocks)):
         catchers = copy.deepcopy(catchers_of(blocks, handler))

@@ -23,19 +23,23 @@ ITSELF = "="
 
 
 class Flows(TypedDict):
-    """A value is masked if one of its sources was masked in this run."""
+    """The sources of each value that leaves a run. A value is masked if one of its sources was masked in this run."""
 
     results: dict[str, list[Source]]
-    """By the line of the `return` statement; under the empty key, those of all."""
+    """The sources of the result, by the line of the `return` statement. The empty key has those of all statements."""
     variables: dict[str, list[Source]]
     arguments: dict[Source, dict[str, dict[str, list[Source]]]]
-    """By the operation, the line of the workflow function that calls the helper in which it is (else an empty key),
-    and the parameter. `*` stands for its options."""
+    """The sources of the arguments of operations, under three keys:
+
+    1. the operation,
+    2. the line of the workflow function that calls the helper with the operation, or an empty key without a helper, and
+    3. the parameter, or `*` for the options of the call.
+    """
     lines: dict[str, list[Source]]
-    """Everything that each `FILE:LINE` computes with, which an exception from there may quote."""
+    """The sources of all values that each `FILE:LINE` computes with. An exception from that line may quote them."""
     unnamed: list[Source]
     """The operations whose results a shortcut may keep outside the variables."""
     by_field: NotRequired["Flows"]
-    """The same with the sources of `compiler/masking/fields.py`, if the workflow gets values with masked fields."""
+    """The same flows for single fields (`compiler/masking/fields.py`), if the workflow gets masked fields."""
     partly_masked: NotRequired[list[Source]]
     """The operations that are masked only because a masked variable derives from them (03/E-1285)."""

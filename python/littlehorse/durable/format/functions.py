@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Literal, TypedDict
 
 FUNCTION_LINE = 1_000_000
-"""The first line of a frozen function is this plus its number, by which its code object is found."""
+"""A frozen function is compiled with this plus its number as its first line, which identifies its code object."""
 
 STEP_NAME = "_step_"
 """The name of every step."""
@@ -29,15 +29,15 @@ class StoredSite(TypedDict):
     """An `await` or a `yield`."""
 
     place: int | None
-    """Its number among the call sites of the source; None in `library/`."""
+    """The number of its call site, or None in `library/`."""
     live: list[str]
     """The variables that may be read later."""
     handlers: Sequence[Handler]
-    """Outermost first."""
+    """The open `try` statements and running handlers, outermost first."""
     again: int | None
-    """The block that evaluates its statement again, if that has no effect. A correction continues there."""
+    """The block that executes the statement again, if that has no side effects. A correction continues there."""
     after: int | None
-    """The block after its statement, if that only assigns the result or ignores it. A skip continues there."""
+    """The block after the statement, if the statement only assigns or ignores the result. A skip continues there."""
     replaced: list[str]
     """The variables that such a statement assigns without reading them."""
 
@@ -51,7 +51,7 @@ class StoredFunction(TypedDict):
     is_tracked: bool
     """Whether it reports by itself which objects it uses."""
     sites: dict[str, StoredSite]
-    """Those of a step, by their `pc` as a text."""
+    """The sites of a step, by their `pc` as a text. Other functions have none."""
 
 
 StoredAwait = tuple[int, str, Sequence[str], list[int], bool]

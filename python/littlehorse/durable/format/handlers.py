@@ -4,7 +4,10 @@ The handler of a `try` is a chain of blocks. Each tests one clause, and the last
 
     if not _rt_.is_caught(KeyError): return "jump", 7, 1
 
-`with` and `except*` are lowered to one clause for `_rt_.BaseException`, whose first statement tells them apart.
+`with` and `except*` are lowered to one clause for `_rt_.BaseException`, whose first statement shows which of the two it
+was.
+
+Stored bundles have no table of the caught classes, so this module recognises the patterns that lowering generates.
 """
 
 from __future__ import annotations

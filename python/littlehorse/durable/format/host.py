@@ -53,11 +53,11 @@ LIBRARY_NAMES: Final = {
     "gen": "the attribute of a context manager with its generator",
     "_exits": "the attribute of an exit stack with its functions",
 }
-"""The reverse direction: what activations look for in the frames and objects of a frozen `library/`."""
+"""The reverse direction: the names that activations look for in the frames and objects of a frozen `library/`."""
 
 
 class FrozenFrame(Protocol):
-    """`_f_`, the first parameter of a step. The second one, `_v_`, is the result of what the frame has waited for."""
+    """The frame `_f_`, which is the first parameter of a step. The second, `_v_`, is the result of the last await."""
 
     pc: int | None
     """The block to execute."""
@@ -82,7 +82,7 @@ class FrozenFuture(Protocol):
 
 
 class FrozenTask(FrozenFuture, Protocol):
-    """Likewise, of a task."""
+    """What `library/` uses of a task beyond the interface of asyncio."""
 
     deferral: int | None
     """Set while a cancellation waits for the end of a cleanup."""
@@ -92,21 +92,21 @@ class FrozenTask(FrozenFuture, Protocol):
 
 
 class FrozenHandle(Protocol):
-    """Likewise, of `Handle(callback, arguments)`."""
+    """What `library/` uses of a `Handle(callback, arguments)` beyond the interface of asyncio."""
 
     def at(self, when: float, place: int | None, limited: FrozenTask | None = None) -> "FrozenHandle":
         """Starts the timer. `limited` is the task that the callback cancels."""
 
 
 class FrozenLoop(Protocol):
-    """Likewise, of `scope.loop`."""
+    """What `library/` uses of `scope.loop` beyond the interface of asyncio."""
 
     main: FrozenTask | None
     tasks: Mapping[int, FrozenTask]
     busy_handlers: int
 
     def count_handlers(self, change: int) -> None:
-        """Records that the next task is a handler that has taken an event (1), or that one has finished (-1)."""
+        """Counts the busy handlers: 1 means that the next new task is a handler, and -1 that a handler has finished."""
 
     def listeners(self, name: str | None = None) -> Sequence[FrozenFuture]:
         """Returns the operations that take events for handlers."""
@@ -119,7 +119,7 @@ class FrozenLoop(Protocol):
 
 
 class FrozenHost(Protocol):
-    """`scope.host`."""
+    """What `library/` uses of `scope.host`."""
 
     run_id: str
 

@@ -1,7 +1,10 @@
-"""Gives compiled functions their real first lines back, once their numbers have been read from these.
+"""Gives compiled functions their real first lines back.
 
-coverage.py and debuggers get no events from Python 3.14 for lines before the first line of a function. The format of
-`co_linetable` is the same from Python 3.11 on; CPython describes it in `InternalDocs/code_objects.md`.
+A frozen function is compiled with `FUNCTION_LINE` plus its number as its first line, so that its code object can be
+identified. That line cannot stay, because Python 3.14 gives coverage.py and debuggers no events for lines before the
+first line of a function. So this module records the number, and then rewrites the line table.
+
+The format of `co_linetable` is the same from Python 3.11 on. CPython describes it in `InternalDocs/code_objects.md`.
 """
 
 from __future__ import annotations
@@ -18,7 +21,10 @@ _NO_LOCATION = 0x80 | 15 << 3
 
 
 def with_real_lines(code: CodeType, real_lines: Mapping[int, int], numbers: dict[int, int]) -> CodeType:
-    """Replaces lines by `real_lines`, also in inner code. Adds the number of each function to `numbers`, by its id."""
+    """Returns a code object, and those inside it, with their lines mapped by `real_lines`.
+
+    It adds the number of each function to `numbers`, by the id of the new code object.
+    """
     constants = tuple(
         with_real_lines(constant, real_lines, numbers) if isinstance(constant, CodeType) else constant
         for constant in code.co_consts

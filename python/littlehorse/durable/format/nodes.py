@@ -33,7 +33,7 @@ SEND: Final = "send"
 ASK: Final = "ask"
 """A user task."""
 WAIT: Final = "wait"
-"""No operation, but a node at which a branch waits for other branches or for a condition."""
+"""Not an operation, but a node at which a branch waits for other branches or for a condition."""
 
 NodeKind = Literal[
     "task", "child", "start", "renew", "sleep", "deadline", "receive", "handle", "reply", "emit", "send", "ask", "wait"
@@ -49,4 +49,4 @@ class StoredNode(TypedDict):
     place: int | None
     """The number that frozen code passes with the call. None for the node of calls that the source does not show."""
     awaited: str
-    """The node that has the outcome: this one, or for a child run the one that waits for it."""
+    """The name of the node that has the outcome. For a child run, that is a second node, which waits for the child."""

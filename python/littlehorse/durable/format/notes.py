@@ -15,13 +15,13 @@ class PartialMask(TypedDict):
     """What is known about a source of which only some fields were masked (03/E-3111)."""
 
     hidden: list[list[str]]
-    """Their paths."""
+    """The paths of the masked fields."""
     public: list[Source]
     """The fields that the code reads, as far as they had no secret."""
 
 
 class Notes(TypedDict, total=False):
-    """Numbers of operations are those of `rt:Operation`."""
+    """The notes of a run. An operation is identified by the `number` of its `rt:Operation`."""
 
     clock: int
     """The time of the latest early activation in ms, which came from its worker's clock. Time does not go back."""
@@ -39,9 +39,12 @@ class Notes(TypedDict, total=False):
     masked: list[Source]
     """The sources that were masked."""
     masked_in: str
-    """The digest of the code whose call sites these name. After a migration, all call sites of their targets count."""
+    """The digest of the code whose call sites `masked` refers to.
+
+    After a migration the numbers no longer apply, so all call sites of the same targets count as masked.
+    """
     partly: dict[Source, PartialMask]
-    """Those among the masked sources that have only masked fields."""
+    """The sources in `masked` of which only some fields are masked."""
     columns: list[str]
     """The columns whose values have only come back from tasks, and which Variables do not show (03/E-3121)."""
     texts: list[Fingerprint]
@@ -63,15 +66,18 @@ class Notes(TypedDict, total=False):
     pause: int
     """The number of activations that allow no shortcuts, because the variables to check were large."""
     hidden: list[str]
-    """Hidden variables, as `ActivationVariable`s in Base64, that came before the outcome that says where to move."""
+    """Hidden variables that have arrived before the outcome that says to which point the frame must move.
+
+    Each is an `ActivationVariable` in Base64.
+    """
     is_cancelled: bool
-    """So has the cancellation of the run."""
+    """The cancellation of the run has arrived before that outcome too."""
 
     # Repairs (03/E-1150, E-1151)
     postponed: list[int]
     """The failed operations that `each` keeps from the workflow until its other calls have ended."""
     postponed_in: str
-    """The run in which they have failed. A rerun has another id."""
+    """The id of the run in which the `postponed` operations have failed. A rerun has another id."""
     paused: list[int]
     """The branches of failed handlers that wait for a rescue (03/E-3020)."""
     has_failed_child: bool
@@ -85,4 +91,4 @@ class Notes(TypedDict, total=False):
     timeout_ms: int
     """The shortest timer that limited the work at that time."""
     has_rivals: bool
-    """What builds before `rivalled` have written instead. It stands for all operations."""
+    """The note that earlier builds wrote instead of `rivalled`. It applies to all operations."""

@@ -1,6 +1,7 @@
-"""Describes annotations by the names of their classes, for those of helpers, which frozen code lacks (03/E-1391).
+"""Describes annotations by the names of their classes, so that a migration can check the values in helpers.
 
-An outline maps each class that a value may have to the outline of its items. An empty one allows any value.
+Frozen code lacks the annotations of helpers, so a bundle stores their *outlines* (03/E-1391). An outline maps each
+class that a value may have to the outline of its items. An empty outline allows any value.
 
     list[int | None]        {"list": {"int": {}, "NoneType": {}}}
 """
@@ -62,7 +63,7 @@ class TypeAlias(Protocol):
 
 
 def is_type_alias(annotation: object) -> TypeGuard[TypeAlias]:
-    """Returns whether an annotation is such an object."""
+    """Returns whether an annotation was defined by a `type` statement."""
     return type(annotation).__name__ == "TypeAliasType"
 
 
@@ -80,7 +81,7 @@ def _items(value: object) -> list[object]:
 
 
 def has_outline(value: object, outline: Outline) -> bool:
-    """Returns whether a value has one of the classes, and its items have theirs."""
+    """Returns whether a value has a class that the outline allows, and its items match that class's outline."""
     if not outline:
         return True
     allowed = [outline[cls.__name__] for cls in type(value).__mro__ if cls.__name__ in outline]
@@ -88,7 +89,7 @@ def has_outline(value: object, outline: Outline) -> bool:
 
 
 def with_items(value: object, depth: int = 0) -> Iterator[object]:
-    """Yields a value, and those in its containers."""
+    """Yields a value and, recursively, the items of its containers."""
     yield value
     if depth < _DEPTH_MAX:
         for item in _items(value):

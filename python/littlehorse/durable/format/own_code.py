@@ -11,18 +11,18 @@ from littlehorse.durable.format.bundle import Bundle, Provenance
 from littlehorse.durable.format.units import Entry
 
 _compiling = threading.Lock()
-"""The compiler shares its caches between workflows, and several threads may load versions."""
+"""Held while earlier variants are compiled: the compiler has shared caches, and several threads may load versions."""
 
 
 class EarlierVariants:
-    """What earlier releases have compiled from the same source (03/E-2481). It is compiled when it is first needed."""
+    """The code that earlier releases would compile from the same source (03/E-2481). It is compiled on first use."""
 
     def __init__(self, compile_all: Callable[[], list[OwnCode]] = list) -> None:
         self._compile_all = compile_all
         self._variants: list[OwnCode] | None = None
 
     def get(self) -> list[OwnCode]:
-        """Returns them, the newest first."""
+        """Returns the variants, the newest first."""
         with _compiling:
             if self._variants is None:
                 self._variants = self._compile_all()
@@ -60,13 +60,13 @@ class OwnCode:
     stored_data: tuple[Entry, ...] = ()
     """The computed constants that may differ between machines."""
     event_names: frozenset[str] = frozenset()
-    """Those of its events, as the source has them."""
+    """The names of the workflow's events, as they are written in the source."""
     reading_lines: Mapping[str, str] = field(default_factory=dict)
     """A `FILE:LINE` that reads each variable, by `MODULE.NAME`."""
 
     @property
     def variants(self) -> list[OwnCode]:
-        """Itself and the earlier variants that differ from it."""
+        """This variant, followed by the earlier variants that differ from it."""
         return [
             self,
             *(variant for variant in self.earlier_variants.get() if variant.bundle.header != self.bundle.header),
@@ -74,12 +74,16 @@ class OwnCode:
 
     @property
     def earlier(self) -> OwnCode | None:
-        """The next of these, whose own `forms` continue the list."""
+        """The newest earlier variant, whose own `variants` continue the list, or None if there is none."""
         _, *others = self.variants
         return replace(others[0], earlier_variants=EarlierVariants(others[1:].copy)) if others else None
 
     def variant_of(self, stored: Bundle | None, code_digest: str) -> OwnCode:
-        """Returns the earlier variant that a version has, or else itself. `stored` is its code, if that is readable."""
+        """Returns the earlier variant whose code has a stored version's digest, or else this variant.
+
+        `stored` is the version's bundle, if it is readable. If the current compiler has made that bundle, no earlier
+        variant can match, so none is compiled.
+        """
         if code_digest == self.bundle.code_digest or not (stored is None or stored.has_earlier_compiler):
             return self
         variant = next((variant for variant in self.variants if variant.bundle.code_digest == code_digest), self)

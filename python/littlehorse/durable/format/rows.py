@@ -60,7 +60,10 @@ class Header(TypedDict):
     """The highest row number so far."""
     settings: NotRequired[Settings]
     globals: NotRequired[dict[str, str]]
-    """The entries of the worker-supplied globals that rows are copies of, by row; for a constant, its names as JSON."""
+    """By row number, the entry of the worker-supplied global that the row is a copy of.
+
+    For a constant, the value has its names as JSON instead.
+    """
     notes: Notes
 
 

@@ -27,24 +27,27 @@ class StoredPoint(TypedDict):
     pc: int
     handlers: Sequence[Handler]
     needs: list[str] | None
-    """The variables of the WfSpec that the shortcuts from here on read; None if no worker can supply them."""
+    """The variables of the WfSpec that the following shortcuts read, or None if no worker can supply them."""
     is_timed: NotRequired[bool]
     """The server keeps the timeout of a `wait_for` around the call."""
     loops: dict[str, StoredLoop]
-    """By the hidden variables of the frame, like the next two."""
+    """The cursors of the open loops, by the hidden variables of the frame that hold them."""
     kept: dict[str, str]
-    """The variables of the WfSpec that have their values."""
+    """For further hidden variables of the frame, the variable of the WfSpec that has the value of each."""
     copies: dict[str, str]
-    """The variables of the function that have their values."""
+    """For further hidden variables of the frame, the variable of the function that has the same value."""
     entry: NotRequired[Entry | None]
-    """The task or workflow that it calls. An event, a form or a fan-out has the type `_@outputPC` instead."""
+    """The task or workflow that the node calls, whose signature has the type of the result.
+
+    For an event, a form or a fan-out, the bundle's `types` has that type under `_@outputPC` instead.
+    """
 
 
 class StoredShortcuts(TypedDict, total=False):
-    """It has all of these keys, or none if the workflow cannot have shortcuts."""
+    """The shortcuts of a workflow. All keys are present, or none if the workflow cannot have shortcuts."""
 
     points: dict[str, StoredPoint]
-    """By the names of their nodes."""
+    """The points, by the names of their nodes."""
     unbound: list[str]
     """The variables that may be read before they are assigned. The server has null for them until then."""
     has_definitions: bool

@@ -50,7 +50,10 @@ _LAYOUTS = {
 
 
 def tree_data(node: ast.AST, lines: list[int], first_lines: Mapping[ast.AST, int]) -> TreeData:
-    """Returns a tree as JSON, and appends the lines of its nodes to `lines`. Its functions have `first_lines`."""
+    """Returns a tree as JSON, and appends the lines of its nodes to `lines`.
+
+    `first_lines` has the artificial first line of each function, which encodes its number.
+    """
     cls = type(node)
     fields, has_line = _LAYOUTS[cls]
     held = vars(node)
@@ -80,7 +83,7 @@ def tree_data(node: ast.AST, lines: list[int], first_lines: Mapping[ast.AST, int
 
 
 class MovableTree:
-    """A stored tree whose functions can get other numbers. It is never changed, so bundles can share most of it."""
+    """A stored tree whose functions can be renumbered. The tree is never changed, so bundles share most of it."""
 
     def __init__(self, tree: TreeData) -> None:
         self._tree = tree
@@ -174,9 +177,12 @@ class CompiledTree(NamedTuple):
 
 
 def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool, is_debugged: bool = False) -> CompiledTree:
-    """Compiles each statement of a stored tree; an expression is assigned to `_`. `is_lazy` is about annotations."""
+    """Compiles each statement of a stored tree separately. A tree that is an expression is assigned to `_`.
+
+    `is_lazy` says that the module has `from __future__ import annotations`.
+    """
     arguments = tree, file, lines, is_lazy, is_debugged
-    return _compiled(marshal.dumps(arguments, 2))  # later formats depend on reference counts
+    return _compiled(marshal.dumps(arguments, 2))  # the cache key; later formats depend on reference counts
 
 
 @lru_cache(maxsize=256)  # workflows share their helpers and `library/`, and versions most of their code

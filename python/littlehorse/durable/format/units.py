@@ -60,7 +60,7 @@ class ValueUnit(_Unit):
 
     kind: Literal["value"]
     rows: NotRequired[ConstantRows]
-    """Those of a computed constant are in the bundle's `data` instead."""
+    """The rows of the value. Those of a computed constant are in the bundle's `data` instead."""
     service: NotRequired[Entry]
     """For a service (`durable/services.py`): its worker-supplied variable. The rows have its frozen code, by name."""
     name: NotRequired[str]
@@ -118,12 +118,12 @@ class FunctionUnit(_Definition):
 
 @final
 class ClassUnit(_Definition):
-    """A class of the project or of `library/`. One that a call has made has only the keys that are required."""
+    """A class of the project or of `library/`. If a call such as `namedtuple` creates it, it has no optional keys."""
 
     kind: Literal["class"]
     qualname: NotRequired[str]
     attributes: NotRequired[dict[str, Entry]]
-    """What its statement does not give it, because the code that registers the class is left out."""
+    """The attributes that registering has given the class. Its frozen statement leaves out the code that sets them."""
     watched: NotRequired[list[str]]
     """The attributes that all runs share, so that no run may change them."""
 
