@@ -1,4 +1,8 @@
-"""Decides which attributes of a value a step may use, so that a WfSpec reaches no other code through them."""
+"""Decides which attributes of a value a step may use.
+
+A WfSpec names the attributes and methods that its steps use. Without a limit, a name such as `__class__` would let it
+reach any code in the worker. `str.format` reads attributes too, as in `"{0.__class__}"`, so its templates are checked.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +59,7 @@ def _until_error(parts: Iterable[Any]) -> Iterator[Any]:
 
 
 def _require_public_path(value: Any, path: list[tuple[bool, Any]]) -> None:
-    """Follows a path of attributes and keys, without reading its last part."""
+    """Checks each attribute on a path of attributes and keys. It reads only the parts before the last attribute."""
     if private := next((key for is_attribute, key in path if is_attribute and key.startswith("_")), None):
         raise ForbiddenAttribute(f"It reads {private}")
     for position, (is_attribute, key) in enumerate(path, start=1):

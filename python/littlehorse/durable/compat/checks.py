@@ -19,7 +19,7 @@ _CONTAINERS = (list, tuple, set, frozenset)
 
 
 def passed(value: Any, must_be_equal: bool = True) -> Any:
-    """Returns a value that leaves a run. Raises Unstorable if the converter would read a record in it differently."""
+    """Returns a value that leaves a run, unchanged. Raises Unstorable if a record in it would not be read back."""
     if is_record(value):
         checked_json(value, type(value), must_be_equal)
     elif isinstance(value, (dict, *_CONTAINERS)):
@@ -29,7 +29,7 @@ def passed(value: Any, must_be_equal: bool = True) -> Any:
 
 
 def checked_json(value: Any, annotation: Any, must_be_equal: bool = True) -> Any:
-    """Returns the form that the converter gives a value, if it reads that as the same value. Raises Unstorable."""
+    """Returns a value as the converter's JSON. Raises Unstorable if reading that JSON would give another value."""
     what = f"a value of {type(value).__qualname__}"
     try:
         data = to_json_value(value)
@@ -42,7 +42,10 @@ def checked_json(value: Any, annotation: Any, must_be_equal: bool = True) -> Any
 
 
 def require_stored_fields(value: Any, classes: set[Any], what: str) -> None:
-    """Raises Unstorable for a field that only the code of one of the classes restores: a run reads it without."""
+    """Raises Unstorable if a record of one of the `classes` has a field that only its validators restore.
+
+    A run reads the stored fields without executing validators, so it would see another value.
+    """
     pending = [value] if classes else []
     while pending:
         part = pending.pop()

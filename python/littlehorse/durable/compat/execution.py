@@ -130,7 +130,7 @@ def _function(
 
 
 def _matches(function: Any, arguments: list[Any], keywords: dict[str, Any], result: Any, code: UserCode) -> bool:
-    """Returns whether a step with these arguments and this type of result may call a function."""
+    """Returns whether a function fits the arguments and the result type of a step. This resolves ambiguous names."""
     if isinstance(function, ContentReader):
         return _without_numbers(Encoding(code).describe(type_of(function.annotation))) == _without_numbers(result)
     try:

@@ -6,8 +6,12 @@
 | any other callable | the text of the call, such as `logger.info`; its `__name__` if a variable holds it |
 | the check of the content of an event or a form | `the event paid`, `the form approval` |
 
-The search follows the order in which WfSpecs were compiled. That order is open for code that may have been left out as
-unreachable, for code that was compiled where it is used, and for classes that only annotations mention.
+The first compiler numbered different things with the same name in the order in which it met them: `fee`, `fee#2`. That
+compiler no longer exists, so this search visits the source in the same order to find what each name means.
+
+The order is *uncertain* for code that the compiler may have left out as unreachable, for code that it compiled where it
+is used, and for classes that only annotations mention. Such names go into `Reach.unordered`, and a step then chooses
+among their things by its arguments and data.
 """
 
 from __future__ import annotations
@@ -50,7 +54,7 @@ def _arguments(parameters: list[str], call: ast.Call) -> dict[str, ast.expr]:
 
 
 class Reach:
-    """What a workflow function reaches. `things` has all that share a name, in the order of their first use."""
+    """The classes and functions that a workflow reaches. `things` lists them by name, in the order of first use."""
 
     def __init__(self, function: Any) -> None:
         self.things: dict[str, list[Any]] = {}
@@ -60,9 +64,9 @@ class Reach:
         self._entered: list[object] = []
         self._callers: list[object] = []
         self._is_certain = True
-        """Whether the compiler has surely reached the present code, and in this order."""
+        """Whether the first compiler has certainly reached the code that is being visited, and in this order."""
         self._doubts = 0
-        """The number of the uncertain pieces of code so far."""
+        """The number of uncertain pieces of code so far."""
         if function is None:
             return
         self._package = function.__module__.partition(".")[0]
@@ -72,7 +76,7 @@ class Reach:
             self._is_certain = False
 
     def add(self, name: str, thing: object, is_certain: bool = False) -> list[Any]:
-        """Notes a use of a thing, and returns all that have its name."""
+        """Records a use of a thing, and returns all things with its name."""
         things = self.things.setdefault(name, [])
         if thing not in things:
             things.append(thing)
@@ -151,7 +155,11 @@ class Reach:
             self._use_type(part)
 
     def _members(self, name: str) -> list[object]:
-        """Returns what a call of an attribute of an unknown value may call without passing that value to a step."""
+        """Returns the static, class and `async` methods with this name in all classes that were found so far.
+
+        A call of an attribute of an unknown value may call any of them without passing the value to a step. For other
+        members with the name, only their types are recorded.
+        """
         found = []
         for cls in list(self._classes):
             member = inspect.getattr_static(cls, name, None)

@@ -54,7 +54,7 @@ class Scope:
         return any(isinstance(it, ast.Await) or getattr(it, "id", None) in self.varying for it in ast.walk(node))
 
     def is_open(self, test: ast.expr) -> bool:
-        """Returns whether neither constants nor types decide a condition."""
+        """Returns whether only a run can decide a condition, so that the first compiler has kept both branches."""
         match test:
             case ast.BoolOp(values=parts):
                 return all(map(self.is_open, parts))

@@ -13,7 +13,7 @@ from littlehorse.durable.compat.reach import Reach
 class UserCode:
     """The classes and functions that a workflow function reaches, and those that its module defines.
 
-    Different ones with the same name are numbered in the order of their first use: `fee`, `fee#2`.
+    Different objects with the same name are numbered in the order of their first use: `fee`, `fee#2`.
     """
 
     def __init__(self, function: Callable[..., Any] | None) -> None:
@@ -30,7 +30,7 @@ class UserCode:
         return f"{name}#{position + 1}" if position else name
 
     def find(self, name: str) -> list[Any]:
-        """Returns what a name may stand for: several things if their order is open. Raises LookupError."""
+        """Returns the objects that a name may stand for: several if their order is uncertain. Raises LookupError."""
         own, _, number = name.partition("#")
         things, position = self._reach.things.get(own, []), int(number or 1) - 1
         if not 0 <= position < len(things):
