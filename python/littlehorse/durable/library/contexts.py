@@ -16,7 +16,7 @@ class _GeneratorContext:
         self.gen, self._call = function(*args, **kwargs), (function, args, kwargs)
 
     def _is_suppressed(self, error: BaseException, raised: BaseException, stop: type) -> bool:
-        """Decides what follows from the exception with which the generator has ended."""
+        """Returns whether the generator, which ended with `raised`, has suppressed `error`. Raises any other error."""
         if isinstance(raised, stop):
             return raised is not error
         if raised is error or (isinstance(error, (StopIteration, stop)) and raised.__cause__ is error):
@@ -155,7 +155,7 @@ class localcontext:
 class _Stack:
     def __init__(self) -> None:
         self._exits: list[tuple[bool, Any]] = []
-        """Whether each must be awaited, and the function that takes the exception."""
+        """The exit functions, each after a flag that says whether its result must be awaited."""
 
     def pop_all(self) -> Any:
         other = type(self)()

@@ -130,7 +130,7 @@ def zip_longest(*iterables: Any, fillvalue: Any = None) -> Iterator[Any]:
 
 
 class groupby:
-    """`_item` was read but not handed out, and `_key` is its key. `_groups` counts the groups so far."""
+    """Replaces `itertools.groupby`. `_item` is the item that was read ahead, and `_groups` counts the groups."""
 
     def __init__(self, iterable: Any, key: Any = None) -> None:
         self._inner, self._function, self._groups = iter(iterable), key, 0

@@ -13,7 +13,7 @@ from littlehorse.durable.machine.runtime import Future
 
 
 class _Waiters:
-    """Tasks that wait in line."""
+    """A first-in, first-out queue of waiting tasks, each of which awaits its own future."""
 
     def __init__(self) -> None:
         self.futures: deque[Future] = deque()
@@ -34,7 +34,7 @@ class _Waiters:
                 future.set_result(True)
 
     async def wait(self, pass_on: Any = None) -> None:
-        """Waits to be woken. A task that is cancelled after that calls `pass_on`."""
+        """Waits to be woken. A task that is cancelled after its wake-up calls `pass_on`, so that it is not lost."""
         self.futures.append(future := Future())
         try:
             await future
@@ -47,7 +47,7 @@ class _Waiters:
 
 
 class _Acquirable:
-    """Is acquired and released by `async with`."""
+    """The base class of locks that `async with` acquires and releases."""
 
     async def __aenter__(self: Any) -> None:
         await self.acquire()
@@ -179,7 +179,7 @@ class Condition(_Acquirable):
 
 
 class Barrier:
-    """Its state is "filling", "draining", "resetting" or "broken"."""
+    """Replaces `asyncio.Barrier`. Its state is "filling", "draining", "resetting" or "broken"."""
 
     def __init__(self, parties: int) -> None:
         if parties < 1:

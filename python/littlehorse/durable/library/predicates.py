@@ -12,7 +12,7 @@ from littlehorse.durable.machine.runtime import AsyncGenerator, Generator
 
 
 def _has_kind(function: Any, frame_class: str, flag: int) -> bool:
-    """Returns whether a function has a flag, or does nothing but return a frame of a class."""
+    """Returns whether a native function has a code flag, or a lowered function returns a frame of this class."""
     while isinstance(function, functools.partial):
         function = function.func
     code = getattr(function, "__code__", None)

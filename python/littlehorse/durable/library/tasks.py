@@ -88,7 +88,7 @@ class _Gathering(Future):
 
     def _on_done(self, child: Future) -> None:
         self.left -= 1
-        error = _error_of(child)  # so it counts as read
+        error = _error_of(child)  # this also marks the exception as retrieved
         if self.done():
             return
         if not self.returns_exceptions and error is not None:
@@ -108,7 +108,7 @@ def gather(*coros_or_futures: Any, return_exceptions: bool = False) -> Future:
 
 
 class _Counter(Future):
-    """Is done when all futures are, or as `wait` is told."""
+    """A future that is done when the futures given to `wait` meet `return_when`, or when the timeout expires."""
 
     __slots__ = ("left", "return_when")
 

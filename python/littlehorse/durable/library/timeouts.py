@@ -69,7 +69,7 @@ class Timeout:
 
 
 def _name_timeout(error: Any) -> None:
-    """Puts a TimeoutError before the cancellation during which an exception was raised."""
+    """Inserts a TimeoutError into the `__context__` chain of an exception, directly before the cancellation."""
     while error.__context__ is not None and not isinstance(error.__context__, CancelledError):
         error = error.__context__
     if error.__context__ is not None:

@@ -47,7 +47,7 @@ def _current(option: object) -> Any:
 
 
 def _library_waits(function: LibraryFunction, /, **options: object) -> Generator[Any, object, None]:
-    """Yields what a generator of backoff does. A run cannot store that, so a new one is advanced for each wait."""
+    """Yields the waits of one of backoff's generators. A run cannot store it, so each wait replays a new generator."""
     outcome = yield None
     for count in itertools.count(1):
         try:

@@ -13,7 +13,7 @@ Function = Callable[..., Any]
 
 
 def resumable(decorate: Callable[[Policy, Function], Function], decorator: Function) -> Function:
-    """Returns a decorator that leaves only plain functions to the library's own one."""
+    """Returns a decorator that applies `decorate` to tasks and coroutine functions, and `decorator` to others."""
 
     def apply(function: Function) -> object:
         if isinstance(function, Definition) or inspect.iscoroutinefunction(function):

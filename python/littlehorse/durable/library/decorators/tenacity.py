@@ -56,7 +56,7 @@ class Attempt:
 
 
 class AsyncRetrying:
-    """The options are attributes, because callbacks read and replace them through `retry_state.retry_object`."""
+    """Replaces tenacity's loop. Options are attributes, because callbacks use them through `retry_object`."""
 
     stop: Function
     wait: Function | None
@@ -72,13 +72,13 @@ class AsyncRetrying:
     name: str | None = None
 
     _HELD_METHODS = ("_check",)
-    """Conditions hold these methods of their own, and a run stores only a method whose name is in its code."""
+    """Tenacity's conditions hold these bound methods, and a run stores a method only if frozen code names it."""
 
     def __init__(self, policy: Policy) -> None:
         vars(self).update(policy)
         self.statistics: dict[str, float] = {}
         self._state: Any = None
-        """That of the current `async for`."""
+        """The `RetryCallState` of the current `async for`."""
 
     def __str__(self) -> str:
         return self.name or "<unknown>"
@@ -124,7 +124,7 @@ class AsyncRetrying:
             await call(callback, state)
 
     async def _end_attempt(self, state: Any) -> tuple[bool, object]:
-        """Returns whether it was the last one, with the result. Otherwise, it first waits until the next one is due."""
+        """Returns whether this attempt was the last, and the result. If not, it first waits until the next is due."""
         state.outcome_timestamp = time.monotonic()
         is_requested = isinstance(state.outcome.exception(), tenacity.TryAgain)
         if not (self.enabled and (is_requested or await call(self.retry, state))):
