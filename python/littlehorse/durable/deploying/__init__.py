@@ -2,13 +2,15 @@
 
 | File | Contents |
 |---|---|
-| `deployment.py` | collects the workflows and tasks of a program, and registers them in their order: begin there |
+| `deployment.py` | collects the workflows and tasks of a program, and registers them in order: begin there |
+| `plan.py` | compares a deployment with the server, and applies its changes to owners, schedules and limits |
+| `releases.py`, `digest.py` | keep an older release from replacing a newer one |
 | `registration.py`, `stored_code.py` | register one workflow with its bundle |
 | `events.py` | registers the events and forms of a workflow |
 | `task_schemas.py` | registers one task with its schemas |
 | `job_workflow.py`, `job_options.py` | the workflow that executes a task as a job |
-| `schedules.py`, `limits.py`, `declarers.py` | store the schedules and limits that are declared, and end the others |
-| `ownership.py` | claims the definitions for their applications, and prunes them |
+| `schedules.py`, `limits.py`, `declarers.py` | store the declared schedules and limits, and end the removed ones |
+| `ownership.py` | claims the definitions for their applications, and prunes those that have left the code |
 | `callees.py` | binds a workflow to the tasks and workflows of other programs |
 | `check/` | finds what a deployment would do to open runs |
 | `review/` | shows the stored code of a version as Python, before an operator signs it |

@@ -1,11 +1,14 @@
 """Binds a workflow to the deployed tasks and workflows of other programs that it calls (02/E-4204, E-4205).
 
-The caller has only a description of them: a declaration, or some release of their owner's package. The server has the
-truth, so a deployment compares the two, and records in the new version what keeps them in step:
+Suppose that the shop's `checkout` calls `charge`, which the billing team deploys. The shop has only a description of
+`charge`: an `@external_task` declaration, or some release of billing's package. That description may be out of date, so
+a deployment compares it with the schemas on the server. It reports the differences that would break the call, and
+records a *binding* in the new version of the caller:
 
-* A task gets an `id` in the caller's schemas. Its worker then receives these schemas, renames fields for the caller,
-  and declines a task that either side would misread.
-* A child gets the major version that fits. Its revisions never break a caller.
+* For a task, the binding has the schemas that the caller expects, with an `id` that makes the server pass them to the
+  task's worker. The worker then renames fields for the caller, and declines a task that either side would misread.
+* For a child workflow, the binding has the major version that fits the caller. Later revisions of that major version
+  never break a caller.
 """
 
 from __future__ import annotations
@@ -52,13 +55,15 @@ class Binding:
     """What a version records about the functions of other programs, and what is wrong with its calls."""
 
     tasks: dict[str, Schemas] = field(default_factory=dict)
-    """What it expects of each task."""
+    """The schemas that the version expects of each task, by task name."""
     major_versions: dict[str, int] = field(default_factory=dict)
-    """By the names of the children."""
+    """The major version that the caller starts, by the name of the child workflow."""
     exception_aliases: dict[str, dict[str, list[str]]] = field(default_factory=dict)
-    """For each task, the caught classes by the former names of its exceptions."""
+    """For each task, the classes that the caller catches, by the other names under which a worker may raise them."""
     problems: list[Problem] = field(default_factory=list)
+    """The breaking changes, which a forced deployment accepts."""
     conflicts: list[str] = field(default_factory=list)
+    """The errors that prevent even a forced deployment."""
     notes: list[str] = field(default_factory=list)
 
 
@@ -68,7 +73,7 @@ def is_foreign(callee: AnyDefinition, caller: AnyWorkflow) -> bool:
 
 
 def task_def_conflict(task: AnyTask, task_def: TaskDef | None) -> str | None:
-    """Returns why the TaskDef of another program cannot take the calls of a task."""
+    """Returns why the TaskDef of another program does not fit the caller's description of the task, or None."""
     if not task.is_external:
         subject = f"The task {task.name} of the application {task.application}"
         if task_def is None:
@@ -106,7 +111,10 @@ def _input_names(definition: AnyDefinition) -> list[str]:
 
 
 class Callees:
-    """The functions of other programs that one workflow calls, apart from the `skipped` ones. Raises grpc.RpcError."""
+    """The tasks and workflows of other programs that one workflow calls. Its methods raise grpc.RpcError.
+
+    The callees in `skipped` are left out, because this deployment has yet to register them.
+    """
 
     def __init__(
         self,
@@ -126,7 +134,7 @@ class Callees:
         self._binding = Binding()
 
     def bind(self) -> Binding:
-        """Compares all of them with the server's."""
+        """Compares every callee with its definition on the server, and returns the result."""
         for task in self._tasks:
             self._bind_task(task)
         latest = {child.name: self._find_workflow(child.name) for child in self._children}
@@ -145,7 +153,7 @@ class Callees:
 
     @cached_property
     def _in_force(self) -> Version:
-        """The caller's latest version, which the deployments of the owners have taken into account."""
+        """The caller's latest stored version. The owners of its callees have checked their deployments against it."""
         return Version(self._find_workflow(self._caller.name) or WfSpec())
 
     @cached_property
@@ -153,13 +161,14 @@ class Callees:
         return Owners(self._call).renames_results
 
     def _bind_task(self, task: AnyTask) -> None:
+        """Compares the caller's description of a task with the deployed schemas, and adds the task to the binding."""
         id = TaskDefId(name=task.name)
         task_def = find(self._call, "GetTaskDef", id)
         if conflict := task_def_conflict(task, task_def):
             self._binding.conflicts.append(conflict)
             return
         stored = find(self._call, "GetTaskDefSchema", id, UNIMPLEMENTED, PERMISSION_DENIED)
-        if not (stored and stored.json):  # it is written in another language, or was never deployed
+        if not (stored and stored.json):  # the task is in another language, or was never deployed
             self._check_without_schemas(task, task_def)
             return
         deployed = json.loads(stored.json)
@@ -168,7 +177,8 @@ class Callees:
         of_result = result_differences(deployed, expected)
         texts = list(_texts(of_inputs, of_result, harmless=(Kind.RENAMED, Kind.UNTYPED)))
         texts += boundaries.lost_defaults(expected, deployed)
-        # A program without a name may always have declared a task loosely, and must go on working.
+        # A program without an application may have had an inexact declaration all along, and must keep working. It gets
+        # only notes, unless a value could be misread.
         is_loose = task.is_external and not self._caller.application
         if texts and is_loose and not (boundaries.may_be_misread(of_inputs) or boundaries.may_be_misread(of_result)):
             where = f"Workflow {self._caller.name} declares the task {task.name} differently"
@@ -206,9 +216,9 @@ class Callees:
                 self._binding.notes.append(note)
 
     def _compare_exceptions(self, callee: AnyDefinition, deployed: Schemas) -> None:
-        """Finds the exceptions of an imported copy that the caller catches, and that the owner has changed since."""
+        """Reports the caught exceptions that have changed since the caller imported its copy of the callee."""
         if self._caught and "exceptions" in deployed and not callee.is_external:
-            known = self._in_force.schemas.get("caught", {})  # the owner's deployments have checked these
+            known = self._in_force.schemas.get("caught", {})  # the owner's deployments have checked these classes
             copied = {
                 name: cls for name, cls in raised_by(callee).items() if application_of(name) == callee.application
             }
@@ -216,7 +226,11 @@ class Callees:
             self._binding.problems += [problem._replace(advice=_ADVICE) for problem in problems]
 
     def _find_lost_fields(self, defaulted: boundaries.Defaulted) -> None:
-        """Finds the fields that the caller would drop between two functions, unless its latest version does so too."""
+        """Reports the new fields that the caller would drop when it passes a task's result to another function.
+
+        Nothing is reported if the caller's latest version expects the same schemas of these tasks. That version already
+        loses the fields, so this deployment makes nothing worse.
+        """
         lost = [
             problem
             for name, deployed in self._deployed_tasks.items()
@@ -230,7 +244,11 @@ class Callees:
             self._binding.problems += [problem._replace(advice=_ADVICE) for problem in lost]
 
     def _bind_child(self, child: AnyWorkflow, latest: WfSpec | None, defaulted: boundaries.Defaulted) -> None:
-        """Chooses the latest major version, or else the one that the caller already starts, which is still served."""
+        """Chooses the major version of a child workflow that the caller will start.
+
+        The latest major version is chosen if it fits the caller. Otherwise the caller keeps the major version that it
+        already starts, if that version still fits. If neither fits, the result is a conflict.
+        """
         where = f"Workflow {self._caller.name} starts {child.name}"
         if latest is None:
             self._binding.conflicts.append(f"{where}, which is not deployed: let its own program deploy it first")
@@ -250,6 +268,7 @@ class Callees:
         self._binding.conflicts.append(f"{where}, which differs on the server: {texts}. {_ADVICE}")
 
     def _child_texts(self, child: AnyWorkflow, spec: WfSpec, defaulted: boundaries.Defaulted) -> Iterator[str]:
+        """Describes each way in which a stored version of a child differs from what the caller expects."""
         deployed = schemas_of(spec)
         if not deployed:
             yield from _variable_texts(child, spec)
@@ -281,7 +300,10 @@ def _swapped_parameters(task: AnyTask, task_def: TaskDef) -> Iterator[str]:
 
 
 def _variable_texts(child: AnyWorkflow, spec: WfSpec) -> Iterator[str]:
-    """Compares a signature with a workflow that has no schemas. The server checks the type of each value."""
+    """Compares a child's signature with the variables of a stored workflow that has no schemas.
+
+    Only the names are compared, because the server checks the type of each value when the child starts.
+    """
     variables = spec.thread_specs[spec.entrypoint_thread_name].variable_defs
     required = {variable.var_def.name for variable in variables if variable.required}
     given = set(_input_names(child))

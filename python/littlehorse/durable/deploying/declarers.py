@@ -1,4 +1,9 @@
-"""Tells whether a stored schedule or limit stems from the code that is being deployed (02/E-4206)."""
+"""Tells whether a stored schedule or limit stems from the code that is being deployed (02/E-4206).
+
+A deployment ends the schedules and limits that have been removed from its code. It must not end those of an operator or
+of another program. So each declared schedule and limit is stored with `declared_by`, the name of the module that
+declares it, and later deployments compare that name with their own modules.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +15,10 @@ from littlehorse.durable.definitions import AnyDefinition, TaskDefinition
 from littlehorse.text.class_names import stable_module_name
 
 _OF_CALLER = " (external)"
-"""Follows the module of an `@external_task`. The program of the real task must not end what a caller has declared."""
+"""The suffix of `declared_by` if the declaration is on an external task or workflow.
+
+It keeps the program that implements the function from ending a schedule or a limit that a caller has declared.
+"""
 
 
 def kind_of(definition: AnyDefinition) -> str:
@@ -24,14 +32,18 @@ def declarer(definition: AnyDefinition) -> str:
 
 
 def has_declared(definition: AnyDefinition, declared_by: str, owner: str) -> bool:
-    """Returns whether an earlier release of a function has declared a schedule or a limit that applies to it."""
+    """Returns whether a stored schedule or limit was declared by an earlier release of the function it applies to.
+
+    `owner` is the application that owns the schedule or the limit. If there is no owner, the module in `declared_by`
+    decides.
+    """
     if not declared_by or definition.is_external != declared_by.endswith(_OF_CALLER):
         return False
     return owner == definition.application if owner else is_own_module(declared_by, [definition])
 
 
 def is_own_module(declared_by: str, definitions: Iterable[AnyDefinition]) -> bool:
-    """Returns whether this process has the present state of a module, so that it knows all its declarations."""
+    """Returns whether a module is part of this program, so that this process knows all its current declarations."""
     return declared_by in map(declarer, definitions) or _is_imported_or_deleted(declared_by.removesuffix(_OF_CALLER))
 
 

@@ -54,12 +54,16 @@ _log = logging.getLogger("littlehorse.workflow")
 
 
 class Deployment:
-    """Compiled workflows with everything they use. A listed task replaces one with the same name that they use.
+    """Compiled workflows, together with everything that they use.
 
-    Of the definitions that have an application, it deploys and serves only those of `applications`, which by default
-    are those of the listed definitions (09/E-4231). One that `is_local`, for `lh dev` or a test, has all of them.
+    A task that is listed in `definitions` replaces a task of the same name that the workflows call.
 
-    Raises CompileError for a function that cannot be deployed, and DeploymentError if two have the same name.
+    A program may import functions of other applications, and must not deploy these. So a function that belongs to an
+    application is deployed and served only if that application is in `applications`, which defaults to the applications
+    of the listed definitions (09/E-4231). A deployment that `is_local`, for `lh dev` or a test, includes the functions
+    of all applications.
+
+    Raises CompileError for a function that cannot be deployed, and DeploymentError if two functions have the same name.
     """
 
     def __init__(
@@ -73,10 +77,10 @@ class Deployment:
         self.is_local = is_local
         self._chosen = {definition.application for definition in listed} if applications is None else applications
         self.tasks: dict[str, AnyTask] = {}
-        """The user's tasks by name, with its declarations of external tasks."""
+        """The program's tasks by name, including its declarations of external tasks."""
         self.source = SourceModule()
         self.resets_release = False
-        """Whether its release replaces a higher one (02/E-5402)."""
+        """Whether this deployment replaces a higher release, as `--reset-release` asks (02/E-5402)."""
         self._steps: dict[str, Callable[..., object]] = {}
         self._workflows: dict[str, Registration] = {}  # children before their parents
         listed = list(filter(self.includes, listed))
@@ -127,17 +131,17 @@ class Deployment:
 
     @property
     def registrations(self) -> list[Registration]:
-        """The same with the results of their compilation."""
+        """The workflows with the results of their compilation, in the same order."""
         return list(self._workflows.values())
 
     @property
     def definitions(self) -> list[AnyDefinition]:
-        """The tasks and workflows that it registers."""
+        """The tasks and workflows that this deployment registers."""
         return [*(task for task in self.tasks.values() if not task.is_external), *self.workflows]
 
     @property
     def callees(self) -> list[AnyDefinition]:
-        """The tasks and workflows that its workflows call, including those of other programs."""
+        """The tasks and workflows that the workflows call, including those of other programs."""
         found: list[AnyDefinition] = []
         for workflow in self._workflows.values():
             found += [*workflow.compiled.tasks, *workflow.compiled.children]
@@ -145,12 +149,12 @@ class Deployment:
 
     @property
     def applications(self) -> set[str]:
-        """The applications whose definitions it registers."""
+        """The applications whose definitions this deployment registers."""
         return {self.source.application, *(definition.application for definition in self.definitions)} - {""}
 
     @property
     def limits(self) -> DeclaredLimits:
-        """The limits in the options of all tasks and workflows, and in the variables. Raises DeploymentError."""
+        """The limits in the options of tasks and workflows, and in module variables. Raises DeploymentError."""
         return DeclaredLimits([*self.tasks.values(), *self.workflows], self.source)
 
     @property
@@ -170,7 +174,7 @@ class Deployment:
 
     @property
     def own_codes(self) -> dict[str, OwnCode]:
-        """The same with the forms that earlier releases gave it."""
+        """The frozen code of each workflow with the variants of earlier releases, by workflow name."""
         return {name: code for name, workflow in self._workflows.items() if (code := workflow.compiled.code)}
 
     @property
@@ -195,10 +199,11 @@ class Deployment:
     def check(
         self, config: LHConfig, served: Collection[str] = (), *, is_required: bool = False, prunes: bool = False
     ) -> Findings:
-        """Returns what registering would do to runs and to other programs. `served` names further tasks of the program.
+        """Returns what this deployment would do to open runs and to other programs. It writes nothing.
 
-        Raises grpc.RpcError without the rights for an application, or if the runs cannot be counted and the check
-        `is_required`.
+        `served` names further tasks that the program's workers execute. If a request fails, the findings usually get a
+        note that the runs were not checked. The grpc.RpcError is raised instead if the check `is_required`, if the
+        deployment `prunes`, if the server cannot be reached, or if it refuses the request of an application.
         """
         from littlehorse.durable.deploying.check.comparison import DeploymentCheck  # workers do not need it
 
@@ -228,7 +233,11 @@ class Deployment:
         return family[1:]
 
     def _record_raised(self, workflow: Registration) -> None:
-        """Records in the bundle of a workflow what it takes from the program by name."""
+        """Records in a workflow's bundle what its runs rely on outside their frozen code.
+
+        That is the exception classes of its callees, and the worker-supplied functions and data. Later deployments
+        compare their own code with this record.
+        """
         if workflow.compiled.code is None:
             return
         descendants = self._descendants(workflow)
@@ -240,6 +249,7 @@ class Deployment:
         record_worker_supplied_data(workflow.compiled.code, self.package)
 
     def _record_needed(self, workflow: Registration) -> None:
+        """Records for each task of a workflow which attributes of the task's exceptions the workflow may read."""
         code = workflow.compiled.code
         if code is None:
             return
@@ -249,7 +259,7 @@ class Deployment:
                 workflow.raised[task.name] = needed
 
     def _describe_exceptions(self) -> None:
-        """Notes what the workflows raise for other applications, and what they catch from them."""
+        """Records the exceptions that each workflow may raise for other applications, and may catch from them."""
         for workflow in self._workflows.values():
             if workflow.compiled.code is None:
                 continue
@@ -279,6 +289,9 @@ class Deployment:
         """Registers everything. Unchanged definitions get no new version.
 
         The tasks in `replaced` may get another signature. Raises CompileError, DeploymentError and grpc.RpcError.
+
+        The check for a higher release is repeated between the steps, because another deployment may run at the same
+        time.
         """
         self._describe_exceptions()
         plan = Plan(self, config)
@@ -350,7 +363,7 @@ def _require_definition(value: object) -> AnyDefinition:
 
 
 def _add_task(tasks: dict[str, AnyTask], task: AnyTask) -> None:
-    """Adds a task. In a deployment of several applications, it takes the place of their declarations of it."""
+    """Adds a task by name. The real task replaces another application's `@external_task` declaration of it."""
     known = tasks.setdefault(task.name, task)
     if known.application == task.application or not (known.is_external or task.is_external):
         _require_same(known, task)
@@ -360,6 +373,7 @@ def _add_task(tasks: dict[str, AnyTask], task: AnyTask) -> None:
 
 
 def _require_distinct(events: set[str]) -> None:
+    """Raises DeploymentError if two event names in the source become the same name on the server."""
     by_encoding: dict[str, str] = {}
     for name in sorted(events):
         if (other := by_encoding.setdefault(event_name(name), name)) != name:
@@ -381,7 +395,10 @@ def _require_same(first: AnyDefinition, second: AnyDefinition) -> None:
 
 
 def _find_child_at_run_time(request: PutWfSpecRequest, child: str) -> None:
-    """Lets a workflow start itself or an ancestor, of which no version may exist when it is registered."""
+    """Makes a workflow look up a child by name when it starts that child, instead of at registration.
+
+    A workflow needs this to start itself or an ancestor, which may have no version yet when it is registered.
+    """
     for thread in request.thread_specs.values():
         for node in thread.nodes.values():
             if node.run_child_wf.wf_spec_name == child:

@@ -1,4 +1,8 @@
-"""Registers the events and forms of a workflow. Other workflows may use the same event, so what they need is kept."""
+"""Registers the events and forms of a workflow.
+
+Several workflows may use the same event. Registering it again therefore keeps the settings of the stored definition, on
+which the other workflows may rely.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def register_events_and_forms(call: Call, workflow: CompiledWorkflow) -> dict[str, int]:
-    """Registers them, and returns the versions of the forms by their names. Raises grpc.RpcError."""
+    """Registers the events and forms, and returns the version of each form by name. Raises grpc.RpcError."""
     with_schemas = schemas_of(workflow.request).get("events", {})
     versions = {}
     for request in workflow.definitions:
@@ -38,7 +42,10 @@ def register_events_and_forms(call: Call, workflow: CompiledWorkflow) -> dict[st
 
 
 def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -> UserTaskDef | None:
-    """Returns the form that a workflow already uses, if unchanged. A later version may be another's (02/E-4261)."""
+    """Returns the version of a form that the workflow already uses, if its fields and description are unchanged.
+
+    The latest version of the form may be that of another workflow with a form of the same name (02/E-4261).
+    """
     latest = find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=workflow), PERMISSION_DENIED)
     for node in Version(latest).nodes if latest else ():
         if node.user_task.user_task_def_name == request.name:
@@ -52,7 +59,11 @@ def _unchanged_form(call: Call, workflow: str, request: PutUserTaskDefRequest) -
 def _register_event(
     call: Call, request: PutExternalEventDefRequest | PutWorkflowEventDefRequest, has_schema: bool
 ) -> None:
-    """Registers an event. One that `has_schema` but no type has a type that the contract cannot declare."""
+    """Registers an external event or a workflow event.
+
+    `has_schema` says that the workflow has a JSON Schema for the content. If the request has no type nevertheless, the
+    contract cannot express that type.
+    """
     if isinstance(request, PutWorkflowEventDefRequest):
         if find(call, "GetWorkflowEventDef", WorkflowEventDefId(name=request.name)) is None:  # it cannot be changed
             call("PutWorkflowEventDef", request)
@@ -64,7 +75,11 @@ def _register_event(
 def _merged(
     request: PutExternalEventDefRequest, stored: ExternalEventDef, has_schema: bool
 ) -> PutExternalEventDefRequest:
-    """Returns the request with the settings of the stored definition, and without a type if theirs differ."""
+    """Returns the request with the settings of the stored definition.
+
+    If the request and the stored definition disagree about the type, the result has no type, so that it accepts the
+    events of both.
+    """
     merged = PutExternalEventDefRequest(name=request.name, retention_policy=stored.retention_policy)
     for source in (request, stored):
         if source.HasField("correlated_event_config"):

@@ -1,4 +1,8 @@
-"""Stores the options of a task for the jobs that are started without its function, as by a schedule (09/E-1637)."""
+"""Stores the options of a task for the jobs that are started without its function, as by a schedule (09/E-1637).
+
+A client that has imported a task reads its retries and timeout from the decorator. A schedule or a call by name cannot
+do that, so the options are also stored on the server, in the workflow `task-NAME` (see `job_workflow.py`).
+"""
 
 from __future__ import annotations
 
@@ -36,13 +40,16 @@ def update_jobs(task: AnyTask, config: LHConfig, *, creates: bool = False) -> No
 def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
     """Stores the options and the missing limits of a task whose worker starts. Logs a warning if that fails.
 
-    Once a task is deployed, only deployments change them, so that the worker of an old release cannot.
-    Raises TaskSchemaMismatchException if another application has deployed it (09/E-4231).
+    Once a task has been deployed, only deployments change its options and limits. Otherwise a worker of an old release
+    would undo a deployment by restarting.
+
+    Raises TaskSchemaMismatchException if another application has deployed the task (09/E-4231).
     """
     try:
         if stored := stored_schemas(task.name, config, CALL_SECONDS):
             owner = stored.get("application", task.application)
-            if task.application not in ("", owner):  # a worker without a name may be an earlier release of the owner
+            # A worker without an application may be an earlier release of the owner.
+            if task.application not in ("", owner):
                 raise TaskSchemaMismatchException(taken_text("task", task.name, owner).removesuffix("."))
             call = calls_on(config.channel(), CALL_SECONDS)
             register_if_missing(call, f"task-{task.name}", creates=False)  # the TaskDef may have changed
@@ -56,6 +63,7 @@ def store_unless_deployed(task: AnyTask, config: LHConfig) -> None:
 
 
 def _add_limits(call: Call, limits: tuple[Limit, ...]) -> None:
+    """Creates the limits that the server lacks, and adds the task to those that it has with the same rules."""
     with _limits_lock:
         stored = {message.name: message for message in call("ListLimits", ListLimitsRequest()).limits}
         for limit in map(Limit.to_message, limits):

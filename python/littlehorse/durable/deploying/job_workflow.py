@@ -1,8 +1,16 @@
 """Builds and registers the workflow `task-NAME`, whose runs are the jobs of a task (09/PY-60).
 
-Retries and timeout are constants of a TASK node. So the workflow has a branch for each combination of options that its
-jobs have used, and a variable selects one. Its latest version therefore serves all callers, and a run that is started
-without options, as by a schedule, gets those of the task's decorator, and never those of another caller.
+A *job* is a call of a task from outside any workflow. The server executes tasks only inside runs, so each job is a run
+of a generated workflow. Every job may have its own retries and timeout, but these are constants of a TASK node. The
+workflow therefore has one branch for each combination of options that its jobs have used, and the variable
+`job-options` selects the branch:
+
+    if job_options == "":                          charge(...)   # no retries, and the default timeout
+    elif job_options == "retries=5 timeout=60s":   charge(...)   # with these options
+
+A job with new options registers a new version, which keeps all earlier branches. So the latest version serves all
+callers. A run that is started without options, as by a schedule, takes the branch with the options of the task's
+decorator, and never the branch of another caller.
 """
 
 from __future__ import annotations
@@ -54,19 +62,23 @@ from littlehorse.workflow.workflow import Workflow
 DELAY = "delay-seconds"
 """Name of the variable with the delay before the task. No parameter of a Python function can have this name."""
 OPTIONS = "job-options"
-"""Name of the variable that selects the branch. It is declared once there are several."""
+"""Name of the variable that selects the branch. It is declared only if there are several branches."""
 
 TIMEOUT_SECONDS_DEFAULT = 60
-"""That of every task (04/TW-53)."""
+"""The timeout that the server gives to a task without one (04/TW-53)."""
 EXACT_BRANCHES_MAX = 32
-"""Number of branches from which new timeouts are rounded up, so that computed ones cannot add versions without end."""
+"""Number of branches from which a new timeout is rounded up to a power of two.
+
+Otherwise a caller that computes its timeouts would add versions without end.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Job:
     """A request to execute a task. Raises ValueError for an invalid option.
 
-    Inputs have the names of the TaskDef. Omitted ones, and options that are None, are those that the server has.
+    The keys of `inputs` are the input names of the TaskDef. An omitted input gets its stored default, and an option
+    that is None gets the task's stored option.
     """
 
     inputs: Mapping[str, VariableValue]
@@ -85,7 +97,11 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class _Branch:
-    """The constants of one TASK node. `nulls` are inputs that are None: a variable would use its default instead."""
+    """The constants of one TASK node.
+
+    `nulls` names the inputs that the node passes as a literal None. A variable cannot pass None if it has a default,
+    because the default would replace it.
+    """
 
     retries: int = 0
     timeout_seconds: int = TIMEOUT_SECONDS_DEFAULT
@@ -112,7 +128,7 @@ _DEFAULT_BRANCH = _Branch()
 
 
 def _new_branch(retries: int, timeout_seconds: int | None, backoff: Backoff, nulls: tuple[str, ...] = ()) -> _Branch:
-    """Returns a branch as it is read from its node."""
+    """Returns a branch that equals the branch which `_branches_of` will read back from its node."""
     backoff = Backoff.from_message(backoff.to_message()) if retries else DEFAULT_BACKOFF
     return _Branch(retries, timeout_seconds or TIMEOUT_SECONDS_DEFAULT, nulls, backoff)
 
@@ -122,7 +138,7 @@ def _branch_for(
 ) -> _Branch:
     """Returns the branch that a job needs, which may not be one of `branches` yet.
 
-    `own` and `backoff` have the options of the task.
+    `own` and `backoff` are the task's own options. They apply wherever the job has no option.
     """
     null = VariableValue()
     with_default = [variable.name for variable in variables if variable.default_value.WhichOneof("value")]
@@ -137,9 +153,11 @@ def _branch_for(
 
 
 def stored_options(options: TaskOptions, with_defaults: bool) -> dict[str, object]:
-    """Returns what a deployment adds to the schemas of a task, for a workflow `task-NAME` that is registered later.
+    """Returns the options that a deployment stores with the schemas of a task.
 
-    The server gives these options to the calls of other applications, so their tasks store them `with_defaults`.
+    A client reads them when it registers the workflow `task-NAME` later. Default options are left out, unless
+    `with_defaults` is set. The tasks of an application need that, because the server also applies the stored options to
+    calls from other applications.
     """
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
     backoff = Backoff.from_message(options.backoff.to_message())  # a job may add retries
@@ -196,13 +214,16 @@ class JobWorkflow:
         self.own = next((branch for branch in self.branches if branch.label == label), _DEFAULT_BRANCH)
         """The branch with the options of the task, which runs take by default."""
         self.backoff = self.own.backoff
-        """That of the task. A branch without retries lacks it."""
+        """The task's own backoff. It is kept separately, because a branch without retries stores none."""
         self.call_rules = rules_by_name(wf_spec)
         self.has_expiry = EXPIRES in self._variables
         self._required = {variable.var_def.name for variable in thread.variable_defs if variable.required}
 
     def request(self, job: Job) -> RunWfRequest | None:
-        """Returns the request that starts a job, without its id; None if this version lacks its options or inputs."""
+        """Returns the request that starts a job, without a run id.
+
+        Returns None if this version lacks the job's branch or one of its inputs, so that a new version is needed.
+        """
         branch = _branch_for(job, self._variables.values(), self.branches, self.own, self.backoff)
         optional = [variable for variable in self.task_def.input_vars if variable.HasField("default_value")]
         defaults = {variable.name: variable.default_value for variable in optional}
@@ -232,9 +253,9 @@ class JobWorkflow:
 
 
 def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobWorkflow, RunWfRequest]:
-    """Returns a version that can execute the job, and the request that starts it. Registers one if necessary.
+    """Returns a version that can execute the job, and the request that starts it. Registers a version if necessary.
 
-    Raises grpc.RpcError, and ValueError if the server lacks an option.
+    Raises grpc.RpcError, and ValueError if the server is too old for an option.
     """
     latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
     known = _DEFAULT_BRANCH if latest is None else latest.own
@@ -250,7 +271,7 @@ def register_job_workflow(call: Call, task_def: TaskDef, job: Job) -> tuple[JobW
 
 
 def job_call_rules(call: Call, task_def: TaskDef) -> CallRules:
-    """Returns the rules for a caller that lacks the function of a task. Raises grpc.RpcError."""
+    """Returns the call rules of a task for a caller that has not imported its function. Raises grpc.RpcError."""
     latest = _find_latest(call, task_def, f"task-{task_def.id.name}")
     if latest is not None:
         return latest.call_rules
@@ -259,9 +280,10 @@ def job_call_rules(call: Call, task_def: TaskDef) -> CallRules:
 
 
 def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bool) -> None:
-    """Gives the task's workflow the inputs of its TaskDef, and these options. Raises as `register_job_workflow`.
+    """Updates the workflow `task-NAME` with the inputs of the task's TaskDef, and with these options.
 
-    If the task has no workflow yet, it gets one only with `creates`, and only if it has options.
+    A missing workflow is registered only if `creates` is set and the options differ from the defaults. Raises the same
+    errors as `register_job_workflow`.
     """
     latest = _find_latest(call, TaskDef(), f"task-{task}")
     if latest is None and not (creates and _shapes_jobs(options)):
@@ -274,7 +296,11 @@ def set_task_options(call: Call, task: str, options: TaskOptions, *, creates: bo
 def _register(
     call: Call, task_def: TaskDef, wanted_job: Job | None, options: TaskOptions, latest: JobWorkflow | None
 ) -> tuple[JobWorkflow, RunWfRequest]:
-    """Registers a version with the branches of the latest one, that of the task, and that of the job, if any."""
+    """Returns a version that can execute the job, and the request that starts it.
+
+    The version needs the branches of the latest version, the task's own branch, and the branch of `wanted_job`, if
+    there is a job. It is registered only if the latest version differs from that.
+    """
     name = f"task-{task_def.id.name}"
     job = wanted_job or Job({})
     own = _new_branch(options.retries, options.timeout_seconds, options.backoff)
@@ -289,7 +315,8 @@ def _register(
     if BINDING_INPUT in job.inputs or any(rules.needs_binding for rules in known_rules):
         _add_binding(wanted, is_masked=job.masks_binding or any(rules.is_masked for rules in known_rules))
     elif any(is_omitted(input.default_value) for input in task_def.input_vars):
-        _pass_binding(wanted, literal(USUAL_BINDING))  # a server that would lose the marks refuses this
+        # A server that would lose the marks of omitted arguments refuses this workflow.
+        _pass_binding(wanted, literal(USUAL_BINDING))
     if options.retention_seconds is not None:
         wanted.retention_policy.seconds_after_wf_termination = options.retention_seconds
     set_failed_retention(wanted, options.failed_retention_seconds)
@@ -311,7 +338,8 @@ def _register(
                 ) from error
             if error.code() is not grpc.StatusCode.PERMISSION_DENIED or wanted_job is None:
                 raise
-            # A caller that may only start runs needs a version that another one has registered, in any release.
+            # A caller that may only start runs depends on a version that another caller has registered. Earlier
+            # releases used a separate workflow for each number of retries.
             if job.retries:
                 candidates.append(_find_latest(call, task_def, f"{name}-{job.retries}-retries"))
             if not any(workflow is not None and workflow.request(job) for workflow in candidates):
@@ -325,8 +353,8 @@ def _register(
 def register_if_missing(call: Call, workflow: str, *, creates: bool = True) -> None:
     """Registers `task-NAME` unless its latest version has the inputs of the TaskDef (09/PY-60b). Raises grpc.RpcError.
 
-    Does nothing if there is no such task, or the caller may not read it: the start of the workflow reports that.
-    Without `creates`, it only replaces an outdated version.
+    Does nothing if there is no such task, or if the caller may not read it. Starting the workflow then reports the
+    error. Without `creates`, it only replaces an outdated version.
     """
     task = named_task(workflow)
     if not task:

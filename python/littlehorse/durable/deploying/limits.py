@@ -1,4 +1,9 @@
-"""Stores the limits that a program declares, and ends those that it no longer declares (02/E-4206, 04/E-4211)."""
+"""Stores the limits that a program declares, and ends those that it no longer declares (02/E-4206, 04/E-4211).
+
+Several functions can share one limit, which is then a *pool*. The functions that a limit applies to are its *subjects*.
+A deployment may contain only a part of its program, so it must keep the stored subjects that belong to the other parts.
+For example, deploying only `send_mail` must not remove `send_sms` from the limit that both declare.
+"""
 
 from __future__ import annotations
 
@@ -24,14 +29,18 @@ Subject = tuple[str, str]
 
 @dataclass(frozen=True)
 class SourceModule:
-    """What a deployed module has besides decorators: `limits` as variables, and the functions that are `built`."""
+    """What a deployed module declares besides its decorated functions.
+
+    `limits` are the `Limit` objects in its variables. `built` names its tasks and workflows that have no decorator,
+    such as the workflows of the builder API.
+    """
 
     module: str = ""
     application: str = ""
     limits: Sequence[Limit] = ()
     built: Sequence[Subject] = ()
     requests: Sequence[PutWfSpecRequest] = ()
-    """The built workflows."""
+    """The requests that register the workflows of the builder API."""
 
 
 def stored_limits(call: Call) -> dict[str, admin.Limit]:
@@ -53,19 +62,23 @@ def exists(call: Call, kind: str, name: str) -> bool:
 
 
 def _imported_with(name: str) -> set[Subject]:
-    """Returns the functions of this process that have a limit among their options."""
+    """Returns the imported tasks and workflows whose options have the limit with this name."""
     limited = (found for found in module_level_definitions() if any(it.name == name for it in found.options.limits))
     return {(kind_of(definition), definition.name) for definition in limited}
 
 
 class DeclaredLimits:
-    """The limits of a deployment. Those with one name become one pool. Raises DeploymentError if they differ."""
+    """The limits that a deployment declares.
+
+    Declarations with the same name are merged into one shared limit. Raises DeploymentError if they contradict each
+    other.
+    """
 
     def __init__(self, definitions: Iterable[AnyDefinition], source: SourceModule) -> None:
         self._definitions = {(kind_of(definition), definition.name): definition for definition in definitions}
         self._source = source
         self.by_name: dict[str, admin.Limit] = {}
-        """The requests that store them."""
+        """The messages that store the limits, by limit name."""
         for definition in self._definitions.values():
             for limit in definition.options.limits:
                 self._add(limit.to_message(), declarer(definition), definition.application)
@@ -100,13 +113,13 @@ class DeclaredLimits:
         return known
 
     def _outside(self, stored: admin.Limit) -> list[Subject]:
-        """Returns the functions of a stored limit about which this deployment says nothing."""
+        """Returns the subjects of a stored limit that this deployment neither contains nor names in that limit."""
         declared = subjects_of(self.by_name[stored.name]) if stored.name in self.by_name else []
         covered = {*self._definitions, *self._source.built, *declared}
         return [subject for subject in subjects_of(stored) if subject not in covered]
 
     def _sharing(self, stored: admin.Limit, owners: Owners) -> list[Subject]:
-        """Returns those of them that are other parts of this program, and keep their place in the pool."""
+        """Returns the subjects outside this deployment that belong to the same program, and so stay in the limit."""
         declared = self.by_name[stored.name]
         imported = _imported_with(stored.name)
         return [
@@ -117,7 +130,7 @@ class DeclaredLimits:
         ]
 
     def takeovers(self, call: Call, owners: Owners) -> Iterator[Problem]:
-        """Yields the limits that the deployment would take from functions outside it."""
+        """Yields a problem for each limit that this deployment would take away from a function outside it."""
         for stored in stored_limits(call).values() if self.by_name else ():
             if stored.name in self.by_name:
                 left = set(self._outside(stored)) - set(self._sharing(stored, owners))
@@ -127,7 +140,7 @@ class DeclaredLimits:
                     yield Problem(f"limit {stored.name}", text, advice)
 
     def _request(self, call: Call, owners: Owners, name: str, stored: admin.Limit | None) -> admin.Limit:
-        """Returns a declared limit with the other functions that stay in its pool."""
+        """Returns a declared limit, extended by the stored subjects that stay in it."""
         request = copy(self.by_name[name])
         if stored is not None:
             others = [subject for subject in self._sharing(stored, owners) if exists(call, *subject)]
@@ -164,7 +177,7 @@ class DeclaredLimits:
             call("PutLimit", request)
 
     def removed(self, call: Call, owners: Owners) -> Iterator[tuple[admin.Limit, list[Subject]]]:
-        """Yields the stored limits that functions of the deployment no longer declare, each with these functions."""
+        """Yields each stored limit that is no longer declared, with the deployed functions that have dropped it."""
         for stored in stored_limits(call).values():
             if stored.name not in self.by_name:
                 owner = owners.of("limit", stored.name)
@@ -172,6 +185,10 @@ class DeclaredLimits:
                     yield stored, subjects
 
     def _has_left(self, stored: admin.Limit, owner: str, subject: Subject) -> bool:
+        """Returns whether this program once declared a stored limit for a subject that is part of this deployment.
+
+        The caller has already checked that the deployment no longer declares the limit.
+        """
         definition = self._definitions.get(subject)
         if not stored.is_variable:
             return definition is not None and has_declared(definition, stored.declared_by, owner)
@@ -181,7 +198,7 @@ class DeclaredLimits:
 
 
 def remove_subjects(call: Call, stored: admin.Limit, subjects: Iterable[Subject], owner: str) -> bool:
-    """Takes a limit from some of its functions. Returns True if it has none left, and was therefore deleted."""
+    """Removes some subjects from a stored limit. Deletes the limit and returns True if it has no subject left."""
     remaining = [subject for subject in set(subjects_of(stored)).difference(subjects) if exists(call, *subject)]
     if not remaining:
         find(call, "DeleteLimit", admin.DeleteLimitRequest(name=stored.name))

@@ -24,7 +24,10 @@ _DELETION_ORDER = ("schedule", "limit", "workflow", "task")
 
 
 class Claims:
-    """The `definitions` of a deployment, each with its application or none. All methods raise grpc.RpcError."""
+    """The names that a deployment wants to own. All methods raise grpc.RpcError.
+
+    Each entry of `definitions` has the kind and the name of a definition, and its application if it has one.
+    """
 
     def __init__(self, call: Call, owners: Owners, definitions: Sequence[Ownership], key_proofs: Sequence[str]) -> None:
         self._call = call
@@ -34,23 +37,25 @@ class Claims:
         self._applications = sorted({definition.application for definition in definitions} - {""})
 
     def _taken(self) -> Iterator[tuple[Ownership, str]]:
+        """Yields each definition whose name belongs to another application, with that application."""
         for definition in self._definitions:
             owner = self._owners.of(definition.kind, definition.name)
             if owner not in ("", definition.application):
                 yield definition, owner
 
     def conflicts(self) -> list[str]:
-        """Returns why the deployment cannot have its names."""
+        """Returns the reasons why the deployment cannot claim its names."""
         if self._applications and not self._owners.are_supported:
             return [f"The application {self._applications[0]} can be deployed once all servers are upgraded."]
         return [taken_text(definition.kind, definition.name, owner) for definition, owner in self._taken()]
 
     def take_over(self) -> None:
-        """Transfers the names that others own, on a server that belongs to one developer or test."""
+        """Takes the names from their present owners. Only for a server that belongs to one developer or test."""
         for definition, _ in self._taken():
             self._call("TransferDefinition", definition)
             self._owners.by_definition[definition.kind, definition.name] = definition.application
-        for definition in self._definitions:  # a claim would refuse what Python has not written
+        # A claim may refuse to adopt a definition that this SDK has not registered, but a transfer does not.
+        for definition in self._definitions:
             is_function = definition.kind in ("task", "workflow")
             if is_function and definition.application and not self._owners.of(definition.kind, definition.name):
                 find(self._call, "TransferDefinition", definition)
@@ -74,7 +79,10 @@ class Claims:
         return list(self._call("ClaimDefinitions", request).adopted)
 
     def left_over(self) -> list[Ownership]:
-        """Returns what the applications own beyond the deployment, except the names that only remain for runs."""
+        """Returns the definitions that the applications own but no longer deploy, in the order of their deletion.
+
+        A name is left out if its definition has already been deleted and the name is only kept for its stored runs.
+        """
         deployed = {(definition.kind, definition.name) for definition in self._definitions}
         return [
             Ownership(kind=kind, name=name, application=application)
@@ -96,7 +104,10 @@ def _has_runs(call: Call, kind: str, name: str) -> bool:
 
 
 def _is_defined(call: Call, kind: str, name: str) -> bool:
-    """Includes the generated definition, which an interrupted deletion may have left."""
+    """Returns whether a task or a workflow is stored, or the definition that was generated for it.
+
+    An interrupted deletion may have left only the generated definition, such as the workflow `task-NAME`.
+    """
     return any(exists(call, *subject) for subject in ((kind, name), *companions(kind, name)[:1]))
 
 

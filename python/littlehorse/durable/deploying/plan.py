@@ -36,9 +36,11 @@ _log = logging.getLogger("littlehorse.workflow")
 
 
 class Plan:
-    """A deployment, compared with one server. It and its methods raise DeploymentError and grpc.RpcError.
+    """The changes that one deployment makes on one server. All methods raise DeploymentError and grpc.RpcError.
 
-    Each step can be repeated, so an interrupted deployment is completed by the next one.
+    `check` only describes the changes. To apply them, call `claim` first, then `bind` for each workflow before it is
+    registered, then the `store_` methods, and finally `prune`. Each step can be repeated, so the next deployment
+    completes an interrupted one.
     """
 
     def __init__(self, deployment: Deployment, config: LHConfig, prunes: bool = False) -> None:
@@ -55,7 +57,7 @@ class Plan:
 
     @property
     def is_current(self) -> bool:
-        """False once a newer release is known to be in force. Its schedules and limits then stay."""
+        """False once a newer release is known to be in force, whose schedules and limits must then be kept."""
         return not self.releases.higher
 
     def _ownerships(self) -> Iterator[Ownership]:
@@ -99,7 +101,10 @@ class Plan:
 
     @cached_property
     def _bindings(self) -> dict[str, Binding]:
-        """Those of the workflows, without the functions that the deployment has yet to register."""
+        """The binding of each workflow by name, for the checks before the first write.
+
+        Callees that are part of this deployment are left out, because they are not registered yet.
+        """
         deployed = {(kind_of(definition), definition.name) for definition in self._deployment.definitions}
         skipped = [callee for callee in self._deployment.callees if (kind_of(callee), callee.name) in deployed]
         return {
@@ -130,7 +135,7 @@ class Plan:
         return list(WaitGraph(self._call, requests, limits).deadlocks())
 
     def _ownerless(self) -> Iterator[str]:
-        """Yields the functions that an application would deploy and serve without owning them (02/E-4263)."""
+        """Describes each function that an application would deploy and serve without owning it (02/E-4263)."""
         applications = self._deployment.applications
         for definition in self._deployment.definitions if applications else ():
             if not definition.application:
@@ -151,7 +156,7 @@ class Plan:
                     yield f"Only the application {owner} can declare a limit such as {limit.name} on its {kind} {name}."
 
     def check(self, findings: Findings) -> None:
-        """Adds what is wrong with the names and the calls of the deployment, and what it would end."""
+        """Adds the conflicts and breaking changes of the plan to `findings`, and describes what it would change."""
         findings.conflicts += self._conflicts()
         if not findings.conflicts and not self._deployment.is_local:
             findings.changes += [_adoption(owned, "would adopt") for owned in self._claims.store(is_dry=True)]
@@ -199,7 +204,8 @@ class Plan:
             return
         self.changes += self._limits.describe_changes(self._call, "has changed")
         removed = list(self._limits.removed(self._call, self.owners))
-        # A renamed limit ends after its successor has begun, unless it sets the order, which only one limit may do.
+        # A renamed limit ends only after its successor is stored, so that its functions are never without a limit. A
+        # limit that sets the order of the work must end first, because only one limit may do that.
         ordering = [entry for entry in removed if _orders_work(entry[0])]
         for limit, subjects in ordering:
             self._end_limit(limit, subjects)
@@ -214,7 +220,7 @@ class Plan:
         self.changes += [f"The limit {limit.name} has ended for {name}." for _, name in subjects]
 
     def store_limit_variables(self) -> None:
-        """Stores the other limits, which may concern the workflows of the builder."""
+        """Stores the limits in module variables. This is a separate step, because they may name built workflows."""
         if self.is_current:
             self._limits.store(self._call, self.owners, of_variables=True)
 

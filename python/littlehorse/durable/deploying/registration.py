@@ -1,4 +1,9 @@
-"""Registers one compiled workflow with its bundle."""
+"""Registers one compiled workflow with its bundle.
+
+The compiler produces a WfSpec from the source alone. Some parts of a version depend on the server or on the rest of the
+deployment, such as the major version of another team's child workflow, or the version of a form. `Deployment` and
+`Plan` store these parts in the attributes of a `Registration`, and `Registration.compile` adds them to the WfSpec.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +48,10 @@ class DeploymentError(ValueError):
 
 
 class Registration(Workflow):
-    """A compiled function in the form that `create_workflow_spec` takes."""
+    """A compiled workflow function with the results of its deployment.
+
+    It derives from the builder's `Workflow`, so that the SDK's code for registering a WfSpec accepts it.
+    """
 
     def __init__(self, definition: AnyWorkflow, compiled: CompiledWorkflow) -> None:
         super().__init__(definition.name, lambda thread: None, release=definition.options.release)
@@ -51,19 +59,25 @@ class Registration(Workflow):
         self.compiled = compiled
         self.source = compiled.source
         self.raised: dict[str, object] = {}
-        """What it needs of the exceptions of its tasks, by the names of these (04/E-1547)."""
+        """For each task by name, the attributes of the task's exceptions that this workflow may read.
+
+        A worker whose exception classes lack one of these attributes declines the task (04/E-1547).
+        """
         self.exceptions: Raised = {}
-        """In an application, the exceptions that it may raise."""
+        """The exceptions that the workflow may raise. They are recorded only if it belongs to an application."""
         self.caught: Caught = {}
-        """If it depends on other programs, the exceptions that it names."""
+        """The exception classes that the workflow's code names, if it calls functions of other applications."""
         self.form_versions: dict[str, int] = {}
-        """The versions of its UserTaskDefs, by their names."""
+        """The version of each UserTaskDef that the workflow uses, by name."""
         self.binding = Binding()
         self.keeps_callers = False
-        """Whether the check has found that its callers can take added and renamed fields of its result."""
+        """Whether the check has found that all callers can read the new result despite its added or renamed fields.
+
+        The new version can then be a revision instead of a major version.
+        """
 
     def compile(self) -> PutWfSpecRequest:
-        """Returns the request with what only a deployment knows."""
+        """Returns the compiler's request, completed with the retention, the release and the bound versions."""
         request = PutWfSpecRequest()
         request.CopyFrom(self.compiled.request)
         seconds = self.definition.options.retention_seconds
@@ -86,6 +100,7 @@ class Registration(Workflow):
         return request
 
     def _complete_schemas(self, request: PutWfSpecRequest) -> None:
+        """Adds the bindings and the recorded exceptions to the schemas in a request."""
         schemas = schemas_of(request)
         tasks = schemas["tasks"]
         tasks |= {name: dict(expected) for name, expected in self.binding.tasks.items()}
@@ -104,12 +119,15 @@ class Registration(Workflow):
         set_schemas(request, schemas)
 
     def compile_repeatably(self) -> PutWfSpecRequest:
-        """Returns the same, because compiling is always repeatable."""
+        """Returns the result of `compile`, which is the same at every call."""
         return self.compile()
 
     @cached_property
     def _named_classes(self) -> list[type]:
-        """The classes in its code, including those of installed packages. Raises CompileError."""
+        """The classes that the frozen code names, including those of installed packages.
+
+        The bundle is loaded as a worker would load it. Raises CompileError if that fails.
+        """
         code = self.compiled.code
         assert code is not None
         try:
@@ -120,7 +138,11 @@ class Registration(Workflow):
             raise CompileError(reason, Location(function.co_filename, function.co_firstlineno)) from error
 
     def record_caught(self, has_declarations: bool) -> None:
-        """Notes the exceptions of other programs that it names. Next to declarations, its own may stand for them."""
+        """Sets `caught` to the exception classes of other applications that the workflow's code names.
+
+        `has_declarations` says that the workflow calls an external task or workflow. Its own exception classes are then
+        included, because a caller that cannot import the owner's class declares a class of the same name.
+        """
         assert self.compiled.code is not None
         installed = [cls for cls in self._named_classes if application_of(cls.__module__)]
         classes = [cls for cls in (*installed, *self.compiled.exceptions) if issubclass(cls, BaseException)]
@@ -130,7 +152,10 @@ class Registration(Workflow):
         self.caught = {class_name(cls): sorted(attributes_of(cls) & words) for cls in sorted(classes, key=class_name)}
 
     def check(self, config: LHConfig) -> None:
-        """Raises CompileError unless a worker of a later version can load the code."""
+        """Raises CompileError for a forgotten `await`, and for code that a later version's worker could not load.
+
+        It also warns if the workflow needs a Python worker, and its stored version did not.
+        """
         code = self.compiled.code
         if code is None:
             return
@@ -147,7 +172,10 @@ class Registration(Workflow):
             )
 
     def _check_awaits(self, bundle: Bundle, config: LHConfig) -> None:
-        """Refuses a forgotten `await`. In code that is already deployed it is a warning, so that workers can start."""
+        """Raises CompileError for a forgotten `await`.
+
+        If the same code is already deployed, it only warns, so that the workers of that code can still start.
+        """
         if not self.compiled.forgotten_awaits:
             return
         first, *others = self.compiled.forgotten_awaits
@@ -158,7 +186,11 @@ class Registration(Workflow):
             self.warn(f"Workflow {self.name}: {error}")
 
     def register(self, config: LHConfig) -> None:
-        """Registers the version with its code. Keeps the stored one while the servers or the rights are too old."""
+        """Registers the version with its code.
+
+        If a server is too old for the version, or the principal lacks the rights for its TaskDef, a stored version of
+        an earlier release stays in force with a warning. Without such a version, the error is raised.
+        """
         try:
             for name, function in self.compiled.steps.items():
                 create_task_def(function, name, config, CALL_SECONDS)
@@ -197,9 +229,11 @@ class Registration(Workflow):
                 raise DeploymentError(f"Workflow {self.name} cannot run yet, because {advice}") from error
 
     def warn_if_untrusted(self, config: LHConfig, lacks_shared_key: bool) -> bool:
-        """Warns if the workers of the next release will not execute the latest version (03/E-2454); returns if it has.
+        """Warns if workers with changed code would not continue the runs of the latest version (03/E-2454).
 
-        `lacks_shared_key` says that the workers are unlikely to have the key of this process.
+        A worker executes code other than its own only if it trusts that code, usually by its signature.
+        `lacks_shared_key` says that the workers are unlikely to have the key with which this process signs. Returns
+        whether this warning was given.
         """
         if self.compiled.code is None or not needs_worker(self.compiled.request):
             return False
@@ -228,7 +262,7 @@ class Registration(Workflow):
         return stored
 
     def _keeps_earlier_release(self, config: LHConfig, reason: str) -> bool:
-        """Returns whether a version of an earlier release is in force, and warns if so."""
+        """Returns whether the latest stored version is that of an earlier release, and warns that it stays in force."""
         stored = self._stored(config)
         if stored is None or is_resumable(stored):
             return False

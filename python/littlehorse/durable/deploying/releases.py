@@ -1,4 +1,12 @@
-"""Compares the release of a deployment with the highest releases that the server remembers (02/E-5400 to E-5402)."""
+"""Compares the release of a deployment with the highest releases that the server remembers (02/E-5400 to E-5402).
+
+Deployments can reach the server out of order, as when the CI job of release 41 is repeated after that of release 42.
+The server therefore remembers the highest release of each application, workflow and task, and a deployment leaves alone
+whatever has a higher release than its own.
+
+A deployment without a number is a *hotfix*. Repeating the last numbered deployment must not undo the hotfix, so the
+server also remembers a digest of what that deployment has declared (`digest.py`).
+"""
 
 from __future__ import annotations
 
@@ -29,7 +37,7 @@ if TYPE_CHECKING:
 
 
 class Releases:
-    """The releases of one deployment. It and its methods raise grpc.RpcError."""
+    """The release numbers of one deployment, compared with the server's. All methods raise grpc.RpcError."""
 
     def __init__(self, deployment: Deployment, config: LHConfig) -> None:
         self._config = config
@@ -38,7 +46,10 @@ class Releases:
         self._deployment = deployment
         self._own = {(release.kind, release.name): release for release in _releases_of(deployment) if release.number}
         self.higher: dict[tuple[str, str], int] = {}
-        """The higher releases that are in force, by kind and name. A hotfix has the number of this deployment."""
+        """The numbers of the higher releases that are in force, by kind and name.
+
+        If a hotfix is in force, the entry has this deployment's own number.
+        """
         if self._resets and not self._own:
             raise DeploymentError(f"--reset-release needs the new number in {RELEASE_SETTING}")
         self.compare()
@@ -69,7 +80,7 @@ class Releases:
         return 0
 
     def record(self) -> None:
-        """Records the release of the applications. That of a definition is recorded when it is stored."""
+        """Records the release of the applications. A task or a workflow gets its release when it is registered."""
         if not self._deployment.is_local:
             self._record_digest()  # first, so that the server still sees whether the number is new
         if self._resets:
@@ -103,7 +114,7 @@ class Releases:
         return any(kind == "application" for kind, _ in self.higher)
 
     def describe(self) -> Iterator[str]:
-        """Says what stays in force."""
+        """Yields a sentence for each higher release that stays in force."""
         for (kind, name), number in self.higher.items():
             if self.is_superseded and kind != "application":
                 continue
@@ -124,7 +135,11 @@ class Releases:
 
 
 def _releases_of(deployment: Deployment) -> Iterator[Release]:
-    """Yields what can have a release. The option of a workflow says nothing about the rest of its application."""
+    """Yields the release of each application, task and workflow of a deployment. Its number may be empty.
+
+    An application takes its release only from the environment, because the option `release` of one workflow says
+    nothing about the rest of the application.
+    """
     source = deployment.source
     subjects = [("application", name, name, release_of_environment()) for name in sorted(deployment.applications)]
     for task in (task for task in deployment.tasks.values() if not task.is_external):

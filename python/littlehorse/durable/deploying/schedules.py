@@ -36,7 +36,10 @@ class _Declaration(NamedTuple):
 
 
 class DeclaredSchedules:
-    """The schedules of some tasks and workflows. Raises DeploymentError for a repeated key and for unfit inputs."""
+    """The schedules that some tasks and workflows declare.
+
+    Raises DeploymentError if two schedules have the same key, or if the inputs of a schedule do not fit its function.
+    """
 
     def __init__(self, definitions: Iterable[AnyDefinition]) -> None:
         self._definitions = list(definitions)
@@ -66,7 +69,10 @@ class DeclaredSchedules:
         return [schedule.key for schedule, _ in self._by_id.values()]
 
     def store(self, call: Call) -> None:
-        """Creates or updates the schedules, after their definitions. Raises DeploymentError and grpc.RpcError."""
+        """Creates or updates the schedules, whose functions must be registered already.
+
+        Raises DeploymentError and grpc.RpcError.
+        """
         for schedule, definition in self._by_id.values():
             try:
                 call("ChangeSchedule", _request(call, schedule, definition))
@@ -93,7 +99,7 @@ class DeclaredSchedules:
         ]
 
     def takeovers(self, stored: Iterable[admin.Schedule], owners: Owners) -> Iterator[Problem]:
-        """Yields the schedules that the deployment would take from functions outside it."""
+        """Yields a problem for each schedule that this deployment would take away from a function outside it."""
         for row in stored:
             id = row.schedule.id.id
             target = row.schedule.wf_spec_id.name
@@ -106,7 +112,7 @@ class DeclaredSchedules:
                 yield Problem(f"schedule {id}", text, advice)
 
     def describe_abandoned(self, stored: Iterable[admin.Schedule], owners: Owners) -> list[str]:
-        """Returns a warning for each schedule that this program seems to have declared, and that stays."""
+        """Returns a warning for each schedule that seems to have left this program's code, but is not ended."""
         applications = {"", *(definition.application for definition in self._definitions)}
         return [
             f"The schedule {row.schedule.id.id} of {row.schedule.wf_spec_id.name} is no longer declared in "
@@ -117,7 +123,11 @@ class DeclaredSchedules:
         ]
 
     def _is_abandoned(self, row: admin.Schedule) -> bool:
-        """Returns False for the schedules of other programs, and of the parts of this program that are not deployed."""
+        """Returns whether a stored schedule that this deployment does not declare seems to have left the code.
+
+        Returns False for the schedules of other programs, and for those in parts of this program that are not being
+        deployed.
+        """
         if (target := self._targets.get(row.schedule.wf_spec_id.name)) is not None:
             return not target.is_external
         imported = [schedule for found in module_level_definitions() for schedule in found.options.schedules]

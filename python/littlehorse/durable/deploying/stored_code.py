@@ -1,4 +1,13 @@
-"""Stores the frozen code of a workflow with its version, and foresees which versions its workers will execute."""
+"""Stores the frozen code of a workflow with its version, and foresees which versions its workers will execute.
+
+Open runs keep the code of their version, so after a deployment the workers must execute stored code that differs from
+their own. They do so only if they trust that code, usually because it is signed with a key that they have. If they do
+not, the runs wait. To warn of this in advance, a deployment reads the report in which the workers have listed the ids
+of their keys, and compares it with the signatures of each version.
+
+A *stray worker* is a worker that lacks the key of its application's other workers. The server stores its report
+separately.
+"""
 
 from __future__ import annotations
 
@@ -63,9 +72,10 @@ def is_far_from_workers(config: LHConfig) -> bool:
 
 
 class ExpectedWorkers:
-    """The workers of a workflow, as their last report describes them (03/E-2451). Raises grpc.RpcError.
+    """Predicts which versions the workers of a workflow will trust, from their last report (03/E-2451).
 
-    Without a report, or if they are said to `have_own_settings`, they are taken to have the settings of this process.
+    If the workers have never reported, or if `have_own_settings` is set, they are assumed to have the settings of this
+    process. Raises grpc.RpcError.
     """
 
     def __init__(self, config: LHConfig, workflow: str, timeout: float, have_own_settings: bool = False) -> None:
@@ -78,7 +88,11 @@ class ExpectedWorkers:
         self._workers = reports[-1] if reports and not have_own_settings else self._trust.report()
 
     def _reports(self, versions: list[ListedVersion]) -> list[WorkerTrust]:
-        """A worker that the server took for a stray counts if it alone has this deployment's key (03/E-5463)."""
+        """Returns the reports that are stored with some versions, the oldest first.
+
+        The report of a stray worker counts only if it has this deployment's key and the version's regular report does
+        not (03/E-5463).
+        """
         reports: list[WorkerTrust] = []
         for code in (version.code for version in versions):
             if code.HasField("workers"):
@@ -93,12 +107,15 @@ class ExpectedWorkers:
 
     @property
     def have_code_key(self) -> bool:
-        """Whether they have LHC_CODE_KEY."""
+        """Whether the workers have LHC_CODE_KEY."""
         return self._workers.has_code_key
 
     @property
     def advice(self) -> str:
-        """Says how to make them trust the stored versions of all workflows, because a deployment warns only once."""
+        """The advice on how to make the workers trust the stored versions.
+
+        It covers all workflows, because a deployment warns only once.
+        """
         sign = "`lh workflows sign`"
         if not self.have_code_key:
             return f"Give deployments and workers the same {CODE_KEY}, run {sign}, and restart the workers"
@@ -106,17 +123,19 @@ class ExpectedWorkers:
 
     @property
     def accept_own_signature(self) -> bool:
-        """Whether they accept the key with which this process signs."""
+        """Whether the workers accept the key with which this process signs."""
         return self._accepts_own_key(self._workers)
 
     def find(self, id: WfSpecId) -> ListedVersion | None:
-        """Returns a version that has code."""
+        """Returns the version with this id; None if it is unknown or has no stored code."""
         return next((version for version in self.versions if version.id == id and version.HasField("code")), None)
 
     def _is_trusted(self, version: ListedVersion, signature: CodeSignature) -> bool:
+        """Returns whether the workers are expected to accept a signature of a version."""
         signer = self._trust.signer_id(version.header, signature)
         own_ids = self._trust.report().key_ids
-        if signer is None and not signature.key_id:  # an earlier release has made it, with a key that is not here
+        # An earlier release has made the signature without a key id, and with a key that this process lacks.
+        if signer is None and not signature.key_id:
             return any(key_id not in own_ids for key_id in self._workers.key_ids)
         if signer is None and signature.key_id in own_ids:
             return False
@@ -126,7 +145,10 @@ class ExpectedWorkers:
         return [signature for signature in version.code.signatures if self._is_trusted(version, signature)]
 
     def code_refusal(self, version: ListedVersion, is_former_child: bool = False) -> str | None:
-        """Returns why workers with other code would not execute a version."""
+        """Returns why workers with other code would not execute a version; None if they would.
+
+        `is_former_child` says that the new program no longer contains the workflow of this version.
+        """
         if any(not signature.adopts_runs for signature in self._trusted_signatures(version)):
             return None
         if self.have_code_key:
@@ -136,18 +158,22 @@ class ExpectedWorkers:
         return f"they have no {CODE_KEY}, and no key of theirs has signed it"
 
     def may_have_stray_rows(self, version: ListedVersion) -> bool:
-        """Returns whether a stray worker may have written states of a version's runs, which nobody has accepted yet."""
+        """Returns whether a version's runs may have states from a stray worker that no operator has accepted yet."""
         if not self.have_code_key or any(signature.adopts_runs for signature in self._trusted_signatures(version)):
             return False
         return any(later.code.HasField("stray_worker") for later in self.versions[self.versions.index(version) :])
 
     def rows_refusal(self, version: ListedVersion) -> str | None:
-        """Returns why workers with other code may not load the states of a version's runs."""
+        """Returns why workers with other code may refuse the stored states of a version's runs, or None.
+
+        Workers with LHC_CODE_KEY also expect signed states, and runs that are older than the key have none.
+        """
         signatures = self._trusted_signatures(version)
         if not self.have_code_key or any(signature.adopts_runs for signature in signatures):
             return None
         reports = self._reports(self.versions[: self.versions.index(version) + 1])
-        # Workers that have started after the next deployment report there, so a report without a key may be their last.
+        # Workers that start after the next deployment report to that later version. So the last report up to this
+        # version is the best evidence of whether its runs were served without a key.
         were_keyless = bool(reports) and not reports[-1].has_code_key
         if were_keyless or version.code.workers.were_keyless or all(signature.is_late for signature in signatures):
             return f"its runs may be older than their {CODE_KEY}"

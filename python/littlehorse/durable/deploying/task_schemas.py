@@ -24,7 +24,10 @@ from littlehorse.worker.task_registration import TaskDefDiffers, put_task_def
 
 _UNKNOWN = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED)
 FOR_ALL_WORKERS = "+"
-"""End of an id that no worker has, so that the server hands the schemas to all of them."""
+"""A suffix for the id of a task's schemas that makes the id differ from that of every worker.
+
+The server passes the schemas to each worker with another id, so it then passes them to all workers.
+"""
 
 
 def function_path(task: AnyTask) -> str:
@@ -35,9 +38,10 @@ def function_path(task: AnyTask) -> str:
 def put_with_schemas(
     task: AnyTask, config: LHConfig, timeout: float, release: int | None, may_replace: bool = False
 ) -> None:
-    """Registers the TaskDef; without its schemas while a server runs an earlier release. Raises as `put_task_def`.
+    """Registers the TaskDef with its schemas, or without them if a server is too old for that.
 
-    With `may_replace`, it replaces a TaskDef that has another signature (02/E-2440).
+    With `may_replace`, it replaces a TaskDef that has another signature (02/E-2440). Raises the same errors as
+    `put_task_def`.
     """
     stored = stored_schemas(task.name, config, timeout)
     known: dict[str, object] = {"function": function_path(task)}
@@ -83,7 +87,11 @@ def function_id(stored: Mapping[str, Any]) -> str:
 
 
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Adds the inputs of earlier deployments that had further fields, which jobs may still bring (04/E-1405)."""
+    """Adds to a task's schemas the input schemas of earlier deployments that had fields which are gone now.
+
+    A job may still arrive with such a field. The earlier schemas let a worker decline that job instead of dropping the
+    field (04/E-1405).
+    """
     deployed = filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
     earlier = [inputs for inputs in deployed if _has_further_fields(inputs, schemas["inputs"])]
     if not earlier:

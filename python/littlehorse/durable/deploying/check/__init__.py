@@ -1,10 +1,16 @@
 """Finds what a deployment would do to open runs and schedules (decision 060).
 
+An open run keeps the frozen code and classes of its version, but its tasks are executed by the newest workers. So an
+edit that is correct within the new program can still break the run. For example, the run cannot pass a required field
+that the argument of its next task has gained. The check finds the versions that are still in use, and compares what
+each version expects with what the new program provides.
+
 | File | Contents |
 |---|---|
 | `comparison.py` | applies the other modules to every version that is in use: begin there |
 | `findings.py` | the result |
-| `callers.py` | finds the workflows of other programs that depend on it |
+| `callers.py` | finds the workflows of other programs that depend on the deployment |
+| `child_results.py` | decides whether the callers of a workflow can read its new result |
 | `removals.py` | finds the functions that have left an application, and are still needed |
 | `boundaries.py` | compares the schemas of tasks, children, events, forms and schedules |
 | `exceptions.py` | compares the exceptions of functions with those that other applications catch |
@@ -13,7 +19,8 @@
 | `task_defs.py` | compares the tasks with their TaskDefs |
 | `frozen_code.py` | finds whether the new workers can execute the stored code of a version |
 | `names.py` | looks for what frozen code takes from a worker's program by name |
+| `_worker_supplied_data.py` | finds edits of the data that open runs read from their worker |
 | `defaults.py` | finds the new fields that a task never sets |
 | `arguments.py` | finds the parameters that a version never passes |
-| `passed_tasks.py` | finds the tasks that the runs of a version have passed |
+| `passed_tasks.py` | finds the tasks that the open runs of a version will not call again |
 """

@@ -2,10 +2,13 @@
 
     PLANS = {"pro": {"cents": 1900, "product": os.environ["PRODUCT"]}}
 
-One setting makes the whole table worker-supplied, so a run that has offered 1900 would charge the price of the next
-release. A deployment therefore records digests of the statements that define such data, and of the statements that
-these use. It has one digest for each entry, so that a release can add a plan or a setting. The environment is in none
-of them.
+One value from the environment makes this whole table worker-supplied instead of frozen. If the next release changes the
+price, a run that has offered 1900 would charge the new price.
+
+A deployment therefore records digests of the statements that define such data, and of the statements that those
+statements use. A later deployment reports a breaking change if a recorded digest is missing from its own source. Each
+entry of a table has its own digest, so that a release can still add a plan or a setting. The digests cover only the
+source, and never the values in the environment.
 """
 
 from __future__ import annotations
@@ -33,14 +36,14 @@ from littlehorse.values.notes.messages import passed_encoding
 _DATA = (int, float, str, bytes, dict, list, tuple, set, frozenset, MappingProxyType, SimpleNamespace)
 
 _CALLED = " called"
-"""Ends the way to a function or a class that a statement calls."""
+"""The suffix of the path to a function or a class that a statement calls."""
 
 _Part = tuple[str, ast.AST | None]
-"""The way to an expression inside a statement, and that expression."""
+"""The path to an expression inside a statement, as text, and the expression. Each part gets one digest."""
 
 
 def record_worker_supplied_data(code: OwnCode, package: str) -> None:
-    """Notes how the source defines the worker-supplied data of a workflow."""
+    """Records in a workflow's bundle the digests of the statements that define its worker-supplied data."""
     if not code.variables:
         return
     origins = Origins(Project(package))
@@ -64,7 +67,7 @@ def record_worker_supplied_data(code: OwnCode, package: str) -> None:
 
 
 def edits_of_worker_supplied_data(stored: Bundle) -> Iterator[Problem]:
-    """Yields the globals whose statements have lost a part since a version was deployed."""
+    """Yields a problem for each global of which a part has been changed or removed since a version was deployed."""
     recorded = stored.lines.get("live_data", {})
     words = _own_words(stored) if recorded else set()
     for label, digests in recorded.items():
@@ -72,14 +75,17 @@ def edits_of_worker_supplied_data(stored: Bundle) -> Iterator[Problem]:
         variable = Global(globals_of(local_module_name(module)), name)
         origins = Origins(Project(variable.module.partition(".")[0]))
         present = set(map(_digest, _parts_of(origins.defining(variable), origins, words)))
-        if present and not present.issuperset(digests):  # a missing variable is another breaking change
+        if present and not present.issuperset(digests):  # `names.py` reports a missing variable
             text = "the run reads it from its worker, so it would see this edit halfway through"
             advice = "Keep it, and give the edited data a new name; or use --force if open runs should get the edit"
             yield Problem(f"variable {label}", text, advice)
 
 
 def _is_data(value: object, words: Set[str]) -> bool:
-    """Returns whether a value is data, as opposed to code or a client, of which the code names no attribute."""
+    """Returns whether a value is data, as opposed to code or a client.
+
+    An object of an unknown class counts as data if the workflow's `words` name one of its members.
+    """
     cls = type(value)
     if issubclass(cls, _DATA) or is_record_class(cls) or is_settings_class(cls) or is_settings_class(value):
         return True
@@ -93,10 +99,13 @@ def _own_words(bundle: Bundle) -> set[str]:
 
 
 def _parts_of(variable: Global, origins: Origins, words: Set[str]) -> Iterator[_Part]:
-    """Yields the parts of the statements that define a global. Fields count only if they are among the `words`."""
+    """Yields the parts of the statements that define a global.
+
+    A field of a class counts only if it is among the `words`, which are the names that the workflow's code uses.
+    """
     statements = origins.statements(variable)
     if len(statements) > 1 or any(isinstance(node, ast.Assign | ast.AnnAssign) for node in statements):
-        yield f"{len(statements)} statements", None  # a further one may override an entry
+        yield f"{len(statements)} statements", None  # a further statement may override an entry
     for statement in (*statements, *origins.registrations(variable)):
         match statement:
             case ast.ClassDef(body=body):
@@ -105,7 +114,7 @@ def _parts_of(variable: Global, origins: Origins, words: Set[str]) -> Iterator[_
                         case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, value):
                             yield from _split(value, name, words) if value and name in words else ()
             case ast.FunctionDef(body=body):
-                # A factory of workflows is frozen with them.
+                # A function that defines workflows is frozen together with those workflows.
                 if not any(isinstance(node, ast.AsyncFunctionDef) for node in walk(statement)):
                     for node in body[ast.get_docstring(statement) is not None :]:
                         yield from _split(node, "", words)
@@ -116,6 +125,7 @@ def _parts_of(variable: Global, origins: Origins, words: Set[str]) -> Iterator[_
 
 
 def _split(node: ast.AST, way: str, words: Set[str]) -> Iterator[_Part]:
+    """Yields the parts of a statement or an expression: one for each entry of a dict and each argument of a call."""
     match node:
         case (
             ast.Assign([ast.Name()], value) | ast.AnnAssign(value=ast.expr() as value) | ast.Return(ast.expr() as value)

@@ -1,4 +1,8 @@
-"""Finds out whether the stored code of a version ever passes an optional parameter to a task (02/E-2443)."""
+"""Finds out whether the stored code of a version ever passes an optional parameter to a task (02/E-2443).
+
+A deployment may remove an optional parameter from a task if no version in use passes it. The schemas cannot show that,
+because they list every parameter. So this module searches the frozen code for the calls of the task.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,11 @@ from littlehorse.durable.format.units import unit_entry
 
 
 def may_pass(bundle: Bundle, task: str, parameter: str, position: int) -> bool:
-    """Returns False only if all uses of a task are calls that leave a parameter at its default."""
+    """Returns whether the code of a version may pass a parameter to a task.
+
+    The result is False only if every use of the task is a direct call that omits the parameter. Any other use, such as
+    storing the task in a list, counts as passing it.
+    """
     units = {unit_entry(index): unit for index, unit in enumerate(bundle.code["units"])}
     stored = {
         entry: json.dumps([unit.get("rows"), unit.get("attributes"), bundle.data.get(entry)])

@@ -29,10 +29,10 @@ Schemas = Mapping[str, Any]
 """The JSON Schemas of a task or a workflow, as `definitions/spec_schemas.py` describes them."""
 
 Defaulted = dict[str, str]
-"""The new fields that would get their defaults, each with a description of what reads it."""
+"""The new fields that a run does not send, so that they get their defaults, each with the name of its reader."""
 
 _ADAPTED = (Kind.DEFAULTED, Kind.RENAMED)
-"""What a reader corrects by itself."""
+"""The kinds of differences that a reader handles by itself."""
 
 _OF_TASK = (
     "Keep the old form, give a renamed field its old name as an alias, or give the changed task a new name and keep "
@@ -46,6 +46,7 @@ def _of_kind(kind: Kind, found: Iterable[Difference]) -> list[Difference]:
 
 
 def _marks(node: Node) -> set[str]:
+    """Returns the names of a node's failure handlers. The compiler uses such names to mark special nodes."""
     return {handler.specific_failure for handler in node.failure_handlers}
 
 
@@ -54,7 +55,10 @@ def _of_result(difference: Difference) -> str:
 
 
 def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]) -> Defaulted:
-    """Returns the new fields that a version does not pass to some functions, which are given by their names."""
+    """Returns the new fields in the arguments of some functions that a version does not send.
+
+    `expected` has the schemas that the version knows, and `new` has the current schemas, both by function name.
+    """
     defaulted: Defaulted = {}
     for name, schemas in expected.items():
         if name in new:
@@ -64,7 +68,7 @@ def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]
 
 
 def defaulted_in(found: list[Difference], reader: str) -> Defaulted:
-    """Returns the same for a value that a version returns or sends."""
+    """Returns the fields among some differences that get their defaults, each with `reader` as its description."""
     return {difference.path[-1]: reader for difference in _of_kind(Kind.DEFAULTED, found)}
 
 
@@ -84,11 +88,18 @@ def task_problems(
     renames_result: bool = True,
     is_harmless: Callable[[Difference], bool] = lambda _: False,
 ) -> Iterator[Problem]:
-    """Yields what goes wrong if a function with `new` schemas serves a caller that has `expected` ones.
+    """Yields what goes wrong if a task with the `new` schemas serves a caller that has the `expected` schemas.
 
-    A worker `renames_result` fields only for a version that has schemas. `keeps_default` returns whether a field of
-    the result has its default, given the fields of the inputs that have theirs. `is_harmless` excuses a parameter that
-    is dropped, or a new choice in the result.
+    Args:
+        name: The name of the task.
+        expected: The task's schemas in the caller's version.
+        new: The task's schemas in the new program.
+        defaulted: The new fields that the caller does not send to any of its callees.
+        keeps_default: Returns whether a field of the result is certain to have its default, so that the caller loses
+            nothing by dropping it. It gets the path of that field, and the paths of the inputs that are not sent.
+        renames_result: Whether the worker renames the fields of the result for this caller. It does so only for a
+            version that has schemas.
+        is_harmless: Returns whether a removed optional parameter, or a new choice in the result, is acceptable.
     """
     subject = f"task {name}"
     of_inputs = differences(expected["inputs"], new["inputs"])
@@ -118,7 +129,7 @@ def lost_defaults(expected: Schemas, new: Schemas) -> Iterator[str]:
 
 
 def with_input_names(expected: Schemas, task_def: TaskDef) -> Schemas:
-    """Gives the parameters of a declaration the names that they have in its TaskDef, because they pass by position."""
+    """Renames the parameters of a declaration to those of its TaskDef. Arguments are passed by position."""
     inputs = expected["inputs"]
     names = dict(zip(inputs["properties"], (variable.name for variable in task_def.input_vars), strict=False))
     properties = {names.get(name, name): schema for name, schema in inputs["properties"].items()}
@@ -127,7 +138,11 @@ def with_input_names(expected: Schemas, task_def: TaskDef) -> Schemas:
 
 
 def as_relied_on(declared: Schemas, deployed: Schemas) -> Schemas:
-    """Completes a declaration. Where it has a plain dict instead of a record, it relies on the deployed fields."""
+    """Returns the schemas that the caller of an external task really depends on.
+
+    A declaration may have a plain dict where the task has a record. The caller's code then still uses the fields of
+    that record, so the deployed schema takes the place of the declared schema.
+    """
 
     def records(schema: Schema) -> int:
         return json.dumps(schema).count('"properties": ')
@@ -141,20 +156,23 @@ def as_relied_on(declared: Schemas, deployed: Schemas) -> Schemas:
 
 
 def may_be_misread(found: list[Difference]) -> bool:
-    """Returns whether a value would arrive without an error, but with a renamed field lost or with another meaning."""
+    """Returns whether a value could arrive without an error, but with a lost field or with another meaning.
+
+    If a record has both a dropped field and a defaulted field, one field may have been renamed without an alias.
+    """
     extended_records = {difference.path[:-1] for difference in _of_kind(Kind.DEFAULTED, found)}
     may_be_renamed = any(difference.path[:-1] in extended_records for difference in _of_kind(Kind.DROPPED, found))
     return may_be_renamed or any(difference.is_misread for difference in found)
 
 
 def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted: Defaulted) -> Iterator[Problem]:
-    """Yields the new fields in the result of a task that another program has deployed, if a run would lose them."""
+    """Yields the new fields in a function's result that a run would drop, although another function reads them."""
     for text in _lost(result_differences(stored, expected), "result", defaulted):
         yield Problem(f"task {name}", text, OF_LOST_FIELD)
 
 
 def newly_validated(old: Schema, new: Schema) -> list[str]:
-    """Returns the models that have got their first validator. What it refuses is in no schema."""
+    """Returns the names of the models that have gained their first validator. No schema shows what it refuses."""
     plain = {name for name, model in old.get("$defs", {}).items() if not model.get(OWN_DEFAULTS)}
     return [model["title"] for name, model in new.get("$defs", {}).items() if model.get(OWN_DEFAULTS) and name in plain]
 
@@ -181,7 +199,10 @@ def awaited_children(spec: WfSpec | PutWfSpecRequest) -> set[str]:
 
 
 def sent_differences(old: Schema, new: Schema) -> list[Difference]:
-    """Compares an event as its receiver has read it so far, which stands for what is sent, with how it will read it."""
+    """Compares the receiver's old schema of an event with its new schema.
+
+    Senders store no schema for an event, so the receiver's old schema stands for what they send.
+    """
     return differences(_without_aliases(old), new)
 
 
@@ -193,7 +214,7 @@ def sent_problems(name: str, receiver: str, found: list[Difference]) -> Iterator
 
 
 def stored_event_problems(name: str, old: Schema, new: Schema) -> Iterator[Problem]:
-    """Yields what a new receiver would refuse or misread of an event that was accepted for the old one."""
+    """Yields what a new receiver would refuse or misread in a stored event that was valid for the old receiver."""
     found = sent_differences(old, new)
     extended_records = {difference.path[:-1] for difference in _of_kind(Kind.DEFAULTED, found)}
     advice = (
@@ -216,7 +237,7 @@ def _without_aliases(schema: Schema) -> Schema:
 
 
 def content_problems(old: Schemas, new: Schemas, defaulted: Defaulted) -> Iterator[Problem]:
-    """Yields the events and forms for which senders with the new types would not reach a run, or mislead it."""
+    """Yields the problems that an open run would have with events and form answers that have the new types."""
     for part, noun in (("events", "event"), ("forms", "form")):
         for name in sorted(old.get(part, {}).keys() & new.get(part, {}).keys()):
             for text in _content_texts(old[part][name], new[part][name], defaulted):
@@ -224,7 +245,11 @@ def content_problems(old: Schemas, new: Schemas, defaulted: Defaulted) -> Iterat
 
 
 def _content_texts(old: Schema, new: Schema, defaulted: Defaulted) -> Iterator[str]:
-    """A type may get wider, because the server refuses a value that is new to its sender."""
+    """Describes what a run with the `old` schema would refuse, misread or lose of a content with the `new` schema.
+
+    A type that only gets wider is no problem. The server checks a content against the version of its run, so the sender
+    of a new kind of value gets an error, and the run is unaffected.
+    """
     sent = _without_aliases(new)  # no sender knows the version of a run
     found = differences(sent, old)
     is_wider = all(difference.kind in _ADAPTED for difference in differences(old, sent))
@@ -240,7 +265,10 @@ def _content_texts(old: Schema, new: Schema, defaulted: Defaulted) -> Iterator[s
 
 
 def unsent_problems(where: str, given: Collection[str], required: Collection[str]) -> Iterator[Problem]:
-    """Yields the new parameters that have a default, and that a start must give nevertheless (03/E-1400)."""
+    """Yields the new parameters that a start omits, but must give although they have a default in Python.
+
+    These parameters allow None, and have a default that the server does not know (03/E-1400).
+    """
     for name in sorted(set(required) - set(given)):
         text = f"{name} allows None and the server does not know its default, so every start must give it a value"
         yield Problem(where, text, "Make None its default, or remove None from its type")
@@ -249,7 +277,10 @@ def unsent_problems(where: str, given: Collection[str], required: Collection[str
 def restart_problems(
     version: Version, new: Mapping[str, Schemas], required: Mapping[str, set[str]]
 ) -> Iterator[Problem]:
-    """Yields the problems with workflows of which a version starts the latest one: itself, or one of its ancestors."""
+    """Yields the problems of a version that starts itself or one of its ancestors.
+
+    Such a start is not bound to a version. It always takes the latest version, which has the `new` schemas.
+    """
     children = version.schemas.get("children", {})
     for name in sorted(children.keys() & new.keys()):
         starts = [node for node in version.nodes if node.run_child_wf.wf_spec_var.literal_value.str == name]
@@ -270,7 +301,11 @@ def renews(version: Version) -> bool:
 def renewed_child_problems(
     version: Version, renewing: Collection[Version], new: Mapping[str, Schemas], defaulted: Defaulted
 ) -> Iterator[Problem]:
-    """Yields what a version would misread of its children, if these continue as new with the new code (03/E-1409)."""
+    """Yields what a version would misread in the results of children that continue as new (03/E-1409).
+
+    A child that continues as new moves to the new code, so it returns a result with the new schema to its old parent.
+    `renewing` has the versions in use that may continue as new.
+    """
     for node in version.nodes:
         name = node.run_child_wf.wf_spec_name
         majors = {child.spec.id.major_version for child in renewing if child.workflow == name}
@@ -284,7 +319,10 @@ def renewed_child_problems(
 
 
 def schedule_problems(id: str, given: Collection[str], old: Schema, new: Schema) -> Iterator[Problem]:
-    """Yields why the inputs that a schedule has got for the `old` parameters do not fit the `new` ones."""
+    """Yields why the stored inputs of a schedule do not fit the `new` parameters of its workflow.
+
+    `given` names the inputs that the schedule has, and `old` is the schema for which they were written.
+    """
     properties = {name: old.get("properties", {}).get(name, {}) for name in given}
     written = old | {"type": "object", "properties": properties, "required": list(given)}
     for difference in differences(written, new):

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: Container[str]) -> Iterator[WfSpec]:
     """Yields the latest versions outside a deployment that call its functions, or exchange events with it.
 
-    Between programs without names, only a declaration shows that a caller is no abandoned part of the same program.
+    If neither side has an application, a caller may just be an abandoned workflow of the same program. It is then
+    yielded only if it declares the called function as external.
     """
     requests = deployment.requests
     tasks = {name for name, task in deployment.tasks.items() if not task.is_external}
@@ -50,7 +51,7 @@ def latest_callers(call: Call, deployment: Deployment, owners: Owners, pruned: C
 
 
 def _with_callers(workflows: set[str], tasks: set[str], callers: list[WorkflowCalls]) -> set[str]:
-    """Returns some workflows, and all that call them or the tasks, at any depth."""
+    """Returns the `workflows`, and every workflow that calls one of them or one of the `tasks`, at any depth."""
     found = workflows | {caller.id.name for caller in callers if tasks.intersection(caller.tasks)}
     while parents := {caller.id.name for caller in callers if found.intersection(caller.children)} - found:
         found |= parents

@@ -1,7 +1,7 @@
-"""Decides whether the callers of a workflow can follow it to a result with added or renamed fields (02/E-5440).
+"""Decides whether the callers of a workflow can read its result after fields were added or renamed (02/E-5440).
 
-If they can, the new version is a revision, which they start at once. Otherwise it is a major version, and they stay
-with the old code until they are deployed again.
+If they can, the new version is a revision, which the callers start at once. Otherwise it is a major version, and the
+callers keep starting the old code until they are deployed again.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ from littlehorse.values.schemas.comparison import Kind, differences
 
 
 class ChildResults:
-    """Compares results for a deployment with the schemas of these `workflows`. Raises grpc.RpcError."""
+    """Compares the new results of workflows with what their callers expect. Its methods raise grpc.RpcError.
+
+    `workflows` has the new schemas of the deployment's workflows by name.
+    """
 
     def __init__(self, call: Call, workflows: Mapping[str, Schemas]) -> None:
         self._call = call
@@ -41,7 +44,10 @@ class ChildResults:
         return True
 
     def breaks_earlier_revision(self, latest: WfSpec) -> bool:
-        """Returns whether the new result differs from that of a revision before the latest, as the server will find."""
+        """Returns whether the new schemas break the callers of a revision before the latest.
+
+        The server makes the same comparison, and then registers a major version.
+        """
         id = latest.id
         earlier = (WfSpecId(name=id.name, major_version=id.major_version, revision=at) for at in range(id.revision))
         specs = filter(None, (find(self._call, "GetWfSpec", revision) for revision in earlier))
@@ -55,7 +61,7 @@ class ChildResults:
         return {name: schemas for name, spec in found.items() if spec and (schemas := schemas_of(spec))}
 
     def lost_fields(self, version: Version, defaulted: Defaulted) -> Iterator[Problem]:
-        """Yields the fields that the children of a version already return, and that it would not pass on."""
+        """Yields the `defaulted` fields that the children of a version already return, and that the version drops."""
         expected = version.schemas.get("children", {})
         for name, stored in self.started_by(version).items() if defaulted else ():
             for problem in (
@@ -65,9 +71,9 @@ class ChildResults:
 
 
 def callers_across_programs(child: WfSpec, in_use: Sequence[Version]) -> list[Version]:
-    """Returns the versions that start a workflow, if any belongs to another program.
+    """Returns all versions that start a workflow if any of them belongs to another program, and otherwise none.
 
-    A caller in the same program needs no help, because its next version is deployed together with the workflow.
+    Callers in the same program need no revision, because they are deployed together with the workflow.
     """
     callers = [version for version in in_use if _starts(version, child)]
     return callers if any(child.id.name in external_children(caller.spec) for caller in callers) else []
@@ -79,7 +85,11 @@ def _starts(version: Version, child: WfSpec) -> bool:
 
 
 def _can_read(expected: Schemas, old: Schemas, new: Schemas) -> bool:
-    """A caller that reads a record as a plain dict relies on the old names, but its schema does not have them."""
+    """Returns whether a caller with the `expected` schemas can read the `new` result of its child.
+
+    A caller that reads a record as a plain dict relies on the `old` field names, although its schema does not list
+    them. So each renamed field must either be renamed back for the caller, or be in a part that the caller ignores.
+    """
     if not old or any(found.kind is not Kind.UNTYPED for found in unadapted(new["result"], expected["result"])):
         return False
     renamed = [found.path for found in differences(new["result"], old["result"]) if found.kind is Kind.RENAMED]

@@ -1,4 +1,13 @@
-"""Compares a program with every version that has open runs or schedules, or that one of these starts."""
+"""Compares a program with every version that has open runs or schedules, or that one of these starts.
+
+`DeploymentCheck.run` first finds these versions, and then collects the problems of each version in `_problems`. The
+comparisons themselves are in the other modules of this folder. This module gives them their inputs, and distinguishes
+two kinds of versions. The frozen code of an *own* version is executed by the workers of this program. Any other version
+only calls this program's functions, or exchanges events with it.
+
+Many methods collect *defaulted* fields: new fields that an old version does not send. `boundaries.py` explains why they
+matter.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +107,10 @@ class DeploymentCheck:
         self._requests = deployment.requests
         self._definitions = {name: task for name, task in deployment.tasks.items() if not task.is_external}
         self._workflows: dict[str, Schemas] = {name: schemas_of(request) for name, request in self._requests.items()}
-        """The new schemas, like the next. What a newer release has deployed is removed, because it stays in force."""
+        """The new schemas of the workflows by name, as `_tasks` has those of the tasks.
+
+        `run` removes the functions that a newer release has deployed, because that release stays in force.
+        """
         self._tasks: dict[str, Schemas] = {name: task.schemas() for name, task in self._definitions.items()}
         self._with_binding = {workflow.name for workflow in deployment.workflows if workflow.call_rules.needs_binding}
         self._unsent = {name: _without_known_default(request) for name, request in self._requests.items()}
@@ -162,7 +174,10 @@ class DeploymentCheck:
         self._findings.notes = list(dict.fromkeys(self._findings.notes))
 
     def _choose_versions(self, in_use: list[Version]) -> bool:
-        """Decides which workflows with callers in other programs get a major version. Returns whether there are any."""
+        """Decides for each workflow with callers in other programs whether it gets a revision or a major version.
+
+        Returns whether the deployment has any such workflow.
+        """
         for workflow in self._deployment.registrations:
             latest = self._replaced(workflow.name)
             new = self._workflows[workflow.name]
@@ -176,7 +191,7 @@ class DeploymentCheck:
         return bool(self._is_breaking)
 
     def _defaulted_by_callees(self, version: Version) -> Defaulted:
-        """Returns the fields that a version would not give to any function, whoever deploys that."""
+        """Returns the new fields that a version would not send to its callees, including those of other programs."""
         called = version.schemas.get("tasks", {})
         foreign = {
             name: schemas for name in called.keys() - self._tasks.keys() if (schemas := self._read_schemas(name))
@@ -195,7 +210,11 @@ class DeploymentCheck:
         check_receivers(new, specs, self._plan.owners, self._findings)
 
     def _exception_problems(self, in_use: list[Version]) -> dict[Version, list[Problem]]:
-        """Returns what each version outside the deployment would no longer catch, also through its children."""
+        """Returns for each version in use the exceptions that it would no longer catch or read.
+
+        Only versions outside the deployment are checked here. An exception may pass through child workflows before it
+        is caught, so the ancestors of each direct caller are checked too.
+        """
         problems: dict[Version, list[Problem]] = {version: [] for version in in_use}
         for caller in in_use:
             lineage = [caller]
@@ -219,7 +238,10 @@ class DeploymentCheck:
                 yield schemas_of(latest).get("exceptions", {}), self._workflows[child.name].get("exceptions", {})
 
     def _versions_in_use(self) -> tuple[VersionsInUse, bool]:
-        """Returns them, and whether they include those of other workflows."""
+        """Returns the versions in use, and whether they cover all workflows of the tenant.
+
+        A principal that may not count all runs gets only the versions of the deployment's own workflows.
+        """
         find_in_use = partial(
             VersionsInUse, is_replaced=self._is_replaced, replaced_schedules=self._plan.replaced_schedules
         )
@@ -233,14 +255,20 @@ class DeploymentCheck:
         return find_in_use(self._call, list(self._workflows)), False
 
     def _replaced(self, name: str) -> WfSpec | None:
-        """Returns the latest version of one of the workflows; None if it has none, or that version stays in force."""
+        """Returns the stored version that this deployment replaces, which is the latest version of the workflow.
+
+        Returns None if the workflow is new, or if a newer release keeps that version in force.
+        """
         if name not in self._latest:
             latest = find(self._call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name))
             self._latest[name] = None if name in self._outdated else latest
         return self._latest[name]
 
     def _is_replaced(self, request: GetLatestWfSpecRequest) -> bool:
-        """Returns whether this deployment adds a version that answers the request."""
+        """Returns whether a request for the latest version will return this deployment's new version.
+
+        If the request names a major version, that is the case only if the new version is a revision of it.
+        """
         latest = self._replaced(request.name) if request.name in self._requests else None
         if latest is None:
             return False
@@ -252,7 +280,7 @@ class DeploymentCheck:
         return is_revision and request.major_version == latest.id.major_version
 
     def _broken_schedules(self, schedule: ScheduledWfRun) -> Iterator[BreakingChange]:
-        """Yields why the new version would refuse the inputs of a schedule that follows the latest one."""
+        """Yields why the new version would refuse the inputs of a schedule that always starts the latest version."""
         id = schedule.wf_spec_id
         new = self._workflows.get(id.name)
         if not new:
@@ -267,7 +295,7 @@ class DeploymentCheck:
             yield BreakingChange(id.name, f"{id.major_version}.{id.revision}", 0, f"the schedule {name}", problem)
 
     def _broken_stored_events(self, latest: WfSpec) -> Iterator[BreakingChange]:
-        """Yields what the successor of a version would misread of events that wait for a run (03/E-1542)."""
+        """Yields what the new version would misread in stored events that have not reached a run yet (03/E-1542)."""
         old = schemas_of(latest).get("events", {})
         new = self._workflows[latest.id.name].get("events", {})
         for name in sorted(old.keys() & new.keys()):
@@ -288,7 +316,10 @@ class DeploymentCheck:
             return False
 
     def _problems_ahead(self, version: Version) -> list[Problem]:
-        """Returns the problems of a version, without those of the tasks that all its runs have passed."""
+        """Returns the problems of a version, except those with tasks that none of its runs will call again.
+
+        Finding the remaining calls needs the stored code, so it is done only if there are problems.
+        """
         problems = list(self._problems(version))
         bundle = self._code.readable_bundle(version) if problems and is_resumable(version.spec) else None
         remaining = None if bundle is None else remaining_calls(version, bundle)
@@ -297,7 +328,7 @@ class DeploymentCheck:
         return list(dict.fromkeys(problems))
 
     def _problems(self, version: Version, remaining: Collection[str] | None = None) -> Iterator[Problem]:
-        """Yields the problems of a version. Its runs call only the `remaining` tasks and children, if given."""
+        """Yields the problems of a version. If `remaining` is given, only the tasks in it are compared."""
         called: Mapping[str, Schemas] = version.schemas.get("tasks", {})
         expected = {name: schemas for name, schemas in called.items() if remaining is None or name in remaining}
         internal = {name: schemas for name, schemas in expected.items() if "external" not in schemas}
@@ -337,7 +368,7 @@ class DeploymentCheck:
             )
 
     def _default_problems(self, version: Version) -> Iterator[Problem]:
-        """Yields the removed defaults that a version of another application relies on."""
+        """Yields the parameters that have lost their default, although a version of another application omits them."""
         children = {child.name: self._workflows[child.name] for child in version.children() if self._is_replaced(child)}
         for kind, part, new in (("task", "tasks", self._tasks), ("workflow", "children", children)):
             for name, expected in version.schemas.get(part, {}).items():
@@ -345,7 +376,11 @@ class DeploymentCheck:
                     yield Problem(f"{kind} {name}", text, "Keep a default until its callers have the new signature")
 
     def _is_own(self, version: Version) -> bool:
-        """Returns whether the workers of this program execute a version: it is of its workflows, or a former child."""
+        """Returns whether the workers of this program execute a version.
+
+        That holds for the versions of the deployment's workflows, and for the children that these versions start, even
+        if a child has since left the code. Children of other applications and external children do not count.
+        """
         family = [version]
         for member in family:
             if not self._is_foreign("workflow", member.workflow):
@@ -368,7 +403,10 @@ class DeploymentCheck:
                 )
 
     def _note_renamed_workflow(self, version: Version) -> None:
-        """Warns if the program has a new workflow, and no longer has that of a version which needs a worker."""
+        """Warns if the workflow of a version may have been renamed, so that no new worker would serve its runs.
+
+        The signs are that the program has a new workflow, and that the version's workflow has left its module.
+        """
         has_new_workflow = not all(map(self._latest.get, self._workflows))
         if not (has_new_workflow and is_resumable(version.spec) and needs_worker(version.spec)):
             return
@@ -383,7 +421,7 @@ class DeploymentCheck:
     def _defaulted_fields(
         self, version: Version, called: Mapping[str, Schemas], foreign: dict[str, Schemas]
     ) -> Defaulted:
-        """Returns the new fields that a version would not give to its tasks, its children and its caller."""
+        """Returns the new fields that a version would not send to its tasks, its children and its own caller."""
         defaulted = boundaries.defaulted_fields(called, foreign | self._tasks)
         defaulted |= boundaries.defaulted_fields(version.schemas.get("children", {}), self._workflows)
         successor = self._workflows.get(version.workflow)
@@ -397,7 +435,10 @@ class DeploymentCheck:
         return defaulted
 
     def _tasks_of_other_programs(self, called: Mapping[str, Schemas]) -> dict[str, Schemas]:
-        """Returns the known schemas of the tasks that a version calls beside those of this deployment."""
+        """Returns the stored schemas of the tasks that a version calls outside this deployment.
+
+        They matter only if the version also calls a task of this deployment, so otherwise the result is empty.
+        """
         if called.keys().isdisjoint(self._tasks):
             return {}
         names = sorted(called.keys() - self._tasks.keys())
@@ -415,7 +456,7 @@ class DeploymentCheck:
         return dict(json.loads(stored.json)) if stored and stored.json else {}
 
     def _newly_defaulted(self, version: Version, called: Mapping[str, Schemas]) -> Defaulted:
-        """Returns the fields that a version does not pass, and that only this deployment adds to their readers."""
+        """Returns the fields that a version does not send, but only for the callees that this deployment changes."""
         children = version.schemas.get("children", {})
         replaced = {child.name: self._replaced(child.name) for child in version.children() if self._is_replaced(child)}
         changed = {
@@ -435,7 +476,7 @@ class DeploymentCheck:
         }
 
     def _foreign_task_problems(self, called: Mapping[str, Schemas], foreign: dict[str, Schemas]) -> Iterator[Problem]:
-        """Yields the fields that tasks of other programs already return, and that only changed tasks now read."""
+        """Yields the fields that a version would drop between a task of another program and a changed task."""
         changed = self._changed_tasks()
         for name, stored in foreign.items():
             yield from boundaries.passed_on_problems(
@@ -443,6 +484,7 @@ class DeploymentCheck:
             )
 
     def _task_problems(self, version: Version, name: str, defaulted: Defaulted) -> Iterator[Problem]:
+        """Yields the problems between a version and the new code of one task that it calls."""
         expected = version.schemas["tasks"][name]
         new = self._tasks[name]
         for model in boundaries.newly_validated(expected["inputs"], new["inputs"]):
@@ -482,7 +524,11 @@ class DeploymentCheck:
         return keeps_default(self._definitions[task], path, unsent, self._names.classes)
 
     def _is_harmless(self, version: Version, task: str, difference: Difference) -> bool:
-        """Returns whether a version does without a parameter of a task, or can take a new choice in its result."""
+        """Returns whether a difference in a task's schemas does not affect a version.
+
+        That is the case for a removed optional parameter that the version's code never passes, and for a new member of
+        an enum in the result.
+        """
         expected = version.schemas["tasks"][task]
         if not is_resumable(version.spec) or "external" in expected:
             return False
@@ -498,7 +544,10 @@ class DeploymentCheck:
         return bundle is not None and not may_pass(bundle, task, parameter, optional[parameter])
 
     def _is_new_member(self, version: Version, task: str, difference: Difference) -> bool:
-        """Returns whether a new choice is the value of an enum of the program, and notes it (03/E-2460)."""
+        """Returns whether a new choice in a result is a new member of one of the program's enums.
+
+        A run can receive such a member, so it gets a note instead of a breaking change (03/E-2460).
+        """
         enums = (cls for cls in self._names.classes if issubclass(cls, Enum) and not issubclass(cls, Flag))
         members = [member for cls in enums for member in cls if member.value == difference.new_choice]
         if not members or (version.workflow not in self._workflows and needs_worker(version.spec)):
@@ -511,7 +560,7 @@ class DeploymentCheck:
         return True
 
     def _sent(self, version: Version) -> Iterator[tuple[str, str, list[Difference]]]:
-        """Yields the events that a version sends, each with a workflow that receives it, and what changes there."""
+        """Yields each event that a version sends, with a workflow that receives it and the changes in its schema."""
         for event in sorted(boundaries.sent_events(version.spec)):
             for receiver, new in self._workflows.items():
                 latest = self._replaced(receiver) if event in new.get("events", {}) else None
@@ -519,7 +568,7 @@ class DeploymentCheck:
                     yield event, receiver, boundaries.sent_differences(old, new["events"][event])
 
     def _renamed_event_problems(self, version: Version) -> Iterator[Problem]:
-        """Yields the events that get a new name in the workflows at their other end (03/E-1402)."""
+        """Yields the events that a version exchanges with a workflow which now uses another name (03/E-1402)."""
         received = boundaries.received_events(version.schemas)
         yield from self._renamed_at_other_end(received, "sends", boundaries.sent_events)
         yield from self._renamed_at_other_end(boundaries.sent_events(version.spec), "receives", _received_events)

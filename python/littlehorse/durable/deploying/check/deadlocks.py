@@ -1,4 +1,9 @@
-"""Finds the shared limits that runs could fill while they await children that need the same limit (04/E-4264)."""
+"""Finds the shared limits that runs could fill while they await children that need the same limit (04/E-4264).
+
+Suppose that `order` awaits the child `payment`, and both share a limit of ten running runs. Ten runs of `order` then
+use up the limit, and wait for ever for children that cannot start. The same can happen through several workflows and
+limits, so this module searches for cycles.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from littlehorse.model import GetLatestWfSpecRequest, PutWfSpecRequest, WfSpec
 
 
 class WaitGraph:
-    """What the runs of each workflow wait for, once `requests` and `limits` are deployed. Raises grpc.RpcError."""
+    """The waits between workflows once `requests` and `limits` are deployed. Its methods raise grpc.RpcError."""
 
     def __init__(self, call: Call, requests: Mapping[str, PutWfSpecRequest], limits: Iterable[Limit]) -> None:
         self._call = call
@@ -35,7 +40,10 @@ class WaitGraph:
                 )
 
     def _cycle(self, members: list[str]) -> list[tuple[str, str]] | None:
-        """Returns the parents and children that lead from a pool back to it."""
+        """Returns a chain of (parent, child) pairs that leads from the `members` of a limit back to a member.
+
+        Returns None if there is no such chain through a workflow of this deployment.
+        """
         paths: dict[str, list[tuple[str, str]]] = {member: [] for member in members}
         pending = list(members)
         for parent in pending:
@@ -43,7 +51,7 @@ class WaitGraph:
                 path = [*paths[parent], (parent, child)]
                 if child in members and any(name in self._requests for wait in path for name in wait):
                     return path
-                # Before it starts, a child also waits for the runs that fill its own pools.
+                # Before it starts, a child also waits for the runs of all workflows with which it shares a limit.
                 holders = (member for pool in self._pools.values() if child in pool for member in pool)
                 for blocker in (child, *holders):
                     if blocker not in paths:

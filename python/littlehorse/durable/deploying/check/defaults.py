@@ -1,14 +1,16 @@
 """Proves from its source that a task leaves a new field of its result at the default (03/E-1390).
 
-A run that does not know the field then loses nothing. Whatever is not understood counts as setting the field.
+An open run drops the fields that its frozen classes lack. That is a breaking change if the run passes the value on to a
+function that reads the new field, but not if the field has its default anyway. The proof is conservative: any code that
+this module does not understand counts as setting the field.
 
     async def charge(order: Order) -> Receipt:
         receipt = Receipt(number=order.id)      # keeps the default of the new field `note`,
         send(receipt)                           # but `send` might set it, so this line defeats the proof
         return receipt
 
-The proof has two parts. `holds` follows each returned value back to the calls that make it. `is_confined` then checks
-that the variables on that way are used for nothing that could change them.
+The proof has two parts. `holds` follows each returned value back to the calls that create it. `is_confined` then checks
+that the variables which it has passed are not used in any way that could change their values.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ from littlehorse.values.converter.json_schema import OWN_DEFAULTS, UNCHECKED, Sc
 from littlehorse.values.schemas import record_schema_of
 
 Path = tuple[str, ...]
-"""Leads to a field: the names of fields, the indexes of tuples, and ANY_ITEM."""
+"""The path to a field. Its steps are field names, tuple indexes and ANY_ITEM."""
 
 ANY_ITEM = "*"
 
@@ -53,7 +55,10 @@ def _is_plain(cls: type, project: Project) -> bool:
 
 
 def _contains_itself(schema: Schema) -> bool:
-    """Returns whether definitions are left after those that refer to no other have been removed again and again."""
+    """Returns whether a schema is recursive.
+
+    Definitions that refer to no other definition are removed repeatedly. Whatever remains leads into a cycle.
+    """
     left = {name: json.dumps(definition) for name, definition in schema.get("$defs", {}).items()}
     while leaves := [name for name, text in left.items() if not any(f'/{other}"' in text for other in left)]:
         left = {name: text for name, text in left.items() if name not in leaves}
@@ -61,7 +66,10 @@ def _contains_itself(schema: Schema) -> bool:
 
 
 def _common_default(field: str, records: Iterable[type]) -> tuple[object] | None:
-    """Returns the default, as JSON data, that all records with a field give it; None if there is no such value."""
+    """Returns the default that a field has in all records with such a field; None if they have no common default.
+
+    The default is JSON data in a tuple of one item, because it may itself be None.
+    """
     owners = [record_schema_of(record) for record in records if field in _fields(record)]
     schemas = [owner.get("properties", {}).get(field, {}) for owner in owners]
     if not schemas or not all("default" in schema for schema in schemas):
@@ -72,9 +80,10 @@ def _common_default(field: str, records: Iterable[type]) -> tuple[object] | None
 
 
 def keeps_default(task: AnyTask, path: Path, defaulted: Collection[Path], classes: Iterable[type]) -> bool:
-    """Returns True only if a field in the result of a task always has the default that all `classes` give it.
+    """Returns True only if the field at `path` in a task's result is certain to have its default.
 
-    `defaulted` are the paths in the inputs at which a run sends nothing.
+    `defaulted` has the paths of the input fields that the run does not send, which therefore have their defaults.
+    `classes` are the classes of the program. All those with a field of this name must give it the same default.
     """
     function = getattr(task.function, "__func__", task.function)
     project = Project(str(function.__module__).partition(".")[0])
@@ -119,7 +128,7 @@ class _Proof:
         self._assumed: set[tuple[str, Path]] = set()
         """The variables and paths whose proofs have begun. They count as proven, which ends cycles."""
         self.steps: set[str] = set()
-        """The names in all paths so far."""
+        """The field names in all paths that have been followed so far."""
 
     def _callee(self, call: ast.Call) -> object:
         first, *attributes = path_of(call.func) or ("",)
@@ -127,7 +136,7 @@ class _Proof:
         return attribute(found, *attributes)
 
     def holds(self, node: ast.expr | None, path: Path) -> bool:
-        """Returns whether the value of an expression has the default at a path, or has nothing there."""
+        """Returns whether the value of an expression is certain to have the default at `path`, or nothing there."""
         self.steps.update(path)
         is_endless = len(path) > len(self._parents)  # as in a loop with `node = node.next`
         if not path or is_endless:
@@ -171,7 +180,7 @@ class _Proof:
         return False
 
     def _holds_in_call(self, call: ast.Call, path: Path) -> bool:
-        """Proves it for `Record(...)`, `replace(record, ...)` and `record.model_copy(update={...})`."""
+        """Does the work of `holds` for `Record(...)`, `replace(record, ...)` and `record.model_copy(update={...})`."""
         callee = self._callee(call)
         given: dict[object, ast.expr] = {keyword.arg: keyword.value for keyword in call.keywords}
         if None in given or _has_star(call.args):
@@ -201,9 +210,9 @@ class _Proof:
         return len(path) == 1
 
     def is_confined(self, other_fields: set[str], readable: str | None) -> bool:
-        """Returns whether nothing else can change the values that were followed.
+        """Returns whether no other code can change the values that `holds` has followed.
 
-        The code may use their `other_fields` in any way, and read the field `readable`.
+        The function may use the `other_fields` of these values in any way, and may read the field `readable`.
         """
         variables = {name for name, _ in self._assumed}
         for node in self._parents:

@@ -1,8 +1,9 @@
 """Protects the exceptions that one application raises and another catches (02/E-4262).
 
-Neither can read the code of the other, so both describe their side in their schemas. A function has the `exceptions`
-that its source leads to, and a caller has those that it names, as `caught`. A run matches classes by their names
-without modules (03/E-1311), and so does this check.
+If billing renames `Declined`, the shop's `except Declined` silently stops matching. Neither application can read the
+other's code, so each describes its side in its stored schemas. A function lists under `exceptions` the classes that its
+source leads to, and a caller lists under `caught` the classes that it names. A deployment compares the two lists. A run
+matches classes by their names without modules (03/E-1311), and so does this check.
 """
 
 from __future__ import annotations
@@ -22,17 +23,17 @@ class RaisedClass(TypedDict):
     """What a caller may rely on in an exception class."""
 
     names: list[str]
-    """Its name, those of its bases, and all their aliases, without modules."""
+    """The names of the class and its bases, and all their aliases, without modules."""
     attributes: list[str]
     aliases: NotRequired[list[list[str]]]
-    """The full names of each of those classes that has several."""
+    """For the class and each base that has aliases: its full name, followed by the full names of the aliases."""
 
 
 Raised = Mapping[str, RaisedClass]
 """The exceptions of a function, by the names of their classes."""
 
 Caught = Mapping[str, list[str]]
-"""The attributes that a workflow may read, by the exception classes that it names."""
+"""For each exception class that a workflow names, the attributes that the workflow may read."""
 
 
 def raised_by(definition: AnyDefinition, callees: Iterable[AnyDefinition] = ()) -> Raised:
@@ -54,15 +55,20 @@ def _described(cls: type) -> RaisedClass:
 
 
 def current_names(raised: Raised) -> dict[str, list[str]]:
-    """Returns the other names of each class by each of its aliases, which an earlier release raises (04/E-5450)."""
+    """Maps each alias of an exception class to the other names of that class.
+
+    A worker of an earlier release still raises the class under its old name, which is now an alias. The server uses
+    this table to add the new name to such an exception (04/E-5450).
+    """
     renamed = (names for cls in raised.values() for names in cls.get("aliases", ()))
     return {alias: [name for name in names if name != alias] for names in renamed for alias in names[1:]}
 
 
 def former_names(caught: Caught, raised: Raised) -> dict[str, list[str]]:
-    """Returns the caught classes by the other names under which a worker of their owner may raise them (04/E-5450).
+    """Maps each other name under which a task may raise a caught class to the caller's names for it (04/E-5450).
 
-    Either side may have the alias, and the worker may be of a release that has none.
+    The class may have been renamed in the caller or in the owner, so the aliases of both sides count. The worker that
+    raises it may run a release without any alias.
     """
     classes = [[name] for name in raised] + [names for cls in raised.values() for names in cls.get("aliases", ())]
     found: dict[str, set[str]] = {}
@@ -78,7 +84,11 @@ def former_names(caught: Caught, raised: Raised) -> dict[str, list[str]]:
 
 
 def exception_changes(caught: Caught, old: Raised, new: Raised, exists: Callable[[str], bool]) -> Iterator[Problem]:
-    """Yields what a caller would no longer catch or read. A class that still `exists` need not be raised any more."""
+    """Yields the exceptions that a caller would no longer catch, and the attributes that it could no longer read.
+
+    `old` and `new` are the exceptions of the callee before and after the change. A class that is missing from `new` is
+    no problem if it still `exists` in the program: the callee has only stopped raising it.
+    """
     for catcher, read in caught.items():
         word = without_module(catcher)
         for name, before in old.items():

@@ -23,7 +23,11 @@ class Problem(NamedTuple):
 
 @dataclass(frozen=True)
 class BreakingChange:
-    """A problem of one version. `use` says what needs that version. Without a version, it concerns the new code."""
+    """A problem that a deployment would cause for one version.
+
+    `use` says what still needs that version, such as its open runs. If `version` is empty, the problem concerns the new
+    code itself.
+    """
 
     workflow: str
     version: str
@@ -35,7 +39,7 @@ class BreakingChange:
 
     @property
     def without_advice(self) -> str:
-        """The first sentence of its text."""
+        """The description of the problem, without the advice on how to avoid it."""
         subject, text, _ = self.problem
         if not self.version:
             return f"Workflow {self.workflow}: {subject}: {text}." if self.workflow else f"The {subject}: {text}."
@@ -53,11 +57,11 @@ class Findings:
     breaking_changes: list[BreakingChange] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     conflicts: list[str] = field(default_factory=list)
-    """What not even a forced deployment does, such as taking the name of another application."""
+    """The errors that prevent even a forced deployment, such as a name that belongs to another application."""
     replaced_tasks: list[str] = field(default_factory=list)
-    """The names of the tasks whose signature changes, and whose old one nothing needs (02/E-2440)."""
+    """The names of the tasks that may change their signature, because nothing needs the old signature (02/E-2440)."""
     changes: list[str] = field(default_factory=list)
-    """What it would adopt, end or delete."""
+    """A sentence for each definition that the deployment would adopt, change, end or delete."""
 
     def note_on(self, version: Version, predicate: str) -> None:
         """Adds a note that begins with a version."""

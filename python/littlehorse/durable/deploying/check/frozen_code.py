@@ -26,7 +26,10 @@ _log = logging.getLogger("littlehorse.workflow")
 
 
 class CodeCheck:
-    """Adds notes to `findings`. `own_codes` has the code of the deployment's workflows by their names."""
+    """Checks the stored code of versions against the new program, and adds notes to `findings`.
+
+    `own_codes` has the code of the deployment's workflows by name.
+    """
 
     def __init__(
         self, config: LHConfig, findings: Findings, own_codes: Mapping[str, OwnCode], names: ProgramNames
@@ -38,7 +41,7 @@ class CodeCheck:
         self._names = names
         self._workers: dict[str, ExpectedWorkers] = {}
         self._last_read: dict[Version, Bundle | None] = {}
-        """Only one is kept, because versions are checked in turn."""
+        """The bundle that was read last. One is enough, because the versions are checked one after another."""
 
     def _bundle(self, version: Version) -> Bundle | None:
         """Returns the stored code of a version, if it has any. Raises grpc.RpcError and ValueError."""
@@ -56,7 +59,7 @@ class CodeCheck:
             return None
 
     def problems(self, version: Version, defaulted: Mapping[str, str]) -> Iterator[Problem]:
-        """Yields the problems of a resumable version."""
+        """Yields why the new workers could not continue the runs of a resumable version."""
         if not needs_worker(version.spec):
             return
         code_digest, _ = digests_in(activation_header(version.spec))
@@ -64,7 +67,8 @@ class CodeCheck:
         own = own_code.variant_of(self.readable_bundle(version), code_digest).bundle if own_code else None
         try:
             yield from self._trust_problems(version, own)
-            # Even the same code may meet other exception classes, because no digest covers those that only tasks name.
+            # Even unchanged code may receive changed exception classes, because no digest covers a class that only
+            # tasks name.
             bundle = self._bundle(version)
             if bundle is not None:
                 yield from self._names.exception_problems(bundle, defaulted)
@@ -94,7 +98,10 @@ class CodeCheck:
                 self._findings.breaking_changes.append(BreakingChange(name, "", 0, "", problem))
 
     def _trust_problems(self, version: Version, own: Bundle | None) -> Iterator[Problem]:
-        """Yields why workers with the deployed code would not continue the runs of a version (03/E-2454)."""
+        """Yields why the new workers would not trust the code or the stored states of a version (03/E-2454).
+
+        `own` is the bundle that the new program compiles for the version's workflow, if it still has that workflow.
+        """
         code_digest, data_digest = digests_in(activation_header(version.spec))
         has_own_code = own is not None and code_digest == own.code_digest
         if has_own_code and own is not None and data_digest == own.data_digest:

@@ -1,8 +1,14 @@
 """Looks for what the frozen code of a version needs by name: exception classes of tasks, and worker-supplied variables.
 
-A task raises its worker's `Declined`, and the run matches that by name against its own frozen class. What the run
-relies on there is no part of its code, so no digest covers it: a deployment records it in the `lines` of the bundle,
-and later deployments compare their classes with that record.
+A task raises the `Declined` of its worker's program, and the run matches that class by name against its own frozen
+`Declined`. If a new release renames the class or removes one of its attributes, the run misses the exception or fails
+to read it. The worker's class is no part of the version's code, so no digest notices the change.
+
+A deployment therefore records what the version relies on, in the `lines` of its bundle (the `record_` functions). Later
+deployments compare their own classes and variables with that record (`ProgramNames`).
+
+It is not known exactly which attributes a run will read. The approximation is the *words* of the version: all names
+that occur anywhere in its frozen code.
 """
 
 from __future__ import annotations
@@ -38,7 +44,10 @@ _words_of_library: dict[tuple[str, str], set[str]] = {}
 
 
 def reached_classes(functions: Iterable[object], package: str) -> dict[int, type]:
-    """Returns the classes that the source of some functions leads to, in a project and their applications, by id."""
+    """Returns the classes that the source of some functions leads to, by their ids.
+
+    The search stays inside `package` and the packages of the functions' applications.
+    """
     unbound = [getattr(function, "__func__", function) for function in functions]
     modules = {str(getattr(function, "__module__", "")) for function in unbound}
     project = Project(package, {module.partition(".")[0] for module in modules if application_of(module)})
@@ -70,7 +79,10 @@ def words_in(data: object) -> set[str]:
 
 
 def words_of_bundle(bundle: Bundle) -> set[str]:
-    """Does the same for a bundle of this process. Most of a typical bundle is `library/`, which is read only once."""
+    """Returns the `words_in` a whole bundle that this process has compiled.
+
+    Most of a typical bundle is the code of `library/`, so the words of that code are cached.
+    """
     words = words_in([{**bundle.code, "units": None}, bundle.data])
     for number, unit in enumerate(bundle.code["units"]):
         lines = bundle.lines["units"].get(unit_entry(number))
@@ -86,7 +98,10 @@ def words_of_bundle(bundle: Bundle) -> set[str]:
 
 
 def record_raised(bundle: Bundle, named: Collection[type], functions: Iterable[object], package: str) -> None:
-    """Notes what a workflow, which names some exception classes, needs of those known to the functions it calls."""
+    """Records in a workflow's bundle what the workflow relies on in the exceptions of the `functions` that it calls.
+
+    `named` has the exception classes that the workflow's own code names.
+    """
     reached = reached_classes(functions, package)
     if raised := sorted(class_name(cls) for cls in named if id(cls) in reached):
         bundle.lines["raised"] = raised
@@ -101,7 +116,10 @@ def _relied_on(cls: type, words: set[str]) -> ReliedOn:
 
 
 def needed_of_task(bundle: Bundle, function: object, package: str) -> dict[str, list[list[str]]]:
-    """Returns the attributes that a workflow may read of a task's exceptions and their parts, each with its names."""
+    """Returns the attributes that a workflow may read in a task's exceptions and the objects inside them, by class.
+
+    Each attribute is a list of its current name and its former names.
+    """
     recorded = bundle.lines.get(RELIED_ON, {})
     read = {name: relied_on["attributes"] for name, relied_on in recorded.items() if relied_on["attributes"]}
     if not read:
@@ -123,7 +141,10 @@ def _worker_supplied_units(bundle: Bundle) -> list[WorkerSuppliedUnit]:
 
 
 def record_worker_supplied(bundle: Bundle, package: str) -> None:
-    """Notes how a workflow may call the functions and classes of its project that are not frozen."""
+    """Records the parameters of the worker-supplied functions and classes that a workflow may call.
+
+    It also records the attributes that the workflow may read from its services.
+    """
     project = Project(package)
     parameters = {}
     for unit in _worker_supplied_units(bundle):
@@ -153,7 +174,10 @@ def without_module(name: str) -> str:
 
 
 def _takes(signature: inspect.Signature, positional: Sequence[str], named: Sequence[str]) -> bool:
-    """Returns whether the arguments for some parameters still reach those of their names."""
+    """Returns whether a call with the old `positional` and `named` parameters still fits a signature.
+
+    The positional parameters must also keep their names and their order.
+    """
     try:
         signature.bind(*positional, **dict.fromkeys(named))
     except TypeError:
@@ -167,7 +191,7 @@ def last_names(cls: type) -> set[str]:
 
 
 def _class_problems(name: str, cls: type, relied_on: ReliedOn, defaulted: Mapping[str, str]) -> Iterator[Problem]:
-    """Yields what the successor of a class has lost of its bases and attributes (03/E-1362)."""
+    """Yields the bases and attributes that a run relies on, and that the new class `cls` has lost (03/E-1362)."""
     is_exception = issubclass(cls, BaseException)
     subject = f"exception {name}" if is_exception else f"class {name} in an exception"
     inherited = {base_name for base in cls.__mro__ for base_name in last_names(base)}
@@ -196,7 +220,7 @@ def _namespaces(module: str) -> list[dict[str, object]]:
 
 
 def has_left_module(workflow: str, bundle: Bundle) -> bool:
-    """Returns whether this process has the module of a version's function, without a workflow of its name."""
+    """Returns whether the module of a version's function is imported, but no longer has a workflow of that name."""
     function = bundle.code["units"][0]
     assert "namespace" in function
     namespaces = _namespaces(bundle.code["namespaces"][function["namespace"]]["module"])
@@ -207,7 +231,10 @@ def has_left_module(workflow: str, bundle: Bundle) -> bool:
 
 
 class ProgramNames:
-    """The names in this process. `bundles` are those of its workflows, and `functions` its tasks and workflows."""
+    """The classes and variables of the new program, in which old versions look up what they need by name.
+
+    `bundles` are the bundles of the program's workflows, and `functions` are its tasks and workflows.
+    """
 
     def __init__(self, bundles: Iterable[Bundle], functions: Collection[object], package: str) -> None:
         self._worker_supplied = {
@@ -236,7 +263,10 @@ class ProgramNames:
         return any(last in namespace for namespace in _namespaces(module)) or last in self._classes
 
     def _has_variable(self, module: str, name: str) -> bool:
-        """Returns False only if it is known to be missing. A worker may import a module that a deployment does not."""
+        """Returns False only if a variable is known to be missing from its module.
+
+        A module that is not imported counts as having the variable, because a worker may import more than a deployment.
+        """
         namespaces = _namespaces(module)
         return (
             (module, name) in self._worker_supplied
@@ -245,7 +275,10 @@ class ProgramNames:
         )
 
     def exception_problems(self, bundle: Bundle, defaulted: Mapping[str, str]) -> Iterator[Problem]:
-        """Yields what a version needs of exceptions, and this process lacks. It does not pass on `defaulted` fields."""
+        """Yields the exception classes, bases and attributes that a version needs, and that this program lacks.
+
+        `defaulted` has the new fields that the version does not send to its callees.
+        """
         for name in bundle.lines.get("raised", ()):
             if not self.has_exception(name):
                 text = "no class has this name any more, so the run would not catch its successor"

@@ -1,4 +1,13 @@
-"""Finds the tasks that no open run of a version can call any more, from the stored counts of threads (03/E-2455)."""
+"""Finds the tasks that no open run of a version can call any more, from the stored counts of threads (03/E-2455).
+
+    await reserve(order)
+    await receive("paid")   # all open runs wait here
+    await ship(order)
+
+No run will call `reserve` again, so a deployment may change or remove that task. The server counts the threads that
+wait at each node. This module finds the blocks of the workflow function that can be reached from these nodes, and takes
+the calls in all other blocks to be finished.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +21,10 @@ from littlehorse.runs.versions import Version
 
 
 def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
-    """Returns the tasks and children that the open runs may still call; None if that may be any of them.
+    """Returns the names of the tasks and children that the open runs may still call; None if they may call any.
 
-    Only a call that the workflow function awaits directly counts as passed. Any other one may belong to a branch that
-    has no thread at the moment.
+    Only a call that the workflow function awaits directly can count as finished. Any other call may belong to a branch
+    that has no thread at the moment.
     """
     main_step = bundle.code["main_step"]
     if version.failed_runs or version.schedules or version.parents or version.gets_new_runs or main_step is None:
@@ -24,7 +33,7 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
     nodes = bundle.code["nodes"]
     sites = [site for site in step.sites if site.is_operation]
     threads = {site: sum(version.threads[name] for name in _node_names(site, bundle)) for site in sites}
-    if sum(threads.values()) != version.open_runs:  # some wait elsewhere, or for an activation
+    if sum(threads.values()) != version.open_runs:  # some runs wait at other nodes, or for an activation
         return None
     assert isinstance(step.tree, ast.FunctionDef), "a lowered function is never a lambda"
     blocks = Blocks(step.tree)

@@ -26,7 +26,11 @@ _ADVICE = "Keep its function until nothing calls it. `lh deploy --prune` deletes
 
 
 class RemovalCheck:
-    """Compares what the applications of a deployment own with their code, of which it may be only a part."""
+    """Compares the definitions that a deployment's applications own with their code.
+
+    A deployment may contain only a part of an application. So a function counts as removed only if its module is part
+    of this program and no longer has it.
+    """
 
     def __init__(self, deployment: Deployment, config: LHConfig, plan: Plan, code: CodeCheck) -> None:
         self._definitions = deployment.definitions
@@ -48,12 +52,12 @@ class RemovalCheck:
                 )
 
     def problems(self, version: Version, called: Iterable[str]) -> Iterator[Problem]:
-        """Yields what the new workers would lack for a version outside the deployment, which calls these tasks."""
+        """Yields the removed functions that a version outside the deployment needs. `called` names its tasks."""
         if self._is_absent("workflow", version.workflow) and is_resumable(version.spec):
             bundle = self._code.readable_bundle(version)
             if bundle is not None and has_left_module(version.workflow, bundle):
                 if not (version.open_runs or version.failed_runs or version.schedules or version.parents):
-                    return  # it has left together with its tasks, and only waits to be pruned
+                    return  # the workflow was removed together with its tasks, and only waits to be pruned
                 if needs_worker(version.spec):
                     yield Problem(f"workflow {version.workflow}", _UNSERVED, _ADVICE)
         for task in sorted(task for task in called if self._is_absent("task", task)):
@@ -67,7 +71,10 @@ class RemovalCheck:
 
 
 def _is_method(path: str) -> bool:
-    """Returns whether an imported class still has the method with this path. Only a worker may have its object."""
+    """Returns whether a task is a method that its imported class still has.
+
+    Such a task may be missing from a deployment, because only the workers create the object that it belongs to.
+    """
     owner, _, name = path.rpartition(".")
     module, _, cls = owner.rpartition(".")
     found = getattr(sys.modules.get(module), cls, None)

@@ -49,7 +49,10 @@ def new_receivers(deployment: Deployment) -> Iterator[Receiver]:
 
 
 def check_receivers(new: list[Receiver], specs: Iterable[WfSpec], owners: Owners, findings: Findings) -> None:
-    """Compares new receivers with the `specs` that are in use, and with those that they replace."""
+    """Adds to `findings` the events that the `new` receivers share with other applications.
+
+    `specs` are the versions in use, and the versions that the deployment replaces.
+    """
     adopters = {receiver.workflow: receiver.application for receiver in new}
     stored: list[Receiver] = []
     for spec in specs if new else ():

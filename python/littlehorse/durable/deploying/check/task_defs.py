@@ -21,8 +21,11 @@ from littlehorse.worker.task_registration import fixed_differences
 
 
 class TaskDefCheck:
-    """Adds to `findings`. `workflows` has the names of those in the deployment, and `outdated` those of the tasks
-    for which a higher release is in force."""
+    """Compares tasks with their stored TaskDefs, and adds the results to `findings`.
+
+    `workflows` names the workflows of the deployment. `outdated` names the tasks for which a higher release is in
+    force.
+    """
 
     def __init__(
         self, config: LHConfig, findings: Findings, workflows: Collection[str], outdated: Collection[str]
@@ -34,7 +37,7 @@ class TaskDefCheck:
         self._outdated = outdated
         self.task_defs: dict[str, TaskDef] = {}
         self.schemas: dict[str, Schemas] = {}
-        """Those that are stored with the TaskDefs."""
+        """The schemas that are stored with the TaskDefs, by task name."""
 
     def check(self, task: AnyTask, in_use: Sequence[Version], sees_all_runs: bool) -> None:
         """Reads and compares the TaskDef of a task, if it has one. Raises grpc.RpcError."""
@@ -54,6 +57,7 @@ class TaskDefCheck:
                 raise
 
     def _note_name_collision(self, task: AnyTask) -> None:
+        """Warns if a task has the name of another function, which a workflow outside the deployment calls."""
         path = function_path(task)
         stored_path = self.schemas[task.name].get("function", path)
         if stored_path == path or "application" in self.schemas[task.name]:
@@ -82,7 +86,7 @@ class TaskDefCheck:
         )
 
     def _needs(self, name: str, in_use: Sequence[Version], sees_all_runs: bool) -> Iterator[str]:
-        """Yields the reasons for which a TaskDef keeps its signature."""
+        """Yields the reasons why a TaskDef must keep its present signature."""
         for version in in_use:
             if name in version.queues:
                 yield f"version {version.number} of {version.workflow}, used by {version.use}, calls it"

@@ -1,7 +1,8 @@
 """Shows an operator the code and the constants that a signature of a stored version vouches for (03/E-2452).
 
-The server also has the text of a version, but no digest covers it: a deployer can store any text beside any code. So
-the source is recovered from the very trees that workers execute, and nothing in them is executed here.
+Signing a version lets workers execute it, so the operator must see what it really does. The server also stores the
+source text of a version, but no digest covers that text, and a deployer can store any text beside any code. This
+package therefore recovers the source from the syntax trees that workers execute. It never executes them itself.
 
 | File | Contents |
 |---|---|
@@ -30,7 +31,7 @@ from littlehorse.durable.library import primitives
 
 
 def verified(header: str, stored: bytes) -> Bundle:
-    """Returns stored code. Raises ValueError unless it is what the digests in a header identify."""
+    """Parses a stored bundle. Raises ValueError unless it has the digests that `header` names."""
     bundle = Bundle.from_bytes(stored)
     if (bundle.code_digest, bundle.data_digest) != digests_in(header):
         raise ValueError("it does not match the digests in its WfSpec")
@@ -45,7 +46,10 @@ def stored_values(bundle: Bundle) -> Iterator[str]:
 
 
 def listing(bundle: Bundle) -> Iterator[str]:
-    """Yields the lines of a version, module by module. It leaves out what is the same in this SDK's own library."""
+    """Yields the source of a version line by line, grouped by module.
+
+    Frozen code from the SDK's library is left out if it equals that of this SDK.
+    """
     code = bundle.code
     units = Units(code["units"], code["namespaces"], bundle.data)
     trusted = _own_library(bundle)
@@ -70,7 +74,10 @@ def listing(bundle: Bundle) -> Iterator[str]:
 
 
 def _own_library(bundle: Bundle) -> set[Paragraph]:
-    """Describes this SDK's versions of the functions and classes that a bundle claims to have from its library."""
+    """Returns the paragraphs that this SDK would freeze for the library functions and classes that a bundle names.
+
+    A bundle may claim that any code comes from the library, so only paragraphs that equal these can be left out.
+    """
     freezer = Freezer(primitives.current_run, Project("littlehorse"), Revisions())
     for unit in bundle.code["units"]:
         if unit["kind"] == "function" or unit["kind"] == "class":
@@ -84,7 +91,7 @@ def _own_library(bundle: Bundle) -> set[Paragraph]:
 
 
 def _library_object(module: str, name: str) -> object:
-    """Returns an object of this SDK's library; None if it lacks that, or the package whose decorator it replaces."""
+    """Returns an object of this SDK's library; None if there is no such object, or its module cannot be imported."""
     if module.startswith(LIBRARY):
         with contextlib.suppress(ImportError):
             return getattr(importlib.import_module(module), name, None)

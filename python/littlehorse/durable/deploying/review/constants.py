@@ -17,7 +17,10 @@ class ConstantText:
         self._name_of = name_of
 
     def write(self) -> str:
-        """Returns the value. Rows that it does not lead to follow it, because a worker loads them too."""
+        """Returns the text of the value.
+
+        Rows that the value does not refer to are appended, because a worker loads them too.
+        """
         texts = [self._text([1]).removeprefix("[").removesuffix("]")]
         while self._unwritten:
             texts.append(self._text([next(iter(self._unwritten))]))
@@ -59,7 +62,7 @@ class ConstantText:
         return f"{cls}({', '.join(f'{name}={self._text(value)}' for name, value in attributes.items())})"
 
     def _signature(self, attributes: dict[str, Part]) -> str:
-        """Describes a task or a workflow, of which a version has no more than this."""
+        """Describes a task or a workflow that the code calls. A version stores only its name, signature and options."""
         parameters = []
         for parameter in self._members(attributes["parameters"]):
             name, _kind, _input_name, *annotation_and_default = self._members(parameter)

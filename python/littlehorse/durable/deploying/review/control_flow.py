@@ -1,8 +1,12 @@
 """Turns the numbered blocks of a lowered function back into `if`, `while`, `try` and `match`.
 
-`compiler/lowering/statements.py` numbers the blocks of each statement consecutively, which tells where to look for its
-parts. That is only a hint. A jump disappears only if the nested statements lead to the same block, and each block must
-be used exactly once, so the result does what the blocks do, whoever has written them.
+Lowering has replaced the nesting of these statements by jumps between blocks (see `durable/format/README.md`), which a
+reviewer can hardly follow. `compiler/lowering/statements.py` numbers the blocks of each statement consecutively. For
+example, if a loop begins in block n, its `else` is block n + 1, and the code after the loop is block n + 2.
+
+The numbers only say where to look, because the blocks may not come from our compiler. A jump is removed only if the
+rebuilt statements lead to the same block, and each block must be used exactly once. So the result always does what the
+blocks do. If the blocks have any other shape, UnknownShape is raised, and the reviewer sees the blocks themselves.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ _SUSPENSIONS = {"await": "_v_ = await V", "yield": "_v_ = yield V", "yieldfrom":
 
 
 class UnknownShape(Exception):
-    """The compiler has not written these blocks."""
+    """The blocks do not have a shape that our compiler produces."""
 
 
 class _Jump(NamedTuple):
@@ -36,7 +40,10 @@ _RESUMPTION = _Jump(-1, -1)
 
 @dataclass(frozen=True)
 class _Surroundings:
-    """Where some statements are: inside how many `try` statements, and where their end, `continue` and `break` lead."""
+    """The context of some statements: the number of enclosing `try` statements, and the jumps that leave them.
+
+    `end` is the jump after the last statement. `loop_start` stands for `continue`, and `loop_end` for `break`.
+    """
 
     depth: int = 0
     end: _Jump | None = None
@@ -51,11 +58,15 @@ class _Surroundings:
 
 
 def nested_statements(dispatch: Body) -> Body:
-    """Returns the body of a function, given the statements with which its step chooses a block. Raises UnknownShape."""
+    """Returns the body of a function with nested statements. Raises UnknownShape.
+
+    `dispatch` is the body of the lowered step function: the `if _f_.pc ...` statements that contain the blocks.
+    """
     blocks: dict[int, Body] = {}
     _collect_blocks(dispatch, range(1 << 30), blocks)
     body = _Nesting(blocks).from_block(0, _Surroundings())
-    # The state of a run could continue at a block that nothing leads to. A bare `except` leaves one without any code.
+    # No code may be left over, because a stored state could resume at a block that no jump leads to. The only exception
+    # is the block without code that a bare `except` leaves behind.
     _require(all(_jump_in(*block) == _RESUMPTION for block in blocks.values()))
     return body
 
@@ -81,7 +92,7 @@ def _collect_blocks(dispatch: Body, possible: range, blocks: dict[int, Body]) ->
 
 
 def _jump_in(*nodes: ast.AST) -> _Jump | None:
-    """Returns the jump that these statements consist of."""
+    """Returns the jump if the statements are exactly one jump, and otherwise None."""
     match nodes:
         case [ast.Return(ast.Tuple([ast.Constant("jump"), ast.Constant(int(block)), ast.Constant(int(depth))]))]:
             _require(block >= 0)
@@ -99,7 +110,7 @@ def _negated(test: ast.expr) -> ast.expr:
 
 
 class _Nesting:
-    """Takes the blocks out of a table as it finds their places."""
+    """Rebuilds nested statements. It removes each block from `blocks` when it uses it, so that none is used twice."""
 
     def __init__(self, blocks: dict[int, Body]) -> None:
         self._blocks = blocks
@@ -114,7 +125,7 @@ class _Nesting:
         return self._blocks.pop(number)
 
     def _sequence(self, pending: Body, around: _Surroundings) -> Body:
-        """Returns the rest of a block, and all that follows it up to the end of the place."""
+        """Returns the nested statements from `pending`, which is the rest of a block, up to the jump `around.end`."""
         body: Body = []
         while pending:
             if around.end is not None and _jump_in(*pending) == around.end:
@@ -129,7 +140,10 @@ class _Nesting:
         return folded(body)
 
     def _move_statement(self, pending: Body, body: Body, around: _Surroundings) -> Body:
-        """Appends the next statement to a body, and returns what follows it in the block in which it ends."""
+        """Rebuilds the first statement of `pending`, and appends it to `body`.
+
+        Returns the statements that follow it. After a compound statement, these are in another block.
+        """
         compound = self._compound(pending, around)
         if compound is None:
             body.append(_Exits(around).rewrite(pending[0]))
@@ -139,7 +153,10 @@ class _Nesting:
         return self._take(following)
 
     def _compound(self, rest: Body, around: _Surroundings) -> tuple[Body, int] | None:
-        """Returns the statement that begins with the rest of a block and leaves it, and the block after that."""
+        """Rebuilds a statement that spans several blocks, such as a loop or an `await`, if `rest` begins with one.
+
+        Returns the rebuilt statements and the number of the block that follows them, or else None.
+        """
 
         def is_inner(jump: _Jump) -> bool:
             return jump not in (around.loop_start, around.loop_end) and jump.depth == around.depth
@@ -245,7 +262,7 @@ class _Nesting:
 
 
 def _while(head: Body, is_over: ast.expr, body: Body, orelse: Body) -> ast.While:
-    """Returns a loop whose test needs the statements of the `head`."""
+    """Returns a `while` loop. `head` has the statements before its test, which must fold into that test."""
     test = ast.Expr(_negated(is_over))
     match folded([*head, test]):
         case [ast.Expr(whole_test)]:

@@ -19,9 +19,10 @@ _BUILT_IN = {"Enumerated": "enumerate", "Zipped": "zip"}
 
 
 def source_of(tree: ast.AST, names: Mapping[str, str]) -> str:
-    """Returns the source of a definition. `names` has the texts for its globals and worker-supplied objects.
+    """Returns the source of a definition. `names` maps its globals and worker-supplied objects to the names to show.
 
-    A function that the compiler has not written keeps its blocks. Raises ValueError for a name that is no identifier.
+    A function whose blocks cannot be nested again is shown with its blocks. Raises ValueError for a name that is no
+    identifier.
     """
     _require_identifiers(tree)
     tree = _Functions().rewrite(_WithoutBookkeeping(names).rewrite(tree))
@@ -51,7 +52,7 @@ def _require_identifiers(tree: ast.AST) -> None:
 
 
 class _WithoutBookkeeping(Transformer):
-    """Removes what only tells the machine where the code is, and which objects it uses."""
+    """Removes the calls that the compiler has added to track call sites and changed objects."""
 
     def __init__(self, names: Mapping[str, str]) -> None:
         self._names = names
@@ -120,7 +121,11 @@ def _declared_name(node: ast.stmt) -> str:
 
 
 def _move_comprehension(function: ast.stmt, body: Body) -> bool:
-    """Puts a comprehension in place of the only call of the function that lowering has made of it, if this is one."""
+    """Turns a function that lowering has made from a comprehension back into that comprehension.
+
+    The comprehension replaces the function's only call in `body`. Returns whether that has happened, in which case the
+    caller drops the function.
+    """
     if not (isinstance(function, NamedFunction) and function.name.startswith(FUNCTION_PREFIX)):
         return False
     comprehension = _comprehension_in(function)

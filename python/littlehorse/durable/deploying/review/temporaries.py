@@ -46,7 +46,10 @@ _RULES = [
         ("T = A\nif not T: T = B", "T = A or B"),
     )
 ]
-"""What lowering makes of a statement, and that statement. Names in capitals are holes."""
+"""Pairs of the statements that lowering produces and the source that they stand for.
+
+A name in capitals is a *hole*: a placeholder that matches any expression, or for BODY and ELSE, any statements.
+"""
 _NAMED_CLAUSE = parse_module("N = _rt_.exception()\ntry: BODY\nfinally: N = None; del N").body
 _STAR_HANDLER = parse_module("T = _rt_.Star(); T.finish()").body
 _STAR_CLAUSE = parse_module("if T.match(C):\n try: BODY\n except _rt_.BaseException: T.add_raised()").body
@@ -54,7 +57,7 @@ _STAR_PART = parse_module("T.raise_part()").body
 
 
 def folded(body: Body) -> Body:
-    """Returns statements with as few hidden variables as possible. The statements inside them must be folded."""
+    """Returns statements with as few hidden variables as possible. Their nested bodies must already be folded."""
     body = [node for node in body if not isinstance(node, ast.Pass)]
     while True:
         count = len(body)
@@ -145,7 +148,10 @@ def _mentions(name: str, node: ast.AST) -> list[ast.AST]:
 
 
 def _evaluated_once(node: ast.AST) -> Iterator[tuple[ast.AST, ast.AST]]:
-    """Yields the parts of a statement that it reads exactly once, each after its parent."""
+    """Yields each expression that a statement evaluates exactly once, as a pair of its parent and itself.
+
+    Only such an expression can be replaced by the value of a hidden variable without repeating or skipping an effect.
+    """
     parts = list(ast.iter_child_nodes(node))
     if isinstance(node, (ast.While, ast.Assert, Definition)):
         parts = []
@@ -167,7 +173,7 @@ def _evaluated_once(node: ast.AST) -> Iterator[tuple[ast.AST, ast.AST]]:
 
 
 def _fits(pattern: object, found: object, holes: Holes) -> bool:
-    """Returns whether a tree is a pattern with its holes filled, and records with what."""
+    """Returns whether a tree matches a pattern, and records in `holes` what each hole has matched."""
     match pattern, found:
         case [*fixed, ast.Expr(ast.Name("BODY" | "ELSE" as hole))], list(nodes):
             holes[hole] = nodes[len(fixed) :]

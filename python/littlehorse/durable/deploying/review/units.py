@@ -34,7 +34,7 @@ class Units:
         self._namespaces = namespaces
         self._data = data
         self._globals: dict[Entry, tuple[str, str]] = {}
-        """A module and a name for each unit that has any."""
+        """The module and the name of a global that refers to each unit, if there is such a global."""
         for namespace in namespaces:
             for name, entry in namespace["names"].items():
                 self._globals.setdefault(entry, (namespace["module"], name))
@@ -52,7 +52,7 @@ class Units:
         return self._globals.get(entry, ("", entry))
 
     def name_of(self, entry: Entry, inside: str = "") -> str:
-        """Returns a name that only this entry has, as a module would write it."""
+        """Returns a unique name for an entry, as the code in the module `inside` would write it."""
         if entry not in self._homes:
             return plain_name(entry.replace("rt:", "_rt_.", 1))
         module, name = self._homes[entry]
@@ -68,7 +68,7 @@ class Units:
         return ConstantText(rows, lambda entry: self.name_of(entry, inside)).write()
 
     def paragraphs(self) -> Iterator[Paragraph]:
-        """Yields what the global names stand for, unless that is evident, and then each unit."""
+        """Yields an assignment for each global whose name differs from that of its unit, and then each unit."""
         for namespace in self._namespaces:
             module = namespace["module"]
             for name, entry in namespace["names"].items():
