@@ -1,4 +1,9 @@
-"""Says what may cross each boundary, and in which encoding. `passing/sending.py` writes a value for any of them."""
+"""Says what may cross each boundary, and in which encoding. `passing/sending.py` writes a value for any of them.
+
+The boundaries differ in what is known about the receiver. A task reads its argument by an annotation that the sender
+knows, so the sender can verify the value. The receiver of an event may read it by any annotation, so the type notes are
+only hints. A task in another language cannot read type notes at all.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +25,11 @@ class Crossing(NamedTuple):
     receiver: str
     computed_fields: ComputedFields
     rules: Rules = RESULT_RULES
-    """How the receiver applies notes. The sender reads each value back in this way."""
+    """How the receiver applies type notes. The sender uses the same rules to test that a value will arrive intact."""
     accepts_objects: bool = False
-    """Whether a library's object arrives as a stand-in, where otherwise it is refused (`notes/stand_ins.py`)."""
+    """Whether a library's object without an encoding is sent as a stand-in (`notes/stand_ins.py`), or is refused."""
     gives_hints: bool = False
-    """Whether the receiver's annotation is unknown, and takes precedence over the notes."""
+    """Whether the sender does not know the receiver's annotation, which then takes precedence over the notes."""
 
 
 class Boundary(Enum):

@@ -1,7 +1,8 @@
-"""Answers two questions about any class: whose is it, and which fields does it declare?
+"""Tells whether a class belongs to the program or to a library, and which fields it declares.
 
-Dataclasses, named tuples, Pydantic and attrs each describe their fields in their own way. `Field` is the one
-description from which codecs, schemas, notes and checks are built.
+Dataclasses, named tuples, Pydantic and attrs each describe their fields in their own way. `Field` is the common
+description from which codecs, schemas, notes and checks are built. A class with such fields is called a *record*, and a
+*model* is a Pydantic model.
 """
 
 from __future__ import annotations
@@ -104,7 +105,7 @@ def is_row_class(cls: type) -> bool:
 
 
 def is_declarative_class(cls: type) -> bool:
-    """Returns whether a mapped class is no model of Pydantic, so that only its ORM knows its fields."""
+    """Returns whether a class is mapped by an ORM and is no Pydantic model, so that only the ORM knows its fields."""
     return is_row_class(cls) and not is_pydantic_model(cls)
 
 
@@ -116,7 +117,10 @@ def has_declared_fields(cls: type) -> bool:
 
 
 def is_record_type(cls: type) -> bool:
-    """Returns whether a class is a dataclass, a model or a named tuple. Stored digests depend on the answer."""
+    """Returns whether a class is a dataclass, a model or a named tuple.
+
+    Stored digests depend on the answer, so it must not change for any class.
+    """
     return dataclasses.is_dataclass(cls) or any(hasattr(cls, it) for it in ("_fields", "__pydantic_fields_set__"))
 
 
@@ -134,7 +138,7 @@ class Field:
 
     name: str
     annotation: object
-    """As its library has it, which may be a text. `converter/reflection.py` resolves annotations."""
+    """The annotation as the class has it, which may be a string. `converter/reflection.py` resolves such strings."""
     parameter: str | None
     """Its name in the constructor; None if the constructor does not take it."""
     default: object = NO_DEFAULT
@@ -142,11 +146,11 @@ class Field:
     factory: Callable[..., object] | None = None
     factory_takes_record: bool = False
     other_names: tuple[str, ...] = ()
-    """The further names under which it is read."""
+    """The other names under which the field is accepted when it is read: its aliases and former names."""
     alias: str | None = None
     """The name under which programs in other languages get it, if that differs."""
     metadata: Mapping[str, object] = dataclasses.field(default_factory=dict)
-    """That of a dataclass's field, such as its label."""
+    """The metadata of a dataclass field, such as its label."""
 
     @property
     def is_required(self) -> bool:
@@ -154,7 +158,7 @@ class Field:
         return self.default is NO_DEFAULT and self.factory is None
 
     def default_for(self, record: object) -> object:
-        """Returns its default in a record, unless it `is_required`."""
+        """Returns the default of an optional field for a record. It calls the field's factory, if any."""
         if self.factory is None:
             return self.default
         return self.factory(record) if self.factory_takes_record else self.factory()
@@ -167,9 +171,9 @@ class ValidatedField(Field):
     info: FieldInfo
     """Its bounds, validators and texts."""
     paths: tuple[list[str | int], ...]
-    """The places in JSON that its aliases name."""
+    """The paths in JSON at which Pydantic looks for the field, according to its aliases."""
     is_excluded: bool
-    """Whether the JSON of its model lacks it."""
+    """Whether the model leaves the field out of its JSON."""
 
     def default_for(self, record: object) -> object:
         return self.info.get_default(call_default_factory=True, validated_data=vars(record))
@@ -191,7 +195,10 @@ def validated_fields(cls: type) -> Mapping[str, ValidatedField]:
 
 
 def required_keys(typed_dict: type, hints: Mapping[str, object]) -> list[str]:
-    """Returns those of a TypedDict. The class itself misses the qualifiers in annotations that are texts."""
+    """Returns the required keys of a TypedDict, given its resolved annotations.
+
+    The class's own `__required_keys__` misses `Required` and `NotRequired` in annotations that are strings.
+    """
     listed = vars(typed_dict)["__required_keys__"]
     qualifiers = {name: get_origin(hint) for name, hint in hints.items()}
     return [name for name, it in qualifiers.items() if it is Required or (name in listed and it is not NotRequired)]
@@ -199,7 +206,11 @@ def required_keys(typed_dict: type, hints: Mapping[str, object]) -> list[str]:
 
 @functools.lru_cache(maxsize=4096)
 def _record_fields(cls: type, _validator: object) -> Mapping[str, Field]:
-    """Pydantic replaces the fields of a class together with its validator, so the validator is part of the key."""
+    """Computes `record_fields`.
+
+    `_validator` is only a part of the cache key. When Pydantic rebuilds a class, it replaces both its fields and its
+    validator, so the outdated fields are not found again.
+    """
     if is_pydantic_model(cls):
         return validated_fields(cls)
     if is_attrs_class(cls):
@@ -268,7 +279,7 @@ def _tuple_fields(cls: type) -> Iterator[Field]:
 
 
 def aliases_in(*metadata: object) -> list[str]:
-    """Returns the other names that the results of Pydantic's `Field` among some objects give a field."""
+    """Returns the validation aliases of those `metadata` objects that were created by Pydantic's `Field`."""
     aliases = (getattr(each, "validation_alias", None) for each in metadata)
     return [it for each in aliases for it in getattr(each, "choices", [each]) if isinstance(it, str)]
 
@@ -280,7 +291,7 @@ def aliases_of(field: dataclasses.Field[object]) -> list[str]:
 
 
 def former_names(cls: type) -> dict[str, str]:
-    """Returns the present names of the fields of a record by their former ones, which no field has now."""
+    """Maps the former names of a record's fields to their present names. Names that are in use again are left out."""
     fields = declared_fields(cls)
     others = ((other, field) for field in fields.values() for other in field.other_names)
     return {other: field.name for other, field in others if other not in fields and other != field.alias}

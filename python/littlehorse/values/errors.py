@@ -1,7 +1,8 @@
 """Takes an exception apart, rebuilds it without its constructor, and refuses the use of a part that has not arrived.
 
-A raised exception (`raised/writer.py`) and one that is passed as a value (`notes/exceptions.py`) have different stored
-forms. Both get their classes, their text and their attributes here, and both are rebuilt here.
+An exception leaves its program in two ways, each with its own encoding: it is raised (`raised/writer.py`), or it is
+passed as a value (`notes/exceptions.py`). Both use this module to read its classes, text and attributes, and to rebuild
+it. The constructor is not called, because its parameters often differ from the exception's `args`.
 """
 
 from __future__ import annotations
@@ -16,10 +17,13 @@ from typing import NoReturn
 from littlehorse.text.class_names import class_names
 
 RECEIVED = "_lh_received"
-"""Attribute of what has been rebuilt without its class: the JSON text of what it passes on about it."""
+"""Name of an attribute of an exception or object that was rebuilt without its original class.
+
+The attribute has the JSON that describes the original, so that the object can be passed on as it was received.
+"""
 
 TEXT = "_lh___str__"
-"""Attribute with the text of an exception whose class cannot compute it."""
+"""Name of the attribute that has the text of a rebuilt exception whose class cannot compute that text."""
 
 LINKS = ("__cause__", "__context__")
 
@@ -28,11 +32,15 @@ Group = tuple[str, Sequence[BaseException]]
 
 
 class MissingPart(TypeError):
-    """Code has used a part of a value that has stayed with its sender."""
+    """Code has used a part of a value that was not sent with the value."""
 
 
 run_enders: list[Callable[[str], None]] = []
-"""Functions that end the current run, if there is one. A workflow must not catch what Python would not have raised."""
+"""Functions that end the current run, if there is one.
+
+In a workflow, using a missing part ends the run instead of raising MissingPart. Otherwise the workflow could catch an
+exception that plain Python would not have raised, and continue with a wrong result.
+"""
 
 
 def refuse_use(reason: str) -> NoReturn:
@@ -71,7 +79,10 @@ def state_of(value: object) -> dict[str, object]:
 
 
 def stand_in_class(name: str, bases: tuple[type, ...], replaced: Iterable[str]) -> type:
-    """Returns a new class for an exception whose own one is unknown. Its instances have the `replaced` members."""
+    """Returns a new exception class that stands in for a class which this program lacks.
+
+    `replaced` names the members whose values are stored in each instance, instead of being computed by a base class.
+    """
     module, _, own_name = name.rpartition(".")
     members: dict[str, object] = {"__module__": module or "builtins"}
     for member in replaced:

@@ -1,4 +1,8 @@
-"""Reads a checkpoint whose label names a conversion, as earlier releases have stored it (09/E-1609, E-1806)."""
+"""Reads a checkpoint whose label names a conversion, as earlier releases have stored it (09/E-1609, E-1806).
+
+A retry gets the stored result of a checkpoint instead of executing it again. Today, type notes restore the classes in
+that result. Earlier releases stored a *label* with it instead: a small JSON object such as `{"as": "Decimal"}`.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,10 @@ _RESTORERS: dict[str, Callable[[Any], Any]] = {
     "Counter": Counter,
     "OrderedDict": OrderedDict,
 }
-"""Conversions that follow the one by the annotation. Their names are stored."""
+"""The conversions that a label can name. They are applied after the value has been read by its annotation.
+
+Their names are in stored data.
+"""
 
 _CONTAINERS: dict[str, Any] = {it.__name__: it for it in (list, tuple, set, frozenset, dict)}
 
@@ -36,7 +43,10 @@ _log = Log("worker")
 
 
 def _annotation_of(shape: Any) -> object:
-    """Returns the type for MODULE:NAME, or for a container with its parts. Raises KeyError or AttributeError."""
+    """Returns the annotation that a label describes. Raises KeyError or AttributeError.
+
+    `shape` is MODULE:NAME for a class, or a list with the name of a container and the shapes of its parts.
+    """
     if isinstance(shape, list):
         parts = (... if it == "..." else reduce(or_, map(_annotation_of, it)) if it else Any for it in shape[1:])
         return _CONTAINERS[shape[0]][tuple(parts)]
@@ -45,7 +55,10 @@ def _annotation_of(shape: Any) -> object:
 
 
 def restore_by_label(label: dict[str, Any], value: VariableValue, annotation: object) -> Any:
-    """Returns the result of an earlier attempt. Raises RuntimeError if it would have other data."""
+    """Returns the result that an earlier attempt has stored in a checkpoint.
+
+    Raises RuntimeError if the label says that storing has changed the value.
+    """
     if reason := label.get("changed"):
         raise RuntimeError(
             f"This retry cannot restore {reason}. The checkpoint has had its effect, and is not executed again"

@@ -1,6 +1,13 @@
-"""Decides which differences between a value and its stored copy lose something, and explains them with a way out.
+"""Refuses a value that would lose something when it is stored as plain JSON, for the WfSpecs of earlier releases.
 
-The others are conversions to the class of the annotation, such as that of a tuple where a list is declared.
+These WfSpecs have no type notes. To find out whether a value survives, `durable/compat/` writes it, reads it back by
+its annotation, and passes the original and the copy to `require_no_loss`. Each difference between them is either a
+*conversion* that the annotation asks for, or a *loss*:
+
+    (1, 2) declared as list[int]     is read as [1, 2]    a conversion, which is accepted
+    Decimal("1.5") declared as Any   is read as "1.5"     a loss, which is refused
+
+Most of this module finds the cause of a loss, so that the error can tell the user how to avoid it.
 """
 
 from __future__ import annotations
@@ -50,9 +57,10 @@ def require_no_loss(
     *,
     hides_keys: bool = False,
 ) -> None:
-    """Raises Unstorable for the first part of a value that its copy has lost. `what` names the whole value.
+    """Raises Unstorable for the first part of the value `before` that its stored copy `after` has lost.
 
-    With `must_be_equal`, a conversion that `==` notices is a loss, too.
+    `what` names the whole value in the error. With `must_be_equal`, a conversion also counts as a loss if `==` notices
+    it. With `hides_keys`, the error does not show the keys and indexes on the path to the part.
     """
     for found in differences(before, after):
         members = members_of(annotation)
@@ -64,12 +72,12 @@ def require_no_loss(
 
 
 def not_json(what: object) -> str:
-    """Returns the reason why values of a type cannot be where Any is declared."""
+    """Returns the reason for refusing `what`, which is not JSON data, where the annotation is Any."""
     return f"Any stands for JSON data, so {what} would arrive changed: name its type, or convert it"
 
 
 def lost_in_text(value: object) -> str | None:
-    """Returns what a datetime or a time would lose as a text, with a way out."""
+    """Describes what a datetime or a time would lose as ISO text, and how to avoid that; None if it loses nothing."""
     if not isinstance(value, (datetime, time)):
         return None
     instead = "use astimezone(UTC)" if isinstance(value, datetime) else "use a plain time"
@@ -82,7 +90,7 @@ def lost_in_text(value: object) -> str | None:
 
 
 def lost_in_timestamp(value: datetime) -> str | None:
-    """Returns what a datetime would lose as a TIMESTAMP, with a way out."""
+    """Describes what a datetime would lose as a TIMESTAMP, and how to avoid that; None if it loses nothing."""
     if (reason := lost_in_text(value)) or value.utcoffset() == timedelta(0):
         return reason
     return (
@@ -97,7 +105,10 @@ def _text_of_step(step: Step, hides_key: bool = False) -> str:
 
 
 def _annotations_of_part(members: Sequence[Any], step: Step) -> list[Any]:
-    """Returns the annotations that a part may have, given the members of the union that its owner has."""
+    """Returns the annotations that may apply to the part to which a step leads.
+
+    `members` are the possible annotations of the record or container that has the part.
+    """
     owner, key = step
     if is_record(owner):
         return [field_annotations(owner.__class__).get(key, Any)]
@@ -122,7 +133,7 @@ def _is_any(members: Sequence[object]) -> bool:
 
 
 def _names(members: Sequence[object], value: object) -> bool:
-    """Returns whether an annotation names the class of a value itself."""
+    """Returns whether one of the annotations in `members` names the exact class of a value."""
     return any(
         type(value) in (map(type, get_args(each)) if get_origin(each) is Literal else (get_origin(each) or each,))
         for each in members
@@ -130,6 +141,7 @@ def _names(members: Sequence[object], value: object) -> bool:
 
 
 def _is_conversion(found: Difference, members: Sequence[object]) -> bool:
+    """Returns whether a difference only converts a part to its annotation, whose alternatives are `members`."""
     path, before, after = found
     if type(before) is type(after) or after is None or after is MISSING:
         return False
@@ -154,6 +166,7 @@ def _is_conversion(found: Difference, members: Sequence[object]) -> bool:
 
 
 def _reason(found: Difference, members: Sequence[object]) -> str:
+    """Returns the most specific explanation of a loss, with advice on how to avoid it."""
     path, before, after = found
     name, records = type(before).__qualname__, [step for step in path if is_record(step.owner)]
     if isinstance(before, float) and not math.isfinite(before):
@@ -189,7 +202,7 @@ def _another_value(step: Step, cause: str) -> str:
 
 
 def _unwritten(step: Step) -> str | None:
-    """Returns why a model does not write a part so that it finds it again."""
+    """Returns why a Pydantic model cannot read a field back from its own JSON, if its declaration shows a reason."""
     cls: Any = type(step.owner)
     if not is_pydantic_model(cls):
         return None
@@ -206,7 +219,7 @@ def _unwritten(step: Step) -> str | None:
 
 
 def _own_code(step: Step) -> str | None:
-    """Returns which code of a record's class may have changed a field."""
+    """Describes the constructor, validators or serializers that may have changed a field of a record, if any."""
     cls: Any = type(step.owner)
     again = "a valid value again: convert in a function or a class method"
     if not is_pydantic_model(cls):

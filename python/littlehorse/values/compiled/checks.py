@@ -1,7 +1,19 @@
 """Generates the statements that recognise the values which JSON gives back unchanged.
 
-Such a value has exactly the declared class in each of its parts. For a model, Pydantic's core schema says what is
-declared. If that has validators or bounds, Pydantic also reads the JSON once, and must write the same text again.
+Such a value has exactly the declared class in each of its parts. For `list[str]`, the statements are roughly:
+
+    if not (type(value) is list): raise Unusual
+    for item in value:
+        if item is not None:
+            if not (type(item) is str): raise Unusual
+
+`Unusual` hands the value to the general code. So giving up is always correct, and only costs time, whereas a check that
+accepts too much would lose data.
+
+For a model, Pydantic's core schema says what is declared. If the model has validators or bounds, the statements also
+let Pydantic read the JSON back, and require that it writes the same text again.
+
+Throughout this module, `name` is the variable of the generated code that holds the value to check.
 """
 
 from __future__ import annotations
@@ -31,19 +43,22 @@ from littlehorse.values.registry.standard import is_plain_zone
 
 CoreSchema = Mapping[str, Any]
 NoteVariable = str | None
-"""The variable with the note that names the unset fields of a part; None if it cannot have any."""
+"""The name of a generated variable with the note on a part's unset fields; None if the part can have no such note."""
 
 _DEPTH_MAX = 16
-"""Nesting of blocks from which a part is left to the general code. CPython compiles at most 20 nested loops."""
+"""Nesting of generated blocks beyond which a part is left to the general code. CPython allows 20 nested loops."""
 
 _RECORDS_MAX = 200
-"""Number of records that one function checks. Classes that share their parts can have very many paths to them."""
+"""Maximum number of records that one function checks.
+
+A class is checked once for each path that leads to it, and shared classes can have very many paths.
+"""
 
 _JSON_DEPTH_MAX = 48
 """Nesting of data under `Any` that is examined. It ends the walk through a list that contains itself."""
 
 _JSON_WIDTH_MAX = 500_000
-"""Number of the parts at one depth. Lists that share their items may have more ways through them than JSON can list."""
+"""Maximum number of parts at one depth of such data. Lists that share their items can multiply at each level."""
 
 _PLAIN_ZONE = "({0}.tzinfo is {utc} or {0}.tzinfo is None or {is_plain_zone}({0}.tzinfo))"
 _CONDITIONS: dict[type, str] = {
@@ -58,7 +73,7 @@ _CONDITIONS: dict[type, str] = {
     datetime: "not {0}.fold and " + _PLAIN_ZONE,
     time: "not {0}.fold and " + _PLAIN_ZONE,
 }
-"""What a single value must fulfil besides having its class."""
+"""The condition that a scalar must meet besides having its class. `x - x == 0` excludes NaN and the infinities."""
 
 _SCALAR_SCHEMAS = {cls.__name__.lower(): cls for cls in _CONDITIONS}
 _CLASSES_IN_JSON = {"str": str, "bool": bool, "int": int, "float": float, "list": list, "dict": dict}
@@ -107,7 +122,7 @@ def is_plain_json(data: object) -> bool:
 
 
 def has_own_methods(cls: type) -> bool:
-    """Returns whether a record's class replaces a method that writes or reads it, or has a registered form."""
+    """Returns whether a record's class overrides a method that writes or reads it, or has a registered encoding."""
     bases = [base for base in cls.__mro__[:-1] if base.__module__ not in ("pydantic.main", "typing")]
     if any(name in vars(base) for base in bases for name in _METHODS):
         return True
@@ -120,9 +135,10 @@ def is_compiled_model(annotation: Any) -> bool:
 
 
 def list_schema(annotation: Any) -> tuple[CoreSchema, CoreSchema | None] | None:
-    """Returns the core schema and the options with which Pydantic converts a list of models in one call.
+    """Returns the core schema and the options with which Pydantic converts a whole list of models in one call.
 
-    A call costs as much as a small model. Returns None for other items, and for a model that is wrapped in a validator.
+    `annotation` is the class of the items. One call for each item would be slower, because a call costs as much as
+    converting a small model. Returns None if the items are no models, or if a validator wraps the model.
     """
     if not is_compiled_model(annotation):
         return None
@@ -158,7 +174,10 @@ def choices_of(annotation: object) -> list[Any]:
 
 
 class Checks:
-    """Appends the checks of values to a function. `reads_back` is false if no validator has to accept the JSON."""
+    """Appends the statements that check a value to a generated function.
+
+    With `reads_back`, they also check that the validators of a model accept its JSON.
+    """
 
     def __init__(self, source: Source, reads_back: bool, computed_fields: ComputedFields) -> None:
         self._source = source
@@ -171,7 +190,7 @@ class Checks:
         """Whether the model that is being checked has validators, bounds or options."""
 
     def value(self, annotation: object, name: str) -> NoteVariable:
-        """Checks a part of JSON outside any model, which may be None whatever its annotation is."""
+        """Checks a value outside any model. There, None is passed whatever the annotation is."""
         check = functools.partial(self.present_value, unwrapped(annotation), name)
         return self._source.nested(f"if {name} is not None", check)
 
@@ -199,7 +218,10 @@ class Checks:
         return None
 
     def model(self, cls: Any, name: str, needs_text: bool = True) -> tuple[str, NoteVariable]:
-        """Checks a model, and returns the variables with its JSON as bytes and with its note."""
+        """Checks a model, and returns the names of the variables with its JSON bytes and with its note.
+
+        Without `needs_text`, the first name is empty unless the check itself needs the JSON.
+        """
         source = self._source
         is_round_trip = not self._computed_fields.are_written(cls)
         self._has_rules = not is_round_trip
@@ -242,7 +264,7 @@ class Checks:
             source.give_up()
         elif isinstance(choices[0], Enum):  # its hash is a Python function
             source.require(f"id({name}) in {source.constant(frozenset(map(id, choices)))}")
-            source.constant(choices)  # keeps their ids in use
+            source.constant(choices)  # keeps the members alive, so that no other object gets their ids
         else:
             allowed = source.constant(frozenset(choices))
             source.require(f"type({name}) is {source.constant(classes.pop())} and {name} in {allowed}")
@@ -265,7 +287,10 @@ class Checks:
         return self.entries(name, check_entry)
 
     def entries(self, name: str, check_entry: Callable[[str, str], NoteVariable]) -> NoteVariable:
-        """Checks a dict. If its items have different notes, these need its keys, which the general code adds."""
+        """Checks a dict.
+
+        If its values have different notes, the note of the dict must list its keys. That is left to the general code.
+        """
         source = self._source
         source.require(f"type({name}) is dict")
         key = source.variable()

@@ -34,18 +34,19 @@ from littlehorse.values.passing.sending import (
 )
 
 _ANNOTATIONS_MAX = 4096
-"""Number of the converters that are kept. Each version of a workflow has its own classes."""
+"""Maximum number of cached converters. Each version of a workflow has its own classes, and so its own converters."""
 
 
 def _codec_of(annotation: object) -> TypeCodec | None:
-    """Returns None for an annotation that determines nothing about its values."""
+    """Returns the codec of an annotation; None if it is None, a string, or a type whose values cannot be passed."""
     return full_codec_for(Any if annotation is Signature.empty else annotation) if is_passable(annotation) else None
 
 
 class Converter:
-    """The writers and readers of one annotation. Each is prepared at its first use, so keep it.
+    """The writers and readers of one annotation.
 
-    A writer returns a serialized VariableValue. `what` names the value in errors, as in "the parameter order of ship".
+    Each of them is generated at its first use, so callers should keep the converter and what it returns. A writer
+    returns a serialized VariableValue. `what` names the value in errors, as in "the parameter order of ship".
     """
 
     def __init__(self, annotation: object) -> None:
@@ -55,6 +56,8 @@ class Converter:
         self._makers: dict[WriteMode, Callable[[Writer], Writer]] = {}
 
     def _writer(self, mode: WriteMode, write_unusual: Callable[[Any], VariableValue]) -> Writer:
+        """Returns a writer that handles the usual values with generated code, and all others with `write_unusual`."""
+
         def serialize_unusual(value: object) -> bytes:
             return write_unusual(value).SerializeToString()
 
@@ -63,7 +66,7 @@ class Converter:
         return self._makers[mode](serialize_unusual)
 
     def _is_declared_as(self, declared: TypeDefinition) -> bool:
-        """Returns whether a TaskDef has the type of this annotation, and not that of an earlier one."""
+        """Returns whether a TaskDef's type is that of this annotation. It may stem from an earlier annotation."""
         if self._codec is None or not self._is_typed:
             return declared.WhichOneof("defined_type") in (None, "primitive_type")
         unmasked = TypeDefinition()
@@ -81,9 +84,10 @@ class Converter:
         return self._writer(WriteMode.ARGUMENT, Sender(self.annotation, what, Boundary.ARGUMENT).send)
 
     def task_result_writer(self, what: str, declared: TypeDefinition) -> Writer:
-        """Returns the writer for the result of a `@task` whose TaskDef has a `declared` type, or an empty one.
+        """Returns the writer for the result of a `@task`.
 
-        It raises RejectedResult; for the annotation None, what the `plain_writer` raises.
+        `declared` is the result type of the TaskDef, which may be empty. The writer raises RejectedResult. If the
+        annotation is None, it is the `plain_writer`, and raises that writer's errors.
         """
         if self._codec is None:
             return self.plain_writer(declared)
@@ -120,7 +124,7 @@ class Converter:
         return lambda value: write(value).SerializeToString()
 
     def _needs_general_writer(self) -> bool:
-        """Returns whether the values have parts that the writer of functions without `@task` lacks."""
+        """Returns whether values need aliases, computed fields or encodings, which the unchecked writer lacks."""
         classes = (cls for codec in codecs_in(self._codec or ANYTHING) for cls in codec.classes())
         has_computed_fields = any(is_pydantic_model(cls) and computes_fields(cls) for cls in classes)
         return has_computed_fields or has_aliases(self.annotation) or not is_checked(self.annotation)
@@ -141,9 +145,10 @@ class Converter:
         return self._writer(WriteMode.PARAMETER, Sender(self.annotation, "the variable", Boundary.PARAMETER).send)
 
     def with_unset_fields(self, written: bytes, value: object) -> bytes:
-        """Returns a serialized Variable with the notes that a shortcut must pass on. Raises Unstorable.
+        """Adds the note on the unset fields of `value` to its serialized Variable, for a shortcut to pass on.
 
-        Comparing what is read from it with the value shows any other loss, but not which fields were set.
+        The caller finds any other loss by reading the Variable back and comparing it with the value, but that
+        comparison does not show which fields of a model were set. Raises Unstorable if the value needs other notes too.
         """
         if not self._may_have_models:
             return written
@@ -196,7 +201,7 @@ class Converter:
 
     @functools.cached_property
     def read_input(self) -> Reader:
-        """The same for an input of a workflow, whose records must satisfy their classes."""
+        """Like `read_in_workflow`, but for an input of a workflow, whose records must pass their validators."""
         return self._workflow_reader(ARGUMENT_RULES)
 
     def _workflow_reader(self, rules: Rules) -> Reader:
@@ -249,9 +254,9 @@ def _show_list(value: list[Any]) -> bytes | None:
 
 @functools.lru_cache(maxsize=_ANNOTATIONS_MAX)
 def variable_encoder(cls: type) -> Callable[[Any], bytes | None]:
-    """Returns the function that serializes a local of a class in the JSON form of its Variable.
+    """Returns the function that serializes a workflow's local of this class as the JSON of its Variable.
 
-    That function raises nothing. It returns None for a value that needs the general rendering.
+    That function raises nothing. It returns None for an unusual value, which the caller must render itself.
     """
     if cls is list:
         return _show_list

@@ -1,4 +1,9 @@
-"""Passes the arguments and the result of a direct call as a run does: as copies, in the annotated classes."""
+"""Passes the arguments and the result of a direct call as a run does: as copies, in the annotated classes.
+
+A *direct call* is an ordinary Python call of a task or a workflow, without a server, as in a unit test. Its values are
+written and read back all the same. A test therefore notices a value that a run could not pass, and a task cannot change
+its caller's objects. Mocks are passed as they are.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +33,18 @@ _rejections: ContextVar[list[Unstorable] | None] = ContextVar("rejections", defa
 
 
 class _RunEnded(BaseException):
-    """Leaves a workflow without entering its `except Exception`, which a run does not enter either."""
+    """Leaves a directly called workflow after a value could not be passed.
+
+    It is no `Exception`, because in a real run the workflow could not catch that error either.
+    """
 
 
 @contextlib.contextmanager
 def as_one_run() -> Iterator[None]:
-    """Surrounds the direct call of a workflow. Raises the first Unstorable of its calls, however it ends."""
+    """Surrounds the direct call of a workflow.
+
+    If any call inside it could not pass a value, the first such Unstorable is raised, however the workflow has ended.
+    """
     if _rejections.get() is not None:  # a child, whose error ends its parent, too
         yield
         return
@@ -70,7 +81,10 @@ def _is_passed(value: Any, annotation: Any) -> bool:
 
 @contextlib.contextmanager
 def as_task(call: partial[Any], signature: Signature, name: str, is_wrapped: bool) -> Iterator[partial[Any]]:
-    """Yields a call `with_passed_arguments`. Afterwards, the caller's rows know what it has saved (03/E-2215)."""
+    """Surrounds the direct call of a task, and yields that call `with_passed_arguments`.
+
+    Afterwards, the caller's database rows are updated with what the task has saved, as in a run (03/E-2215).
+    """
     sent = SentRows()
     received = ReceivedRows()
     call = sent.write(with_passed_arguments, call, signature, name, is_wrapped, received)
@@ -86,9 +100,12 @@ def as_task(call: partial[Any], signature: Signature, name: str, is_wrapped: boo
 def with_passed_arguments(
     call: partial[Any], signature: Signature, name: str, is_wrapped: bool, rows_of_task: ReceivedRows | None = None
 ) -> partial[Any]:
-    """Returns a call with its arguments as the function receives them in a run. A decorator sees it as it was written.
+    """Returns a call whose arguments are replaced by the copies that the function would receive in a run.
 
-    Raises Unstorable for a value that a run could not pass, and TypeError as the call.
+    Positional arguments stay positional and keywords stay keywords, because a decorator can see the difference.
+    `is_wrapped` says that the function has such a decorator, which may accept other arguments than the signature.
+
+    Raises Unstorable for a value that a run could not pass, and TypeError if the arguments do not fit the signature.
     """
 
     def passed(value: Any, parameter: Parameter | None) -> Any:

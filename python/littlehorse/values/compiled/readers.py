@@ -40,7 +40,10 @@ _UNUSUAL_ERRORS = (ValueError, TypeError, LookupError, AttributeError, Arithmeti
 
 _case_of = methodcaller("WhichOneof", "value")
 _no_fields = methodcaller("HasField", "wf_run_id")
-"""Is false for every usual value, without a Python call."""
+"""Replaces `UnknownFieldSet` in a reader that ignores notes.
+
+It is false for every usual value, and is quicker than a function that is written in Python.
+"""
 
 
 def _parser_of(plain: Any) -> _Parser | None:

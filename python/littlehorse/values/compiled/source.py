@@ -13,7 +13,11 @@ class Unusual(Exception):
 
 
 class Source:
-    """The body of a function. Objects enter it as constants, and names of fields only through `repr`."""
+    """The body of a generated function.
+
+    Objects enter the source only as named constants, and the names of fields only through `repr`, so that neither can
+    inject code.
+    """
 
     def __init__(self) -> None:
         self._lines: list[str] = []
@@ -37,9 +41,11 @@ class Source:
             self.depth -= 1
 
     def nested(self, header: str, append_body: Callable[[], str | None], collects: bool = False) -> str | None:
-        """Appends a block whose body may return a variable with text. Returns one that has it after the block.
+        """Appends a block with a `header`, such as an `if` or a `for`, whose statements `append_body` appends.
 
-        It is empty if the block was skipped. If a loop `collects`, it is a list with the text of each round.
+        `append_body` may return the name of a variable with text. This method then returns the name of a variable that
+        has the text after the block, or an empty text if the block was skipped. With `collects`, that variable is a
+        list with the text of each round of the loop.
         """
         start = len(self._lines)
         with self.block(header):

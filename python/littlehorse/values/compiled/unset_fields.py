@@ -1,4 +1,9 @@
-"""Writes and applies the notes that only name unset fields, which most models need, in few Python calls."""
+"""Writes and applies the notes that only name unset fields, which most models need, in few Python calls.
+
+A Pydantic model knows which of its fields were given, and `model_dump(exclude_unset=True)` depends on that. Its JSON
+has all fields, so a model with an omitted field needs a note such as `{"unset":["coupon"]}`. That is too common to
+leave to the general code in `notes/`, so the generated writers assemble these notes directly as text.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +18,12 @@ from littlehorse.values.compiled.source import Source
 from littlehorse.values.notes.format import Kind, compact
 
 _TEXTS_MAX = 256
-"""Number of the notes of one class, and of all parsed notes, that are kept."""
+"""Size of the caches for the written notes of one class, and for all parsed notes."""
 
 _CACHED_BYTES_MAX = 1_000
 
 _TESTED_FIELDS_MAX = 4
-"""Number of optional fields up to which the code has the note for each of their combinations."""
+"""Number of optional fields up to which the generated code has a ready note for each combination of them."""
 
 names_only_unset = re.compile(Kind.UNSET_FIELDS.value + rb'\{"(?:unset|parts|each)"').match
 """Recognises the notes that `apply_unset` can apply, as opposed to hints."""
@@ -44,7 +49,11 @@ def _note_by_tests(given: str, untested: list[str], unset: list[str]) -> str:
 
 
 def record_note(source: Source, name: str, optional_fields: list[str], parts: dict[str, str | None]) -> str | None:
-    """Appends the statements for the note of a record. Notes are variables with JSON text, which may be empty."""
+    """Appends the statements that compute the note of the record in the variable `name`.
+
+    `parts` has the variable with the note of each field. Each such variable holds JSON text, which may be empty.
+    Returns the variable with the record's note, or None if the record can never need a note.
+    """
     if 0 < len(optional_fields) <= _TESTED_FIELDS_MAX and not any(parts.values()):
         given = source.assign(f"{name}.__pydantic_fields_set__")
         return source.assign(_note_by_tests(given, optional_fields, []))
@@ -63,7 +72,10 @@ def record_note(source: Source, name: str, optional_fields: list[str], parts: di
 
 
 def items_note(source: Source, notes: str) -> str:
-    """Does the same for a list, from the variable with the notes of its items."""
+    """Appends the statements that compute the note of a list, and returns the variable with that note.
+
+    `notes` is the variable with the list of the items' notes.
+    """
     distinct = source.assign(f"dict(zip(dict.fromkeys({notes}), map(str, {source.constant(itertools.count)}())))")
     note = source.assign("''")
     with source.block(f"if len({distinct}) > 1"):
@@ -80,7 +92,10 @@ _parse_short = functools.lru_cache(maxsize=_TEXTS_MAX)(_parse)
 
 
 def apply_unset(value: Any, notes: bytes) -> Any:
-    """Marks fields as unset, and returns the value. Raises one of many errors for notes that the general code needs."""
+    """Marks the fields that the notes name as unset, and returns the value.
+
+    For notes that it cannot apply, it raises one of several built-in errors. The caller then uses the general code.
+    """
     whole, end = (_parse_short if len(notes) <= _CACHED_BYTES_MAX else _parse)(notes.decode("ascii"), 1)
     pending = [(value, whole)]
     for part, note in pending:

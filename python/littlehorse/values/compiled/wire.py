@@ -1,4 +1,7 @@
-"""Has the pieces of serialized messages, which are several times as quick to join as to build from objects."""
+"""Defines the bytes from which writers assemble a serialized VariableValue.
+
+Joining these bytes is several times as quick as building a protobuf message and serializing it.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ _LENGTH_DELIMITED = 2
 """The wire type of strings, bytes and messages."""
 
 SHORT_MAX = 4096
-"""The first number that `SHORT_VARINTS` lacks. Beside a text of this length, a call of `varint` costs nothing."""
+"""The first number that `SHORT_VARINTS` lacks. For a longer text, the cost of calling `varint` does not matter."""
 
 
 def varint(number: int) -> bytes:

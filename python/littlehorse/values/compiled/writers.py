@@ -1,4 +1,19 @@
-"""Generates the function that checks and serializes the usual values of an annotation."""
+"""Generates the function that checks and serializes the usual values of an annotation.
+
+For the annotation `str`, that function is roughly:
+
+    def write(value):
+        try:
+            if not (type(value) is str): raise Unusual
+            content = value.encode()
+            return STR + varint(len(content)) + content
+        except Exception:
+            pass
+        return write_unusual(value)
+
+The generated code never reports an error. It leaves the value to the general writer, which either handles the value or
+explains what is wrong with it.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +77,10 @@ class WriteMode(Enum):
 
 
 def compile_writer(annotation: object, mode: WriteMode) -> Callable[[Callable[[Any], Any]], Writer]:
-    """Returns a function that makes a writer from the general one, which gets all unusual values."""
+    """Generates the code for an annotation, and returns a factory of writers.
+
+    The factory takes the general writer, to which the generated writer passes every unusual value.
+    """
     source = Source()
     with source.block("def make(write_unusual)"):
         with source.block("def write(value)"):
@@ -78,7 +96,7 @@ def compile_writer(annotation: object, mode: WriteMode) -> Callable[[Callable[[A
 
 class _Written(NamedTuple):
     expression: str
-    """Gives the bytes."""
+    """A Python expression for the serialized bytes."""
     note: NoteVariable = None
 
 
@@ -95,7 +113,7 @@ class _Statements:
         self._varint = source.constant(wire.varint)
 
     def return_value(self, annotation: object, name: str) -> None:
-        """Returns a whole VariableValue with its notes."""
+        """Appends the statements that return the value in the variable `name` as a VariableValue with its notes."""
         source = self._source
         written, note = self._value(annotation, name)
         if note is not None and self._has_notes:
@@ -238,7 +256,7 @@ class _Statements:
         return self._field(tag, f"{self._source.constant(_compact_json)}({name}).encode()")
 
     def _field(self, tag: bytes, expression: str) -> str:
-        """Puts a tag and the length before some bytes."""
+        """Returns an expression for a protobuf field: its tag, its length, and the bytes that `expression` gives."""
         content = self._source.assign(expression)
         size = self._source.assign(f"len({content})")
         length = f"{self._short_varints}[{size}] if {size} < {wire.SHORT_MAX} else {self._varint}({size})"

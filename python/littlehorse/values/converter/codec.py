@@ -55,10 +55,13 @@ class TypeCodec(ABC):
     """The representation of the values of one annotation."""
 
     definition: TypeDefinition
-    """Their type in the contract."""
+    """The type of these values in the contract."""
 
     stands_alone = True
-    """Whether they have a type of their own in the contract; if not, their containers are JSON."""
+    """Whether the values have a type of their own in the contract.
+
+    If not, a list or a dict of them is stored as JSON instead of as a native array or map.
+    """
 
     changes_data = True
     """Whether `from_json` changes JSON data. Containers skip elements that it leaves unchanged."""
@@ -126,7 +129,7 @@ class IntCodec(JsonCodec):
 
 
 keeps_integers = ContextVar("keeps_integers", default=False)
-"""Whether 2 inside JSON stays an `int` for the annotation `float`, as it does for a workflow."""
+"""Whether 2 inside JSON stays an `int` where `float` is declared. Workflows set this, to behave like plain Python."""
 
 
 class FloatCodec(JsonCodec):

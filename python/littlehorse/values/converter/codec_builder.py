@@ -59,7 +59,7 @@ from littlehorse.values.converter.reflection import (
 from littlehorse.values.converter.unions import UnionCodec
 
 SEPARATE_MEMBERS = 'give each type a field of its own, or each record a tag such as `kind: Literal["refund"]`'
-"""The way out of a union whose members look the same."""
+"""The advice in the error for a union whose members look the same in JSON."""
 
 _SINGLE_VALUES: dict[Any, TypeCodec] = {
     str: JsonCodec(VariableType.STR, str),
@@ -198,7 +198,10 @@ class CodecBuilder:
             self._path.pop()
 
     def _field_with_own_rules(self, name: str, annotation: object) -> TypeCodec:
-        """Returns the codec of a field that pydantic or the StructDef checks. Its type may be unsupported here."""
+        """Returns the codec of a field that Pydantic or the StructDef converts and checks.
+
+        Such a field may have a type or a union that this converter does not support, so neither is an error here.
+        """
         count = len(self._unions)
         try:
             return self._field(name, annotation)

@@ -35,7 +35,7 @@ class ObjectCodec(TypeCodec):
         self.fields: dict[str, TypeCodec] = {}
         self.required: frozenset[str] = frozenset()
         self.aliases: dict[str, str] = {}
-        """The names of fields by their other ones."""
+        """Maps each alias or former name to the name of its field."""
 
     def _renamed(self, data: dict[str, object]) -> dict[str, object]:
         if not self.aliases:
@@ -149,7 +149,11 @@ def invalid_fields(error: Exception) -> str:
 
 
 def definition_of_model(kind: object) -> TypeDefinition:
-    """Returns the type of a model in the contract. Raises UnsupportedAnnotation unless its JSON has all of it."""
+    """Returns the type of a model in the contract.
+
+    Raises UnsupportedAnnotation if Pydantic cannot read the whole model back from its JSON, or if that JSON is neither
+    an object nor an array.
+    """
     written_as = _checked_schema(kind).get("type", "object")
     if written_as not in ("array", "object"):  # a RootModel
         raise UnsupportedAnnotation(f"Type {kind} not supported: it is neither an object nor a list")

@@ -18,7 +18,7 @@ from littlehorse.values.converter.codec import UnsupportedAnnotation
 from littlehorse.values.converter.json_values import is_pydantic_model
 
 _QUALIFIERS = ("Final", "NotRequired", "ReadOnly", "Required")
-"""By name, because `typing_extensions` has its own objects for some."""
+"""The qualifiers of fields. They are compared by name, because `typing_extensions` has its own objects for some."""
 _CONTAINERS: dict[Any, type] = {
     **dict.fromkeys((list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), list),
     **dict.fromkeys((set, abc.Set, abc.MutableSet), set),
@@ -29,7 +29,11 @@ _CONTAINERS: dict[Any, type] = {
 
 
 class Container(NamedTuple):
-    """The class that a container is read as, and the annotations of its items, of its keys and items, or of a row."""
+    """The annotation of a container: the class that its values are read as, and the annotations of its parts.
+
+    `parts` has the annotation of the items, those of the keys and the values of a dict, or one for each position of a
+    tuple with a fixed length.
+    """
 
     cls: type
     parts: tuple[Any, ...]
@@ -84,7 +88,7 @@ def unwrapped(annotation: object) -> Any:
 
 
 def members_of(annotation: object) -> list[Any]:
-    """Returns the members of a union without their metadata; for any other annotation, that one."""
+    """Returns the members of a union without their metadata. Any other annotation is its own only member."""
     plain = unwrapped(annotation)
     return [member for each in get_args(plain) for member in members_of(each)] if is_union(plain) else [plain]
 

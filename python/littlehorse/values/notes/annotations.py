@@ -1,7 +1,9 @@
 """Creates the codec of any annotation whose values can be passed, if necessary with type notes.
 
 `converter.codec_for` accepts only the annotations whose JSON is unambiguous, because shortcuts and functions without
-`@task` have nothing but the JSON. Both give those annotations the same codec.
+`@task` have nothing but the JSON. It refuses `Decimal | str`, for example. `full_codec_for` accepts that union too,
+because a note can name the member, and it also accepts registered types and plain classes. An annotation that both
+functions accept has the same representation in both.
 """
 
 from __future__ import annotations
@@ -68,11 +70,14 @@ _CALLABLE: Any = collections.abc.Callable
 
 
 class AnyArgument:
-    """Stands for `Any` as the annotation of a parameter, which needs one type in the contract: `{"value": ...}`."""
+    """Stands for `Any` as the annotation of a parameter.
+
+    The contract needs one type for each parameter, so such an argument is stored as the object `{"value": ...}`.
+    """
 
 
 class EncodingCodec(TypeCodec):
-    """A registered type, which is represented by its simpler value."""
+    """The codec of a registered type. A value is stored as the simpler value that its encoding converts it to."""
 
     def __init__(self, encoding: TypeEncoding, simpler: TypeCodec) -> None:
         self.encoding = encoding
@@ -152,7 +157,7 @@ def _in_utc(value: object) -> object:
 
 
 class _Builder(CodecBuilder):
-    """Finds a codec where the builder for plain JSON gives up."""
+    """Extends the builder for plain JSON with codecs for the annotations that need type notes."""
 
     _struct_codec = _ZonedStructCodec
 
@@ -200,7 +205,7 @@ class _Builder(CodecBuilder):
             raise
 
     def _union(self, arguments: tuple[object, ...]) -> TypeCodec:
-        """Leaves out the members that cannot be passed, if others can."""
+        """Returns the codec of a union, without the members that cannot be passed. At least one member must remain."""
         members = []
         errors = []
         for argument in (argument for argument in arguments if argument is not NoneType):
@@ -270,7 +275,10 @@ class _Builder(CodecBuilder):
         return EncodingCodec(encoding, self.codec(GenericAlias(simpler, arguments) if is_container else simpler))
 
     def _model(self, plain: object, kind: Any) -> TypeCodec:
-        """Pydantic is the authority on a model. Its fields have codecs only for the parts that need notes."""
+        """Returns the codec of a Pydantic model.
+
+        Pydantic reads and writes the model itself. The codecs of its fields only serve to find and apply their notes.
+        """
         require_pydantic(kind)
         codec = self._classes[plain] = PydanticCodec(kind, TypeDefinition(primitive_type=VariableType.JSON_OBJ))
         if is_root_model(kind) or kind.__pydantic_decorators__.model_serializers:
@@ -310,7 +318,10 @@ class _Builder(CodecBuilder):
         return {name: hints.get(name, Any) for name in self._field_names(kind, hints)}
 
     def _record_field(self, codec: ObjectCodec, name: str, annotation: object) -> TypeCodec:
-        """A field that cannot be passed is refused only if every instance has a value for it."""
+        """Returns the codec of a field.
+
+        An unsupported annotation is an error only if the field is required, because an optional field may never be set.
+        """
         try:
             return super()._record_field(codec, name, annotation)
         except UnsupportedAnnotation:
@@ -320,7 +331,7 @@ class _Builder(CodecBuilder):
 
 
 def _is_later_addition(codec: TypeCodec) -> bool:
-    """Returns whether released programs could not pass the values of a codec."""
+    """Returns whether a codec is for values that earlier releases could not pass."""
     if isinstance(codec, EncodingCodec):
         return codec.encoding.is_later_addition
     if isinstance(codec, ObjectCodec):
@@ -329,7 +340,11 @@ def _is_later_addition(codec: TypeCodec) -> bool:
 
 
 def _union_with_released_type(members: list[TypeCodec]) -> UnionCodec:
-    """Leaves out later additions if they would change the type that stored definitions have for a union."""
+    """Returns the codec of a union, with the type in the contract that earlier releases have given it.
+
+    Those releases left out the members that they could not pass. If such a member would change the union's type now, it
+    is still left out, so that the stored definitions keep fitting.
+    """
     whole = UnionCodec(members)
     released = UnionCodec([member for member in members if not _is_later_addition(member)] or members)
     return whole if (whole.definition, whole.stands_alone) == (released.definition, released.stands_alone) else released

@@ -1,4 +1,8 @@
-"""Finds the class that a note names. Data can only choose among the records and enums that the program imports."""
+"""Finds the class that a type note names.
+
+Any client can write notes, so a name in a note must not make a worker import or instantiate arbitrary classes. It can
+only choose among the records, enums and simple subclasses that the program itself imports.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +20,13 @@ from littlehorse.values.notes.stand_ins import can_rebuild
 from littlehorse.values.registry.encodings import TypeEncoding, add_encoding
 
 class_sources: list[Callable[[], Mapping[str, type]]] = []
-"""Functions that return classes by name which take precedence, such as those of the version that is being executed."""
+"""Functions that return classes by name. These classes take precedence over those in the imported modules.
+
+During an activation, they are the frozen classes of the version that is being executed.
+"""
 
 _written: weakref.WeakValueDictionary[str, type] = weakref.WeakValueDictionary()
-"""The classes that this process has named. A class in a function has no other place."""
+"""The classes that this process has named in notes. A class that a function defines can be found only here."""
 
 
 def name_of_class(cls: type) -> str:
@@ -38,6 +45,7 @@ def _family(cls: type) -> Iterator[type]:
 
 
 def _may_be_named(cls: type) -> bool:
+    """Returns whether a note may name a class. A class with `__del__` is refused, because that code would run."""
     has_finalizer = any("__del__" in vars(base) for base in cls.__mro__)
     return (
         is_record_class(cls) or issubclass(cls, Enum) or is_named_tuple(cls) or can_rebuild(cls)
@@ -45,7 +53,10 @@ def _may_be_named(cls: type) -> bool:
 
 
 def is_kind_of(cls: type, annotated: Sequence[type]) -> bool:
-    """Returns whether a class derives from an annotated one, or from another version's copy of that."""
+    """Returns whether a class derives from one of the `annotated` classes.
+
+    A frozen copy of a class counts as that class, so frozen classes are compared by name.
+    """
     bases = [origin_of(base) for base in cls.__mro__[:-1]]
     origins = [origin_of(base) for base in annotated]
     if any(base in bases for base in origins):
@@ -80,7 +91,7 @@ def _checked_name(cls: type) -> str:
 
 
 def class_encoding(bound: Any = object) -> TypeEncoding:
-    """Returns the encoding of the classes that `type[bound]` allows, such as that of an expected answer."""
+    """Returns the encoding for classes that are passed as values, under the annotation `type[bound]`."""
     bases = [bound] if isinstance(bound, type) and bound not in (object, Any) else []
 
     def find(name: str) -> type:

@@ -2,9 +2,12 @@
 
     CLEAR, FRAUD = Verdict("clear"), Verdict("fraud")
 
-Without `__eq__`, a copy of `FRAUD` is unequal to `FRAUD`. So its note lists the variables that hold it, and the
-receiver replaces the copy by its own constant of that name. It does so only if both have the same fields. A name
-therefore never changes any data, and a forged note cannot reach an object whose content its author does not know.
+If `Verdict` has no `__eq__`, a copy of `FRAUD` is unequal to `FRAUD`, so `await screen(order) == FRAUD` would always be
+false. The note of such an instance therefore lists the variables that hold it, and the receiver replaces the copy by
+its own constant of that name.
+
+The receiver does so only if the copy and the constant have the same fields. A name therefore never changes any data,
+and a forged note cannot reach an object whose content its author does not know.
 """
 
 from __future__ import annotations
@@ -37,7 +40,11 @@ Namespace = Mapping[str, object]
 
 
 class Constant(NamedTuple):
-    """An instance with its names: `FRAUD`, `Verdict.FRAUD`, or both `VERDICTS#1` and `VERDICTS` in a table."""
+    """An instance, with the names under which modules hold it.
+
+    A name is that of a variable (`FRAUD`) or of a class attribute (`Verdict.FRAUD`). A member of a list, a tuple or a
+    dict has two names, with and without its position: `VERDICTS#1` and `VERDICTS`.
+    """
 
     value: object
     names: list[str]
@@ -56,7 +63,7 @@ class _Index:
                 self._by_name.setdefault(name, []).append(constant)
 
     def find(self, copy: object, names: Sequence[str]) -> Constant | None:
-        """Returns the only constant that has one of the names, and the fields of a copy."""
+        """Returns the constant that has one of the names and the same fields as `copy`; None unless it is unique."""
         fields = _fields_of(copy)
         for name in dict.fromkeys(names) if fields is not None else ():
             equal = [constant for constant in self._by_name.get(name, ()) if _fields_of(constant.value) == fields]
@@ -66,15 +73,15 @@ class _Index:
 
 
 class VersionConstants:
-    """The constants as the stored code of a version sees them. That code has its own copies of some classes."""
+    """The constants as the frozen code of one version sees them. That code has its own copies of some classes."""
 
     def __init__(self, namespaces: Sequence[Namespace]) -> None:
         self._namespaces = namespaces
         self._indexes: dict[type, _Index] = {}
         self._counterparts: dict[int, Constant] = {}
-        """The instances of its own classes that stand for constants of the program, by the ids of those constants."""
+        """The instances of frozen classes that stand for constants of the worker's program, by the constants' ids."""
         self.received: dict[int, Constant] = {}
-        """The constants that its runs have got, by their ids."""
+        """The constants that the version's runs have received, by their ids."""
 
     def index(self, cls: type) -> _Index:
         """Returns the version's own constants of a class. Stored code spells `module.NAME` as `module__NAME`."""
@@ -91,7 +98,8 @@ class VersionConstants:
             constant = _program_index(original).find(copy, names)
         if constant is None:
             return copy
-        if type(constant.value) is not cls:  # the version has the class without this constant, so the copy becomes it
+        # The version has frozen the class, but not this constant. The first copy that arrives becomes the constant.
+        if type(constant.value) is not cls:
             constant = self._counterparts.setdefault(id(constant.value), Constant(copy, constant.names))
         self.received[id(constant.value)] = constant
         return constant.value
@@ -147,7 +155,10 @@ def _program_index(cls: type) -> _Index:
 
 @functools.lru_cache(maxsize=256)
 def _search_program(cls: type, _module_count: int, _variable_count: int) -> _Index:
-    """Finds the instances that modules hold, and that no function visibly changes. An import outdates the result."""
+    """Finds the instances of a class that modules hold, and that no function visibly changes.
+
+    The two counts are only a part of the cache key, so that the search is repeated after an import.
+    """
     named: list[tuple[str, object]] = []
     changing = set()
     for module in program_modules():

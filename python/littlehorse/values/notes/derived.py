@@ -38,7 +38,10 @@ def require_pydantic(model: Any) -> None:
 
 
 def schema_annotation(annotation: Any, default: object) -> Any:
-    """Returns the class of the JSON that Pydantic writes; Any if there are several, `default` if it cannot say."""
+    """Returns the Python class of the JSON that Pydantic writes for an annotation, such as `str` or `dict`.
+
+    Returns Any if there are several such classes, and `default` if Pydantic has no schema for the annotation.
+    """
     from pydantic import PydanticUserError, TypeAdapter
 
     try:
@@ -100,7 +103,7 @@ def derived_encoding(cls: type) -> TypeEncoding | None:
 
 
 def known_derived_encoding(cls: type) -> TypeEncoding | None:
-    """Returns the encoding of a class that an annotation has named before."""
+    """Returns the encoding that has already been derived for a class, because an annotation has named that class."""
     return _derived.get(cls)
 
 
@@ -120,7 +123,11 @@ def remember_metadata(cls: type, annotation: object) -> TypeEncoding | None:
 
 
 def derived_encoding_named(name: str) -> TypeEncoding | None:
-    """Returns an encoding that this process has derived. Pydantic's classes, like `ImportString`, are only markers."""
+    """Returns the encoding with this name that this process has derived, if any.
+
+    Pydantic's own classes, such as `ImportString`, are left out. They only mark annotations, and are no classes of
+    values.
+    """
     encodings = [
         encoding for encoding in list(_derived.values()) if encoding.name == name and not name.startswith("pydantic.")
     ]

@@ -1,6 +1,18 @@
 """Finds the type notes of a value, by comparing it with what its receiver reads from the JSON alone.
 
-A *conversion* to the annotated class gets no note, such as that of a tuple where a list is declared.
+`Describer` walks through the original value and, in step, through a `Part`, which has the JSON and what the receiver
+would read from it. Where the two agree, no note is needed. Where they differ, the note says how to get the original:
+
+| Value | Annotation | Read from the JSON | Note |
+|---|---|---|---|
+| `Decimal("1.5")` | `Decimal` | `Decimal("1.5")` | none |
+| `Decimal("1.5")` | `Any` | `"1.5"` | `"decimal"` |
+| `(1, 2)` | `Any` | `[1, 2]` | `{"type": "tuple"}`, shortened to `"tuple"` |
+| `(1, 2)` | `list[int]` | `[1, 2]` | none |
+
+The last row is a *conversion* to the annotated class, which is intended, and so gets no note. If the JSON lacks a part
+altogether, such as an excluded field of a model, the note of the record around it *embeds* that part's data.
+`format.py` lists the keys of a note, and `restoring.py` applies them.
 """
 
 from __future__ import annotations
@@ -55,7 +67,7 @@ _KINDS = list(Kind)
 
 
 class _NotInJson(Unpassable):
-    """The JSON does not have a part, so that the record around it must embed it."""
+    """A part cannot be restored from the JSON. The record around it catches this, and embeds the part in its note."""
 
     def __init__(self) -> None:
         super().__init__("its JSON does not have all of it")
@@ -74,6 +86,7 @@ def _is_same_scalar(value: object, other: object) -> bool:
 
 
 def _is_same_when_encoded(encoding: TypeEncoding, value: Any, other: Any) -> bool:
+    """Returns whether `other` is an intact copy of a value of a registered type, judging by their encoded data."""
     if encoding.from_data is None:
         return is_kept(simpler_value(encoding, value), other)
     if not isinstance(other, encoding.cls) and type(other) is not type(value):
@@ -104,7 +117,7 @@ def _is_conversion(value: object, part: Part) -> bool:
 
 
 def _shortest(note: dict[str, Any]) -> Note:
-    """Returns a note without its empty keys."""
+    """Returns a note without its empty keys. A note with only a `type` becomes that name, and an empty note None."""
     filled = {key: content for key, content in note.items() if content}
     return filled["type"] if filled.keys() == {"type"} else filled or None
 
@@ -125,21 +138,26 @@ def _of_items(notes: list[Note]) -> dict[str, Any]:
 
 
 class Describer:
-    """Describes one value. With `gives_hints`, the annotation is unknown, and each record stands in for its own."""
+    """Finds the notes of one value.
+
+    With `gives_hints`, the receiver's annotation is unknown. Each record is then described as if the receiver had
+    declared the record's own class.
+    """
 
     def __init__(self, gives_hints: bool = False) -> None:
         self._gives_hints = gives_hints
         self._rows: RowNumbers | None = None
         self.kind = Kind.UNSET_FIELDS
-        """How much depends on the notes so far."""
+        """How much the value depends on the notes that have been found so far."""
         self.encrypted_columns: set[str] = set()
-        """Those of the rows in a whole value."""
+        """The names of the encrypted columns of the ORM rows in the value. `describe_whole` sets them."""
 
     def _depends(self, kind: Kind = Kind.REQUIRED) -> None:
+        """Raises `kind` to at least the given kind."""
         self.kind = max(self.kind, kind, key=_KINDS.index)
 
     def describe_whole(self, value: object, part: Part) -> Note:
-        """Returns the note of a whole value, which has the table of its rows. Raises Unpassable."""
+        """Returns the note of a whole value, including the table of its ORM rows (`rows.py`). Raises Unpassable."""
         rows = self._rows = RowNumbers()
         note: Any = self.describe(value, part)
         self._rows = None
@@ -147,7 +165,7 @@ class Describer:
             return note  # type: ignore[no-any-return]
         table = rows.table()
         self.encrypted_columns = {name for cls in set(map(type, rows)) for name in orm().encrypted_columns(cls)}
-        if not any(table):  # they are new, and have nothing but their columns
+        if not any(table):  # the rows are new and have only their columns, so they need no table
             return self.describe(value, part)
         inner = Describer()
         try:
@@ -192,6 +210,7 @@ class Describer:
         return json_data(value)  # type: ignore[no-any-return]  # raises the error for its class
 
     def _embedded(self, value: object, codec: TypeCodec = ANYTHING) -> list[object]:
+        """Returns a value in the way that a note embeds it: its JSON data, followed by its own note if it needs one."""
         data = json_data(value)
         note = self.describe(value, Part(data, codec, data))
         return [data] if note is None else [data, note]
@@ -267,10 +286,11 @@ class Describer:
         return _shortest({"class": name_of_class(cls), "member": member.name if is_named else None})
 
     def _registered(self, encoding: TypeEncoding, value: object, part: Part) -> Note:
+        """Describes a value of a registered type, such as a Decimal or a deque."""
         if encoding.from_data is None:
             return self.describe(simpler_value(encoding, value), part)
         if encoding is EXCEPTION_ENCODING and part.data is MISSING and isinstance(part.current, BaseException):
-            return None  # it is only compared, and has arrived as far as its receiver knows its class
+            return None  # it is only being compared, and may arrive as a stand-in for its class
         if _is_same_when_encoded(encoding, value, part.current) or _is_conversion(value, part):
             return None
         is_container = isinstance(value, (dict, abc.MutableSequence)) and type(part.current) in (dict, list)
@@ -281,7 +301,8 @@ class Describer:
             return self.describe(simpler_value(encoding, value), part)
         if part.data is MISSING:
             raise _NotInJson
-        # Earlier releases have passed an instance of a subclass as one of its base class.
+        # Earlier releases have passed an instance of a subclass as an instance of its base class. Their workers may
+        # keep doing so, so the note is only optional.
         has_arrived_as_base = type(part.current) in type(value).__mro__[1:] and part.current == value
         kind_before = self.kind
         note = self._in_encoding(encoding, value, part)
@@ -293,7 +314,10 @@ class Describer:
         return note
 
     def _dict_subclass(self, encoding: TypeEncoding, value: object, part: Part) -> Note:
-        """Describes one of `DICT_SUBCLASSES`. Earlier releases ignore the keys that this adds."""
+        """Describes a `Counter`, a `defaultdict` or an `OrderedDict`.
+
+        These keep their class even where `dict` is declared. Earlier releases ignore the keys that this method adds.
+        """
         arrived = part.current
         added: dict[str, object] = {}
         is_declared = part.is_any or type(value) in part.codec.classes()
@@ -314,6 +338,7 @@ class Describer:
         return _spelled_out(note) | added
 
     def _in_encoding(self, encoding: TypeEncoding, value: object, part: Part) -> Note:
+        """Returns the note that names a value's encoding, with the details and inner notes that the JSON lacks."""
         simpler = simpler_value(encoding, value)
         details = encoding.details(value)
         note: dict[str, Any] = {"type": encoding.name}
@@ -329,6 +354,7 @@ class Describer:
 
     @staticmethod
     def _is_built(encoding: TypeEncoding, value: object, data: object, details: object) -> bool:
+        """Returns whether an encoding rebuilds the value from this data and these details."""
         try:
             return _is_same_when_encoded(encoding, value, encoding.build(data, details))
         except Exception:  # the function of a registered type may raise anything
@@ -345,7 +371,10 @@ class Describer:
             raise error.in_item(key) from None
 
     def _container_type(self, value: Any, cls: type, part: Part, is_kept_as: tuple[type, ...]) -> str | None:
-        """Returns the name of the type that a container must be given; None if what has been read is right."""
+        """Returns the class name for a container's note; None if the receiver reads the right class without it.
+
+        `cls` is the class of the original. `is_kept_as` has the classes in which its items count as having arrived.
+        """
         arrived = part.current
         is_declared = part.is_any or cls in part.codec.classes()
         is_complete = isinstance(arrived, is_kept_as) and len(arrived) == len(value)  # type: ignore[arg-type]
@@ -412,6 +441,7 @@ class Describer:
         return _shortest(note | {"parts": {text: inner for text, inner in notes.items() if inner}})
 
     def _keys(self, keys: dict[str, object], codec: TypeCodec) -> dict[str, Any]:
+        """Returns the entries of a dict's note that restore its keys, which JSON has turned into text."""
         self._depends()
         embedded = {text: self._embedded(key, codec_of_key(json_data(key), codec)) for text, key in keys.items()}
         if all(_is_number_key(text, key) for text, key in embedded.items()):
@@ -421,7 +451,10 @@ class Describer:
         return {"key": notes[0]} if is_uniform else {"keys": embedded}
 
     def _mapping_as_record(self, value: abc.Mapping[object, object], part: Part) -> Note:
-        """Describes a dict that is converted to the annotated record. Its validators decide about all but the zones."""
+        """Describes a dict that the receiver converts to the annotated record.
+
+        The record's validators decide about plain values. Only other values, such as times with zones, can get notes.
+        """
         cls = type(part.current)
         whole = part.as_record(cls)
         read_fields = records.fields_of(part.current)
@@ -464,6 +497,7 @@ class Describer:
         return _shortest(note)
 
     def _fields(self, record: object, whole: Part, read_fields: dict[str, object] | None) -> dict[str, Any]:
+        """Returns the keys `parts` and `own` of a record's note. `own` embeds the fields that the JSON lacks."""
         notes: dict[str, Note] = {}
         own: dict[str, list[Any]] = {}
         for name, value in records.fields_of(record).items():
@@ -485,7 +519,10 @@ class Describer:
     def _attributes(
         self, attributes_of: abc.Callable[[Any], dict[str, Any]], record: object, arrived: object, kind: Kind
     ) -> dict[str, list[Any]]:
-        """Returns the attributes that the constructor does not restore. A lock or a client is left to it."""
+        """Embeds the attributes of a record that are no fields, and that the receiver's copy `arrived` lacks.
+
+        An attribute that cannot be passed, such as a lock or a client, is skipped and left to the constructor.
+        """
         restored = attributes_of(arrived)
         found = {}
         for name, value in attributes_of(record).items():

@@ -25,14 +25,17 @@ from littlehorse.values.notes import records
 from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, encoding_of
 
 exception_builders: list[Callable[[list[str], str, dict[str, Any]], BaseException | None]] = []
-"""Functions that take precedence over `_rebuild`, such as one with the classes of the version that is executed."""
+"""Functions that are tried before `_rebuild`. During an activation, they use the frozen classes of the version."""
 
 _DEPTH_MAX = 8
-"""Nesting from which an attribute stays behind. It also ends the walk through one that contains itself."""
+"""Nesting from which an attribute is not passed. It also ends the walk through an attribute that contains itself."""
 
 
 def _is_data(value: Any, depth: int = 0) -> bool:
-    """Returns whether an attribute is passed. An object of a library may hold credentials."""
+    """Returns whether an attribute is passed with its exception.
+
+    Most objects of libraries are not, because they may hold credentials.
+    """
     cls = type(value)
     if cls in (NoneType, bool, int, float, str) or issubclass(cls, Enum):
         return True

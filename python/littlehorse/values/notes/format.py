@@ -1,6 +1,6 @@
 """Puts type notes into a `VariableValue`, and takes them out (03/E-2200).
 
-They are one byte for their `Kind`, and one note per line as JSON. The server may add a line for the fields whose
+The notes are one byte for their `Kind`, then one JSON note per line. The server may add a line for the fields whose
 defaults it has filled in. A *note* is the name of a type, or an object with some of these keys:
 
 | Key | Meaning |
@@ -55,13 +55,16 @@ SCALARS = (AS_WRITTEN, LONG_INT, *NOT_FINITE)
 
 
 class Kind(Enum):
-    """How much depends on the notes of a value. The server knows only this about them."""
+    """How much a value depends on its notes, from least to most. The server knows nothing else about the notes."""
 
     UNSET_FIELDS = b"u"
+    """The notes only say which fields of models were not set."""
     OPTIONAL = b"o"
-    """A worker of an earlier release may get the value, because it has always got such values."""
+    """A worker of an earlier release, which ignores the notes, may get the value, as it always has."""
     REQUIRED = b"r"
+    """The value would be wrong without its notes."""
     SECRET = b"s"
+    """The notes contain a secret, or name masked fields."""
 
 
 def encode_notes(kind: Kind, note: Note) -> bytes:

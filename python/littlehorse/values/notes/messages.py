@@ -69,7 +69,7 @@ def passed_encoding(cls: type) -> TypeEncoding | None:
 
 
 def simpler_value(encoding: TypeEncoding, value: object) -> Any:
-    """Returns what stands for a value of a registered type. Raises Unpassable."""
+    """Returns the simpler value to which an encoding converts a value, such as a UUID's text. Raises Unpassable."""
     try:
         return encoding.to_data(value)
     except Exception as error:  # the function of a registered type may raise anything
@@ -83,11 +83,14 @@ def base_scalar(value: object) -> Any:
 
 
 class ComputedFields(Enum):
-    """The computed fields of models that are written. Only other programs need them."""
+    """Which computed fields of Pydantic models are written. Only programs without the model's class need them."""
 
     NONE = auto()
     IF_IGNORED = auto()
-    """Unless a model would refuse them or take them as extra fields, which a worker without notes cannot undo."""
+    """They are written only if the models ignore unknown fields.
+
+    Otherwise a worker that does not apply notes would refuse them, or keep them as extra fields.
+    """
     ALL = auto()
 
     def are_written(self, model: type) -> bool:
@@ -98,9 +101,10 @@ class ComputedFields(Enum):
 
 
 class JsonWriter:
-    """Turns values into JSON data. Numbers that JSON lacks become null or text.
+    """Turns values into JSON data. NaN and the infinities become null, and an integer beyond 64 bits becomes text.
 
-    Only a value without notes `shows_secrets`, and only one for an external task `uses_aliases`.
+    With `shows_secrets`, a secret type is written as its content instead of as stars. That is for values that have no
+    notes to carry the content. With `uses_aliases`, fields are written under their aliases, for an external task.
     """
 
     def __init__(
@@ -194,7 +198,10 @@ class JsonWriter:
         return data["root"] if is_root_model(cls) else data
 
     def message(self, value: object, definition: TypeDefinition) -> VariableValue:
-        """Returns a value in a type of the contract, as far as it has that. With no type, its own one decides."""
+        """Returns a value as a VariableValue, as a native array or map where `definition` asks for that.
+
+        Otherwise the value's own class decides the type. The result is not checked against `definition`.
+        """
         kind = definition.WhichOneof("defined_type")
         is_text = kind == "primitive_type" and definition.primitive_type == VariableType.STR
         while not (isinstance(value, (bytes, datetime)) and not is_text) and (encoding := passed_encoding(type(value))):

@@ -1,6 +1,7 @@
-"""Takes the steps from a value to its parts. The sender and the receiver of a note must take the same ones.
+"""Walks from a value to its parts. The sender and the receiver of a note must take exactly the same steps.
 
-A `Part` has the JSON of a part, the codec of its annotation, and what reading the whole value has made of it.
+A note only says how a part differs from what the receiver reads without it. So both sides must agree on what that is,
+down to the member of a union that reads each part. `describing.py` and `restoring.py` therefore both use `Part`.
 """
 
 from __future__ import annotations
@@ -33,14 +34,17 @@ class Failed:
 
 
 class Part(NamedTuple):
-    """A place in a value."""
+    """One position in a value, such as a field or an item, as the receiver sees it."""
 
     data: Any
+    """The JSON data at this position; MISSING if the JSON has none."""
     codec: TypeCodec
+    """The codec of the annotation that applies here."""
     current: Any = MISSING
+    """What has been read from the data: a value, a `Failed`, or MISSING if it has not been read yet."""
 
     def read(self) -> Part:
-        """Returns the part with what its own annotation reads, unless the value around it has been read."""
+        """Returns the part with `current` set, by reading its data unless that was done with the value around it."""
         if self.current is not MISSING or self.data is MISSING:
             return self
         try:
@@ -58,7 +62,7 @@ class Part(NamedTuple):
         return is_kind_of(cls, self.codec.classes())
 
     def _member(self, kinds: type | tuple[type, ...]) -> Any:
-        """Returns the member of its annotation that has one of some codecs, preferably one that fits the data."""
+        """Returns the member of the annotation whose codec is one of the `kinds`, preferring one that fits the data."""
         fitting = [member for member in _members(self.codec) if isinstance(member, kinds)]
         if len(fitting) > 1:
             fitting.sort(key=lambda member: not member.matches(self.data))
@@ -74,7 +78,7 @@ class Part(NamedTuple):
         return list(map(Part, _positions(self.data, count), codecs, _positions(self.current, count)))
 
     def entries(self) -> dict[str, tuple[Any, Part]]:
-        """Returns for each key of an object what has been read for that key, and the part."""
+        """Maps the text of each key in a JSON object to the key as it was read, and to the part for its value."""
         member = self._member((DictCodec, ObjectCodec))
         read = self.current if isinstance(self.current, dict) else {}
         has_texts = all(type(key) is str for key in read) and read.keys() >= self.data.keys()
@@ -96,12 +100,16 @@ class Part(NamedTuple):
         return Part(self.data, ANYTHING, self.data) if member is None else Part(self.data, member.simpler)
 
     def encoding_codec(self, name: str) -> EncodingCodec | None:
-        """Returns the member of its annotation that has an encoding."""
+        """Returns the member of the annotation that uses the encoding with this name, if any."""
         members = (member for member in _members(self.codec) if isinstance(member, EncodingCodec))
         return next((member for member in members if member.encoding.name == name), None)
 
     def as_record(self, cls: type) -> Part:
-        """Returns the part as that of a record. Only a class that the annotation names reads it."""
+        """Returns the part as it is when it is read as a record of the class `cls`.
+
+        The class reads the data only if the annotation names it or a base class, so that a note cannot run the code of
+        other classes. Otherwise `current` is a `Failed`, unless it already is such a record.
+        """
         origin = origin_of(cls)
         members = (member for member in _members(self.codec) if isinstance(member, ObjectCodec))
         codec: TypeCodec | None = next((member for member in members if origin_of(member.kind) is origin), None)
@@ -115,7 +123,10 @@ class Part(NamedTuple):
         return Part(self.data, codec).read()
 
     def field(self, cls: type, name: str, read_fields: dict[str, Any] | None) -> Part:
-        """Returns the part of a record's field. Without `read_fields`, it is taken from the JSON as it is."""
+        """Returns the part for a field of a record.
+
+        `read_fields` has the fields of the record that was read. Without it, the field's value is its plain JSON data.
+        """
         if is_root_model(cls):
             data = self.data
         else:
@@ -125,7 +136,10 @@ class Part(NamedTuple):
 
 
 def codec_of_key(data: object, codec: TypeCodec) -> TypeCodec:
-    """Returns the codec of an embedded key. That of a dict knows only the text of a key with several parts."""
+    """Returns the codec for a key that is embedded in a note.
+
+    The key codec of a dict knows a composite key, such as a tuple, only as text, so it cannot read that key's data.
+    """
     return ANYTHING if type(data) in (list, dict) else codec
 
 

@@ -1,4 +1,7 @@
-"""Reads and sets the fields of records without their code: dataclasses, models, attrs classes and plain objects."""
+"""Reads and sets the fields of records without running their constructors or validators.
+
+A record here is a dataclass, a Pydantic model, an instance of an attrs class, or a plain object of the program.
+"""
 
 from __future__ import annotations
 
@@ -131,7 +134,7 @@ def unset_fields(record: Any) -> list[str]:
 
 
 def set_field(record: Any, name: str, value: object) -> None:
-    """Assigns a field, also of a frozen record. A name that the class has no place for is ignored."""
+    """Assigns a field, even in a frozen record. A name that the record cannot have as a field is ignored."""
     cls = type(record)
     if is_pydantic_model(cls):
         is_declared = name in declared_fields(cls)
@@ -194,13 +197,14 @@ def construct(cls: type, fields: dict[str, Any]) -> Any:
 def require_valid(record: Any, unchecked: Collection[str]) -> None:
     """Raises ValueMismatch if a record breaks a bound or a validator of its class. Defaults are not validated.
 
-    A field of another type is passed on, as libraries that skip validation expect, unless it is among the `unchecked`
-    ones, which no schema has seen.
+    A field that merely has another type than its annotation is accepted, because some libraries build their models
+    without validation, and rely on that. The fields in `unchecked` are the exception: they were embedded in the notes,
+    so no schema has checked their types.
     """
     cls: Any = type(record)
     fields = fields_of(record)
     try:
-        with contextlib.suppress(AttributeError, LookupError, TypeError):  # its code expects what it has converted
+        with contextlib.suppress(AttributeError, LookupError, TypeError):  # a validator may expect raw input
             if is_root_model(cls):
                 cls.__pydantic_validator__.validate_python(record.root)
             elif is_pydantic_model(cls):

@@ -17,7 +17,7 @@ _CREDENTIAL_LENGTH_MIN = 8
 
 WITHHELD_PATH = "/…"
 WITHHELD_HEADER = "*****"
-"""Is in the text of a header that has stayed behind, as a whole or in part."""
+"""Replaces the text of a withheld header, or the part of it that repeats a credential."""
 
 URL_REST = "The path and query of a response's URL"
 
@@ -31,7 +31,10 @@ class Request(Protocol):
 
 
 def shown_url(url: object, public_text: str = "") -> str:
-    """Returns a URL without its user and query. Its path may be a secret too, unless a public text has it anyway."""
+    """Returns a URL without its user and query.
+
+    The path may be a secret too, as that of a webhook is. It is kept only if `public_text` contains it anyway.
+    """
     parts = urlsplit(f"{url}")
     is_shown = parts.path in public_text and not (parts.query and public_text == "/")
     path = parts.path if is_shown else WITHHELD_PATH
@@ -39,13 +42,13 @@ def shown_url(url: object, public_text: str = "") -> str:
 
 
 def url_text(shown: str) -> str:
-    """Returns a `shown_url` as a text that can only be printed if a part of it has stayed behind."""
+    """Returns a `shown_url`. If its path was withheld, the result is a stand-in that can only be printed."""
     text: str = withheld(URL_REST, shown) if shown.endswith(WITHHELD_PATH) else shown
     return text
 
 
 def readable_header(name: str, text: str) -> str:
-    """Returns the text of a header, unless it has stayed behind."""
+    """Returns the text of a header. Refuses the use of a header that was withheld."""
     if WITHHELD_HEADER in text:
         refuse_withheld(f"The header {name}")
     return text
@@ -64,7 +67,10 @@ def _credentials(request: Request) -> Iterator[str]:
 
 
 def _public_headers(headers: Iterable[tuple[str, str]], request: Request | None) -> Iterator[list[str]]:
-    """Yields the headers that may leave the task. A server may repeat a credential in any of them, as in a link."""
+    """Yields the headers of a response that may leave the task.
+
+    A server may repeat a credential of the request in any header, as in a link, so these credentials are replaced.
+    """
     credentials = [] if request is None else list(_credentials(request))
     for name, text in headers:
         is_plain_location = name.lower().endswith("location") and is_public_url(text) and text != WITHHELD_HEADER

@@ -1,7 +1,12 @@
 """Applies type notes to what an annotation has read from the JSON.
 
-Anybody may have written them. They choose only among registered types and loaded records (`classes.py`), and the only
-code of a class that runs is that of a class which the annotation names, apart from hashes and defaults.
+The JSON is first read by its annotation, as if there were no notes. `_Restorer` then walks through the notes, and
+replaces or corrects each part that has a note. For example, the note `{"parts": {"total": "decimal"}}` turns the text
+in the entry `total` into a Decimal. `format.py` lists the keys of a note, and `describing.py` writes them.
+
+Notes are untrusted input, because any client may have written them. They can only choose among the registered types and
+the program's records (`classes.py`). A record's constructor and validators run only if the annotation names its class
+or a base class. Any other record is filled field by field, which runs nothing but hashes and default factories.
 """
 
 from __future__ import annotations
@@ -49,7 +54,10 @@ from littlehorse.values.registry.hooks import orm
 from littlehorse.values.registry.standard import DICT_SUBCLASSES
 
 _EMBEDDED_BYTES_MAX = 64 << 20
-"""Size of all embedded values of one value. A note for each of many items could otherwise multiply its own."""
+"""Maximum size of all values that are copied out of the notes of one value.
+
+One note can apply to every item of a long list, so a small input could otherwise produce a huge value.
+"""
 
 
 @dataclass(frozen=True)
@@ -57,9 +65,9 @@ class Rules:
     """How a receiver treats notes."""
 
     checks_records: bool = False
-    """Whether a record must satisfy its class even if a note has bypassed its validators, as an argument must."""
+    """Whether a record is validated even if a note has bypassed its validators. Arguments need that."""
     prefers_annotation: bool = False
-    """Whether a note yields to an annotation that names other classes, which the sender may not have known."""
+    """Whether the annotation wins if a note names another class. The sender may not have known the annotation."""
     makes_unnamed_records: bool = True
     """Whether a record or an enum under Any gets its class. Otherwise it stays JSON."""
     is_lenient: bool = False
@@ -112,7 +120,7 @@ class _Restorer:
         self._rows: dict[int, Any] = {}
 
     def restore_whole(self, note: Any, part: Part) -> object:
-        """Returns a whole value, whose note may have the table of its rows."""
+        """Returns a whole value. If its note has a table of ORM rows, the rows are linked as that table says."""
         if isinstance(note, dict) and "rows" in note and received_tickets.get():
             self._rows = earlier_rows(self._table(note))
         value = self.restore(note, part)
@@ -192,7 +200,11 @@ class _Restorer:
         return struct
 
     def _target(self, note: dict[str, Any], part: Part) -> Any:
-        """Returns the encoding, class or scalar type that a note names; None if what was read has the right one."""
+        """Returns the encoding, class or scalar type that a note asks for. Raises LookupError or ValueMismatch.
+
+        Returns None if the part keeps the class in which it was read, because the note names no class or the rules let
+        the annotation win.
+        """
         if "class" in note:
             cls = find_class(note["class"], part.codec.classes())
             if part.names(cls) or (part.is_any and self._rules.makes_unnamed_records):
@@ -218,13 +230,17 @@ class _Restorer:
         return target
 
     def _require_unchecked(self, part: Part, cls: type) -> None:
-        """Raises ValueMismatch if an argument would have another class in place of a record, and so skip its checks."""
+        """Raises ValueMismatch if a note gives an argument another class where a record is declared.
+
+        The argument would otherwise bypass the validators of that record.
+        """
         named = [named for named in part.codec.classes() if has_declared_fields(named)]
         if named and self._rules.checks_records:
             reason = f"it is a {cls.__qualname__}, but must be a {named[0].__qualname__}"
             raise ValueMismatch(f"{reason}: convert it, or change the annotation")
 
     def _embedded(self, embedded: list[object], codec: TypeCodec = ANYTHING) -> Any:
+        """Returns a value that is embedded in a note as `[data]` or `[data, note]`."""
         text = json.dumps(embedded[0])  # each item gets a copy of its own
         self._embedded_bytes += len(text)
         if self._embedded_bytes > _EMBEDDED_BYTES_MAX:
@@ -247,6 +263,7 @@ class _Restorer:
         return _as_read(part)
 
     def _composite(self, cls: Any, note: dict[str, Any], part: Part) -> Any:
+        """Restores a record or a container. If `cls` is None, it keeps the class in which it was read."""
         if cls is None:
             is_failed = isinstance(part.current, Failed)
             cls = type(part.data if is_failed and not note.get("raw") else _as_read(part))
@@ -306,12 +323,17 @@ class _Restorer:
         return part.current
 
     def _record(self, cls: type, note: dict[str, Any], part: Part) -> object:
+        """Restores a record, and applies the notes of its fields.
+
+        Usually the class has read the JSON, and the notes only correct some fields. With the key `raw`, the fields are
+        set straight from the JSON, because the class cannot or must not read it.
+        """
         whole = part.as_record(cls)
-        # The fields of another class of the same shape are only hints.
+        # `raw` counts only for the class that the sender has named. Any other class reads the JSON itself.
         is_raw = bool(note.get("raw")) and "class" in note and note["class"] == name_of_class(cls)
         is_read = origin_of(type(whole.current)) is origin_of(cls)
         record = records.blank_record(cls) if is_raw and not is_read else _as_read(whole)
-        if names_of_constant(record):  # an earlier line of the notes has chosen it, and no data may change it
+        if names_of_constant(record):  # an earlier line of notes has chosen a constant, which must not change
             return record
         read_fields = None if is_raw else records.fields_of(record)
         notes = dict(note.get("parts", {}))
@@ -338,7 +360,7 @@ class _Restorer:
         return resolve_constant(record, note["constant"]) if "constant" in note else record
 
     def _shared_row(self, row: object, number: int) -> object:
-        """Returns the first row that has been read with a number."""
+        """Returns the one object for an ORM row's number, so that a row which occurs twice keeps its identity."""
         first = self._rows.setdefault(number, row)
         if type(first) is not type(row):
             raise ValueMismatch("its type notes give one number to rows of two classes")
@@ -381,7 +403,10 @@ def _current_name(cls: type, codec: TypeCodec, written_name: str) -> str:
 
 
 def _is_misread(cls: type, read: object) -> bool:
-    """Returns whether the container that was read from the JSON of another one would give other answers."""
+    """Returns whether `read` would behave differently from the original container of the class `cls`.
+
+    For example, the JSON of `range(0, 10, 1)` would be read as the list `[0, 10, 1]`.
+    """
     if cls is range:  # its JSON has only its ends
         return type(read) in (list, tuple, set, frozenset)
     return type(read) is dict and issubclass(cls, abc.Mapping) and not issubclass(cls, dict)

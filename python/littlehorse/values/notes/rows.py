@@ -1,8 +1,9 @@
-"""Numbers the entries of the table with the identities, relationships and changes of the rows in a value (03/E-2213).
+"""Numbers the ORM rows in a value, and builds the table that describes them in its notes (03/E-2213).
 
-The JSON has only the columns of the rows that the value itself contains. The note of each has its number in the table.
-Relationships name rows by these numbers, so they may form cycles, and a row that occurs twice arrives as one
-object.
+The JSON of a value has only the columns of the rows that the value itself contains. But a row also has an identity,
+unsaved changes, and relationships with further rows. These are stored in one table in the note of the whole value, and
+the note of each row has its number in that table. Relationships name rows by these numbers, so they may form cycles,
+and a row that occurs twice arrives as one object.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from littlehorse.values.notes.messages import Unpassable
 from littlehorse.values.registry.hooks import orm
 
 Table = list[dict[str, Any]]
-"""The entries, whose keys belong to the ORM, apart from `ticket`."""
+"""One entry for each row. The ORM's integration defines the keys of an entry, apart from `ticket`."""
 
 sent_tickets: ContextVar[RowNumbers | None] = ContextVar("sent_tickets", default=None)
 received_tickets: ContextVar[dict[int, object] | None] = ContextVar("received_tickets", default=None)
@@ -50,10 +51,10 @@ class RowNumbers:
         return self._numbers[id(row)]
 
     def table(self) -> Table:
-        """Returns the entries of the rows that have a number, and of all that those lead to. Raises UnpassableRow."""
+        """Returns the entries of the numbered rows, and of all rows that they refer to. Raises UnpassableRow."""
         count_in_json = len(self._rows)
         table = []
-        for number, row in enumerate(self._rows):  # it grows
+        for number, row in enumerate(self._rows):  # the list grows as related rows get their numbers
             entry = dict(orm().entry_of(row, self.number, number < count_in_json))
             if (tickets := sent_tickets.get()) is not None:
                 entry["ticket"] = tickets.number(row)

@@ -19,7 +19,7 @@ STARS = "*" * 10
 """The JSON of a secret type."""
 
 _OUTSIDE_JSON = ("own", "attributes", "private", "with", "keys", "key", "rows", "state")
-"""The keys of the notes whose secrets have no stars in the JSON."""
+"""The keys of a note that embed values. A secret below such a key has no stars in the JSON that show its place."""
 
 
 def has_secret_notes(message: VariableValue) -> bool:
@@ -28,7 +28,7 @@ def has_secret_notes(message: VariableValue) -> bool:
 
 
 def has_replaced_fields(message: VariableValue) -> bool:
-    """Returns whether a client has got a value with `*****` in place of some fields."""
+    """Returns whether the server has replaced some fields of a value by stars before giving it to this client."""
     return notes_of(message) == encode_notes(Kind.OPTIONAL, {MASKED: []})
 
 
@@ -52,7 +52,7 @@ def with_masked_columns(message: VariableValue, columns: Collection[str]) -> Var
     if not columns:
         return message
     paths = paths_where(data_of_message(message), lambda key, _: key in columns)
-    # Any path makes the notes secret, which have the related rows.
+    # The columns may occur only in related rows, which are in the notes. Any masked path makes the notes secret.
     masked = with_masked_paths(message.SerializeToString(), paths or [[name] for name in sorted(columns)])
     return VariableValue.FromString(masked)
 
@@ -122,7 +122,10 @@ def secret_contents(message: VariableValue) -> list[object]:
 
 
 def secret_paths(message: VariableValue) -> list[Path]:
-    """Returns where the JSON of a value stands for something secret. The empty path stands for an unknown place."""
+    """Returns the paths of the secret parts in a value's JSON.
+
+    If their positions are unknown, the result has only the empty path, which stands for the whole value.
+    """
     if any(key in _OUTSIDE_JSON for path in _noted_secrets(decode_notes(notes_of(message))) for key in path):
         return [[]]
     data = data_of_message(message)

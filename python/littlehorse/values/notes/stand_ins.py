@@ -1,7 +1,10 @@
-"""Keeps the rule "the same class, or an error" for the classes that have no encoding of their own (03/E-3101).
+"""Passes the objects whose class has no encoding, so that they behave like the original or raise an error (03/E-3101).
 
-Their JSON is that of a simpler value: the base class of a subclass of `str` or `dict`, or the public attributes of a
-library's object. A subclass of the program's own is rebuilt. Anything else arrives as a *stand-in*, which answers what
+The JSON of such an object is that of a simpler value: a plain `str` or `dict` for a subclass of these, or the public
+attributes of a library's object. Handing that simpler value to the receiver would give silently wrong answers. For
+example, a plain dict would no longer find a header that is spelled in another case.
+
+A subclass that belongs to the program is therefore rebuilt. Anything else arrives as a *stand-in*, which answers what
 the original is certain to answer in the same way, and refuses the rest:
 
     headers["retry-after"]          # is in the JSON
@@ -29,11 +32,12 @@ from littlehorse.values.registry.encodings import add_state_encoding, encoding_o
 BASES = (str, int, float, dict, list, tuple, set, frozenset)
 
 accepts_objects = ContextVar("accepts_objects", default=False)
-"""Whether the value that is being written may have objects of libraries, which otherwise are refused."""
+"""Whether an object of a library in the value that is being written becomes a stand-in. Otherwise it is refused."""
 
 _OBJECT = "<object>"
+"""A marker in `Original.refused`: the original is an arbitrary object, of which only the public data can be used."""
 _WITHHELD = "<withheld>"
-"""Among the refused names, these stand for all uses of an object but its data, and for all uses of a credential."""
+"""A marker in `Original.refused`: the original may be a credential, and its content was not sent."""
 
 _LOOKUPS = frozenset(("__getitem__", "__contains__", "__missing__", "get"))
 _OPERATORS = frozenset(f"__{name}__" for name in (
@@ -42,10 +46,10 @@ _OPERATORS = frozenset(f"__{name}__" for name in (
     "or", "radd", "rmul", "ror", "rsub", "setitem", "str", "sub", "truediv",
 ))  # fmt: skip
 _LISTINGS = frozenset(("__iter__", "__len__", "__bool__", "items", "keys", "values"))
-"""The JSON of a container is what these have answered."""
+"""The members that list a container's content. The JSON was written from their answers, so a copy can give them."""
 
 _OBJECT_DEPTH_MAX = 6
-"""Nesting from which an attribute of a library's object stays behind. It also ends a cycle."""
+"""Nesting from which an attribute of a library's object is left out. It also ends a cycle."""
 
 _ADVICE = "pass the data that you need from it, or describe the class with register_type()"
 _plain_subclasses: dict[type, tuple[str, ...]] = {}
@@ -56,7 +60,7 @@ class Original(NamedTuple):
 
     name: str
     refused: tuple[str, ...]
-    """The members that it adds to its base class, or replaces."""
+    """The members that the class adds to its base class or overrides. A stand-in refuses their use."""
 
     @property
     def compares_differently(self) -> bool:
@@ -87,7 +91,10 @@ class StandIn:
 
 
 class _Object:
-    """Has the public data of an object. Released programs read that by key."""
+    """The base of the stand-in for a library's object, which has that object's public data as attributes.
+
+    It also allows `copy["name"]`, because in earlier releases such an object arrived as a dict.
+    """
 
     def __init__(self, attributes: dict[str, object]) -> None:
         vars(self).update((name, value) for name, value in attributes.items() if not name.startswith("_"))
@@ -190,7 +197,7 @@ def can_rebuild(cls: type) -> bool:
 
 
 class _StaysBehind(Exception):
-    """An attribute is no data, or may have a credential."""
+    """An attribute is left out of a stand-in, because it is no data or may contain a credential."""
 
 
 def object_stand_in(value: object, depth: int = 0) -> object:
@@ -260,6 +267,7 @@ def withheld(what: str, shown: str | None = None) -> Any:
 
 @functools.lru_cache(maxsize=1024)
 def _stand_in_class(base: type, original: Original) -> type:
+    """Creates a subclass of `base` with the original's name, which refuses the members in `original.refused`."""
     refused = set(original.refused)
     if _OBJECT in refused:
         base = _Object

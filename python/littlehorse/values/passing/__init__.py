@@ -12,6 +12,7 @@
 | `booleans.py` | sends `True` as a number where one is declared |
 | `factories.py` | stores the defaults that vary |
 | `passage.py` | which annotations need no notes, and the error for a result |
-| `differences.py`, `losses.py`, `unions.py` | what JSON alone would lose, for shortcuts |
+| `differences.py`, `unions.py` | find what JSON alone would lose, for shortcuts |
+| `losses.py` | the error for a value that cannot be passed |
 | `types.py`, `annotations.py` | the type of an annotation, of a field, and of a value |
 """

@@ -1,4 +1,4 @@
-"""Finds the type of an annotation, of the fields of a class, and of a constant."""
+"""Finds the `Type` (`types.py`) of an annotation, of the fields of a class, and of a constant."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def has_plain_type(annotation: object) -> bool:
 
 
 def is_optional(annotation: object) -> bool:
-    """Returns whether an annotation tells None apart from an omitted value."""
+    """Returns whether an annotation explicitly allows None, so that passing None differs from omitting the value."""
     if has_plain_type(annotation):
         return type_of(annotation).is_optional
     plain = unqualified(annotation)
@@ -137,9 +137,9 @@ def _of_class(cls: Any, enclosing: tuple[type, ...]) -> Type:
 
 @functools.lru_cache(maxsize=1024)
 def fields_of(cls: Any) -> dict[str, Type]:
-    """Returns the fields of a record. Raises UnsupportedAnnotation.
+    """Returns the types of a record's fields by name. Raises UnsupportedAnnotation.
 
-    A field of a pydantic model is ANY if only the model can read its stored form.
+    A field of a Pydantic model is ANY if only the model itself can read the field's JSON.
     """
     codec_for(cls)
     hints = hints_of(cls)
@@ -179,7 +179,7 @@ def classes_in(*types: Type) -> set[Any]:
 
 
 def known_fields(cls: object) -> dict[str, Type]:
-    """Returns the fields of a record; none if a run can only pass it on as a whole."""
+    """Returns `fields_of` a record; no fields if any is unsupported, so that the record is only passed as a whole."""
     try:
         return fields_of(cls)
     except UnsupportedAnnotation:
@@ -220,14 +220,16 @@ _CLASSES |= {Kind.ROW: tuple, Kind.BOOL: bool, Kind.INT: int, Kind.FLOAT: float,
 
 
 def class_of(type: Type) -> Any:
-    """Returns the class of the values that are not None; None if there is not one."""
+    """Returns the class of a type's values other than None; None if they have no single class."""
     return type.cls or _CLASSES.get(type.kind)
 
 
 def plain_annotation(annotation: Any, known: dict[Any, Any], keeps_bounds: bool = False) -> Any:
-    """Returns an annotation without what conversions ignore, which may not be storable. Bounds can stay as data.
+    """Returns an annotation without the metadata, NewTypes and aliases that conversions ignore.
 
-    Equal ones are the same object in `known`, since only some versions of Python share them.
+    These parts may hold objects that a run cannot store. With `keeps_bounds`, the bounds in `Annotated` are kept as
+    plain data. `known` collects the results, so that equal annotations become the same object on every version of
+    Python. Only some versions share them by themselves.
     """
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:

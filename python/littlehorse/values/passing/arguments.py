@@ -26,7 +26,10 @@ _COLLECTIONS = (list, tuple, set, frozenset)
 
 
 def received(value: object, annotation: object) -> Any:
-    """Returns a value as another program receives it. What no run could pass, such as a mock, stays as it is."""
+    """Returns a copy of a value in the classes of its annotation, as another program would receive it.
+
+    A part that no run could pass, such as a mock, stays as it is.
+    """
     try:
         codec = full_codec_for(Any if annotation in (Signature.empty, None) else annotation)
     except UnsupportedAnnotation:

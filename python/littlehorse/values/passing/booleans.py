@@ -19,7 +19,10 @@ from littlehorse.values.converter.unions import UnionCodec
 def written_with_numbers(
     write: Callable[[Any], VariableValue], value: object, annotation: object = Any
 ) -> VariableValue:
-    """Writes a value for the server's check (03/E-1359). Only one whose JSON has a boolean is examined."""
+    """Writes a value with `write`, after replacing each boolean that is declared as a number (03/E-1359).
+
+    To save time, the value is written first, and examined only if the result contains `true` or `false`.
+    """
     written = write(value)
     if written.WhichOneof("value") not in ("json_obj", "json_arr", "array", "map"):
         return written
@@ -38,7 +41,10 @@ def _codec(annotation: object) -> TypeCodec:
 
 
 def _with_numbers(value: object, codec: TypeCodec | None) -> object:
-    """Returns the same object if nothing changes. A record brings its own annotations."""
+    """Returns a value with those booleans replaced; the same object if it has none.
+
+    The fields of a dataclass are judged by the dataclass's own annotations instead of by `codec`.
+    """
     members = codec.members if isinstance(codec, UnionCodec) else [codec] if codec else []
     if isinstance(value, bool):
         is_number = any(isinstance(it, JsonCodec) and {int, float} & set(it.kinds) for it in members)

@@ -1,4 +1,10 @@
-"""Checks the bounds and validators in `Annotated` outside a model, with Pydantic. No value is changed (03/E-1355)."""
+"""Checks the bounds and validators in `Annotated` outside a model, with Pydantic. No value is changed (03/E-1355).
+
+    async def charge(cents: Annotated[int, Field(gt=0)]) -> str: ...
+
+Pydantic applies such a *condition* only to the fields of its own models. This module finds the conditions in a
+parameter's annotation, at any depth, and builds one function that checks them all.
+"""
 
 from __future__ import annotations
 
@@ -27,10 +33,13 @@ from littlehorse.values.converter.reflection import (
 Check = Callable[[Any], None]
 
 _CODE = ("AfterValidator", "Not", "Predicate")
-"""The conditions that the server cannot check."""
+"""The names of the conditions that run the user's code, which the server cannot do."""
 _OF_PYDANTIC = ("AfterValidator", "AllowInfNan", "UuidVersion", "_PydanticGeneralMetadata")
 _CONVERTING = ("BeforeValidator", "PlainValidator", "SkipValidation", "WrapValidator")
-"""Metadata that expects another value than the converted one, so that the conditions beside it cannot be applied."""
+"""The names of the validators that expect the raw input instead of the converted value.
+
+The conditions beside such a validator are not checked, because they apply to what the validator returns.
+"""
 _BOUNDS = ("ge", "gt", "le", "lt", "multiple_of", "min_length", "max_length", "pattern", "max_digits", "decimal_places")
 _STORED = "littlehorse bounds"
 
@@ -133,7 +142,10 @@ def _is_condition(metadata: object) -> bool:
 
 
 def _adapter_of_row(plain: object, conditions: list[object]) -> Any:
-    """Returns the adapter for a tuple with one such value, because a record itself would refuse the `config`."""
+    """Returns a TypeAdapter that checks the conditions on a tuple with one value.
+
+    The tuple is needed because TypeAdapter refuses a `config` for a dataclass or a model.
+    """
     from pydantic import TypeAdapter
 
     row: Any = types.GenericAlias(tuple, typing.Annotated[(plain, *conditions)])

@@ -1,4 +1,8 @@
-"""Reads the contents of events, requests, replies and answers, whose senders do not know their types."""
+"""Reads the contents of events, requests, replies and answers, whose senders do not know their types.
+
+The content of an event can reach a run before the `receive` call that gives its annotation. So it is first kept as JSON
+data, with its type notes if it has any (`content_of`), and is converted only later (`read_data`).
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ from littlehorse.values.passing.types import ANY, NUMBERS, Kind, Type
 from littlehorse.values.registry.encodings import add_state_encoding
 
 _DEPTH_MAX = 80
-"""Maximum number of runs above each other (03/E-1166)."""
+"""Maximum nesting of child runs, and so the maximum number of parts in a run's id (03/E-1166)."""
 
 
 class NotedContent(NamedTuple):
@@ -37,7 +41,11 @@ add_state_encoding("littlehorse.content", NotedContent, list, NotedContent._make
 
 
 def content_of(message: VariableValue, member: str | None = None) -> Any:
-    """Returns the JSON data of an event, or a `NotedContent`. Of a request or a reply, only one `member` gets notes."""
+    """Returns the JSON data of an event, as a `NotedContent` if it has type notes.
+
+    A request or a reply is an object that has the user's value in one `member`. Then only that member becomes a
+    `NotedContent`.
+    """
     data = data_of_message(message)
     notes = notes_of(message)
     if member is None:

@@ -18,15 +18,15 @@ SEQUENCES = (list, tuple, deque)
 SETS = (set, frozenset)
 
 MEMBER: Any = object()
-"""The key of a step to a member of a set, or to a key of a dict."""
+"""The `key` of a step that leads to a member of a set, or to a key of a dict instead of its value."""
 MISSING: Any = object()
-"""The copy of a part that was lost."""
+"""Stands for a part that only one of the two values has."""
 
 _SIMPLE = frozenset((str, int, bool, bytes, type(None)))
 
 
 class Step(NamedTuple):
-    """The way from a record or a container to one of its parts: the name of a field, an index or a key."""
+    """One step from a record or a container, the `owner`, to a part. `key` is a field name, an index or a dict key."""
 
     owner: Any
     key: Any
@@ -121,7 +121,10 @@ def _entries(
 
 
 def _pairs(before: Collection[object], after: Collection[object]) -> Iterator[tuple[object, object]]:
-    """Yields each member of a set or key of a dict with its copy. Those without an equal one are paired in order."""
+    """Pairs each member of a set, or each key of a dict, with its copy.
+
+    Members without an equal copy are paired with the remaining copies in order, and then with MISSING.
+    """
     left = {each: each for each in after}
     changed = []
     for each in before:

@@ -1,4 +1,10 @@
-"""Writes the defaults that differ at each call of their factory, such as a UUID, into the value that omitted them."""
+"""Writes the defaults that differ at each call of their factory, such as a UUID, into the value that omitted them.
+
+    id: UUID = field(default_factory=uuid4)
+
+If the sender omits this field, each reader would compute another id. Writing the first id into the value lets later
+readers get the same id. A default counts as varying if a second call of its factory gives another result.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +20,9 @@ from littlehorse.values.converter.unions import WRAPPER, UnionCodec
 
 
 def with_varying_defaults(stored: VariableValue, value: object, codec: TypeCodec) -> VariableValue | None:
-    """Returns what a `value` was read from, with its varying defaults; None if it has none.
+    """Returns a copy of `stored` with the varying defaults that `value` got when it was read; None if it got none.
 
-    Other defaults stay omitted, because they may be secret settings. Raises what `json_text` raises.
+    Other defaults stay omitted, because they may be secret settings. Raises the errors of `json_text`.
     """
     completed = VariableValue()
     completed.CopyFrom(stored)

@@ -1,7 +1,11 @@
 """Finds the paths of the fields that the server must mask in a parameter or a result (03/E-3110).
 
-These are the fields with a secret type, and those that the option `masked` names. Where the annotation does not show
-at which place a sender puts a field, the path ends at the part around it. The empty path masks the whole value.
+These are the fields with a secret type, and those that the option `masked` names. For example, `masked=["card.number"]`
+gives the path `["number"]` in the parameter `card`, and a further path for each alias of that field.
+
+Sometimes the annotation does not show where a field is in the JSON, as when a model has its own serializer. The path
+then ends at the enclosing part, so that too much is masked rather than too little. The empty path masks the whole
+value.
 """
 
 from __future__ import annotations
@@ -22,7 +26,10 @@ from littlehorse.values.passing.sending import is_wrapped
 
 
 def masked_paths(annotation: object, name: str, masked: Iterable[str]) -> list[Path]:
-    """Returns the paths in the value with a name. Raises ValueError if `masked` names a field that it lacks."""
+    """Returns the paths to mask in the parameter or the result that is called `name`.
+
+    Raises ValueError if `masked` names a field that the annotation lacks.
+    """
     if not is_passable(annotation):
         return []
     codec = full_codec_for(Any if annotation is Signature.empty else annotation)
@@ -87,7 +94,7 @@ def _in_field(codec: ObjectCodec, name: str, paths: Iterable[Path]) -> Iterator[
 
 
 def _converted_fields(cls: type) -> set[str]:
-    """Returns the fields of a model to which its code may give another shape."""
+    """Returns the fields of a model whose JSON may have another shape, because of a validator or a serializer."""
     if (decorators := getattr(cls, "__pydantic_decorators__", None)) is None:
         return set()
     converters = (*decorators.field_validators.values(), *decorators.field_serializers.values())

@@ -1,4 +1,4 @@
-"""Says which annotations plain JSON serves, and defines the error for a result that cannot be passed."""
+"""Says which annotations can be read from JSON alone, and defines the error for a result that cannot be passed."""
 
 from __future__ import annotations
 

@@ -1,8 +1,14 @@
-"""Tells the caller of a task which of its rows that task has saved, so that no change is saved twice (03/E-2215).
+"""Tells the caller of a task which of its ORM rows that task has saved, so that no change is saved twice (03/E-2215).
 
-The caller gives each row in the arguments a *ticket*, and keeps a list of the changes that it has sent. The outcome of
-the task has a *receipt*: the tickets of the rows that a session has committed, with the keys that they have got.
-It also has their other changes, unless those may be secret or do not fit. Only workers can read it.
+    order = Order(total=5)   # a new row
+    await save(order)        # inserts its copy of the row
+    await confirm(order)     # must not insert the row again
+
+In plain Python, `save` would update the caller's own object. A task gets only a copy, so what it has saved must travel
+back. The caller gives each row in the arguments a number, its *ticket*, and keeps a list of the changes that it has
+sent. The outcome of the task carries a *receipt*: the tickets of the rows that a session has committed, with the
+primary keys that they have got. The receipt also has the other changes of these rows, unless they may be secret or are
+too large. Only workers can read it.
 """
 
 from __future__ import annotations
@@ -37,10 +43,13 @@ RECEIPT = "saved"
 
 
 HideFields = Callable[[set[str]], None]
-"""Gets the names of the fields whose new values no code has passed, and which clients must therefore not see."""
+"""A function that gets the names of the columns whose values have come back in a receipt.
+
+No code has passed these values explicitly, so clients must not see them.
+"""
 
 _NONE = "none"
-"""The type of a placeholder for the result None, which cannot have notes itself."""
+"""The type in the note of a placeholder, which carries the receipt for the result None. NULL cannot have notes."""
 
 _PLACEHOLDER_NOTE_START = f'{{"type":"{_NONE}","{RECEIPT}":'.encode()
 
@@ -102,18 +111,22 @@ class SentRows:
         return _call_with(rows.sent_tickets, self._tickets, writer, *arguments)
 
     def changes(self) -> SentChanges:
-        """Returns what the caller must keep until the call has ended."""
+        """Returns the unsaved changes of the rows, which the caller must keep until the call has ended."""
         return [(row, orm().identity_of(row) is None, orm().unsaved_values(row)) for row in self._tickets]
 
 
 def _without_values(updates: Updates) -> Updates:
-    """Leaves out the updates that have values. Their rows then count as stale."""
+    """Returns the updates without any values of columns or relationships. The rows concerned then count as stale."""
     bare = {ticket: entry for ticket, entry in updates.items() if ticket >= 0}
     return {ticket: {} if entry.keys() & {"columns", "related"} else entry for ticket, entry in bare.items()}
 
 
 def write_for_other_run(touch: Callable[[object], object], writer: Callable[..., T], *arguments: object) -> T:
-    """Calls the writer of another run's inputs, which reports nothing back. `touch` gets what that changes here."""
+    """Calls the writer of another run's inputs, and returns its result.
+
+    That run sends no receipt, so the rows in the inputs are marked as handed over. The mark changes each row, so the
+    row is first passed to `touch`, which tells the activation about the change.
+    """
     written: list[object] = []
     inputs = _call_with(rows.written_rows, written, writer, *arguments)
     if written:
@@ -122,7 +135,7 @@ def write_for_other_run(touch: Callable[[object], object], writer: Callable[...,
 
 
 def _read_receipt(receipt: list[Any]) -> tuple[Keys, Updates]:
-    """Reverses `ReceivedRows.receipt`. Raises some Exception for any other list."""
+    """Reverses `ReceivedRows.receipt`. It may raise any exception for a list that is no receipt."""
     data, note = receipt
     saved, updates = restore(encode_notes(Kind.REQUIRED, note), Part(data, ANYTHING, data), Rules())
     return saved, updates
@@ -150,7 +163,10 @@ def after_result(result: VariableValue, changes: SentChanges, is_masked: bool, h
 
 
 def after_failure(exception_data: dict[str, str], changes: SentChanges, hide: HideFields) -> None:
-    """Updates the arguments of a task that has not returned. It may have committed them, even without a receipt."""
+    """Updates the rows in the arguments of a task that has not returned a result.
+
+    The task may have committed them even if its failure has no receipt.
+    """
     try:
         saved, updates = _read_receipt(json.loads(exception_data[RECEIPT])) if RECEIPT in exception_data else ({}, {})
         hide(orm().apply_report(changes, saved, updates, False))
@@ -169,7 +185,7 @@ def _with_other_notes(message: VariableValue, notes: bytes) -> VariableValue:
 
 
 class ReceivedRows:
-    """The rows in the arguments of one attempt. `is_masked` says whether any of its inputs is."""
+    """The ORM rows in the arguments of one attempt. `is_masked` says whether any input of the attempt is masked."""
 
     def __init__(self, is_masked: bool = False, is_retry: bool = False) -> None:
         self._is_masked = is_masked
@@ -188,7 +204,7 @@ class ReceivedRows:
             self._recorder = None
 
     def update_caller(self, changes: SentChanges, has_failed: bool) -> None:
-        """Gives the rows of a direct caller what a receipt would."""
+        """Updates the rows of a direct caller, as a receipt would do in a run."""
         self._finish(has_failed)
         if changes:
             orm().apply_report(changes, self.saved, self.updates, not has_failed)
@@ -203,7 +219,10 @@ class ReceivedRows:
         return value
 
     def call_in_process(self, execute: Callable[[Callable[[], Any]], Any], call: Callable[[], Any]) -> Any:
-        """Has `execute` pickle a call together with its rows, and takes over what the other process has saved."""
+        """Executes a call in another process, and takes over what that process has saved.
+
+        The call is pickled together with this object, so that the other process watches its own copies of the rows.
+        """
         if not self._rows:
             return execute(call)
         result, self.saved, self.updates = execute(functools.partial(self._call_as_copy, call))
@@ -224,7 +243,11 @@ class ReceivedRows:
         return self._is_masked and any(isinstance(key, str) for keys in self.saved.values() for key in keys.values())
 
     def receipt(self, length_max: int) -> list[Any]:
-        """Returns the JSON data of `saved` and, if they fit, of `updates`, and its note. Raises Unpassable."""
+        """Returns the receipt as JSON data with its note. Raises Unpassable.
+
+        It has `updates` only if they contain no secret and the receipt fits in `length_max`. Otherwise it has only the
+        keys in `saved`.
+        """
         if self.updates:
             describer = Describer()
             try:
@@ -257,7 +280,10 @@ class ReceivedRows:
         return {}
 
     def add_receipt(self, written: bytes, declared: TypeDefinition) -> bytes:
-        """Returns a serialized result of a `declared` type with the receipt, if anything was saved."""
+        """Adds the receipt to a serialized result, if the task has saved or changed any row.
+
+        `declared` is the result type of the TaskDef, which the placeholder for None must have.
+        """
         self._finish(has_failed=False)
         if not (self.saved or self.updates):
             return written

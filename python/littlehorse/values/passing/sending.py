@@ -1,4 +1,10 @@
-"""Writes any value with its type notes, and reads it with them. This is the general code behind `compiled/`."""
+"""Writes any value with its type notes, and reads it with them. This is the general code behind `compiled/`.
+
+A value must arrive as it was sent, or be refused while its sender can still report the error. `Sender` therefore writes
+the JSON, finds the notes, and then acts as the receiver: it applies the notes, and compares the result with the
+original. The `send_` functions serve the boundaries at which the receiver's annotation is unknown, or at which there
+are no notes.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +94,10 @@ class Sender:
         self._rules = boundary.value.rules
 
     def send(self, value: object, declared: TypeDefinition | None = None) -> VariableValue:
-        """Returns a value with its notes. A TaskDef may have `declared` another type. Raises Unstorable."""
+        """Returns a value as a VariableValue with its notes. Raises Unstorable.
+
+        `declared` is the type in the TaskDef, if that differs from the type of the annotation.
+        """
         if value is None:
             return VariableValue()
         if not self._has_annotation and self._boundary is Boundary.TASK_RESULT:
@@ -123,7 +132,7 @@ class Sender:
 def _with_notes(
     value: object, message: VariableValue, codec: TypeCodec, describer: Describer, rules: Rules
 ) -> VariableValue:
-    """Adds the notes of a value to its message, after trying them. Raises Unpassable."""
+    """Adds the notes of a value to its message, after checking that they restore the value. Raises Unpassable."""
     note = describer.describe_whole(value, whole_part(message, codec, codec.read))
     if note is None:
         return with_masked_columns(message, describer.encrypted_columns)
@@ -204,7 +213,10 @@ def send_for_display(value: object) -> VariableValue:
 
 
 def _send_as_before(value: object, declared: TypeDefinition, boundary: Boundary) -> VariableValue:
-    """Writes a value that earlier releases have sent unchecked. What they could send goes on to reach every worker."""
+    """Writes a value for a boundary that earlier releases did not check, without reading it back.
+
+    If those releases could send the value, its notes are marked as optional, so that their workers still get it.
+    """
     crossing = boundary.value
     was_sendable = _is_sendable_without_notes(value, declared)
     describer = Describer(crossing.gives_hints)
@@ -229,13 +241,16 @@ def _is_sendable_without_notes(value: object, declared: TypeDefinition) -> bool:
 
 def default_value(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
     """Returns the default of a parameter for its definition. Raises SerdeException, TypeError or ValueError."""
-    if is_checked(annotation) or not is_passable(annotation):  # in the spelling of all releases
+    if is_checked(annotation) or not is_passable(annotation):  # exactly as earlier releases wrote it
         return value_writer(annotation, declared)(value)
     return Sender(annotation, "it", Boundary.PARAMETER).send(value)
 
 
 def workflow_default(value: object, annotation: object, declared: TypeDefinition) -> VariableValue:
-    """Like `default_value`, but a time keeps its zone. Those notes are optional, because earlier releases had none."""
+    """Like `default_value`, but adds the notes with which a datetime keeps its time zone.
+
+    These notes are optional, because earlier releases stored such a default without them.
+    """
     stored = default_value(value, annotation, declared)
     if notes_of(stored) or not has_timestamps(declared):
         return stored

@@ -1,7 +1,10 @@
-"""Defines the types that annotations stand for. For WfSpecs of earlier releases, they determine stored forms.
+"""Defines `Type`, a simplified description of the values that an annotation allows.
 
-Values have the form that `littlehorse.values.converter` gives them inside JSON, so that tasks read them directly.
-As for type checkers, a `float` may be an `int`, and an `int` a `bool`: each value keeps its own class.
+Code that must reason about annotations uses it instead of the many constructs of `typing`. For the WfSpecs of earlier
+releases, the type of a variable also determines its encoding. That encoding is the JSON which
+`littlehorse.values.converter` writes, so that tasks can read such values directly.
+
+As for type checkers, a `float` may be an `int`, and an `int` may be a `bool`. Each value keeps its own class.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ class Kind(StrEnum):
     JSON = "json"
     """Any combination of None, numbers, texts, lists and dicts with text keys."""
     ANY = "any"
-    """Any storable value. Its stored form names its type, and only steps compute with it."""
+    """Any storable value. Its encoding names its type, so only a worker can compute with it."""
     ERROR = "error"
     OUTCOME = "outcome"
     TASK = "task"
@@ -98,7 +101,7 @@ def _depth(type: Type) -> int:
 
 
 def container(kind: Kind, *args: Type) -> Type:
-    """Returns the type of a container; ANY if JSON has no form for its keys, or if it is nested too deep."""
+    """Returns the type of a container; ANY if its keys cannot be keys in JSON, or if it is nested too deeply."""
     made = Type(kind, args)
     has_text_keys = kind is not Kind.DICT or (
         args[0].kind in (*SCALARS, Kind.TEXT, Kind.ENUM) and not args[0].may_be_none
@@ -107,7 +110,7 @@ def container(kind: Kind, *args: Type) -> Type:
 
 
 def is_plain(type: Type) -> bool:
-    """Returns whether the values are their own stored form."""
+    """Returns whether the values of a type are JSON data already, and so need no conversion."""
     if type.kind is Kind.DICT:
         return type.args[0].kind in (Kind.STR, Kind.NEVER) and is_plain(type.args[1])
     return is_plain(type.args[0]) if type.kind is Kind.LIST else type.kind in (*SCALARS, Kind.JSON)
@@ -119,7 +122,7 @@ def has_kind(type: Type, *kinds: Kind) -> bool:
 
 
 def join(*types: Type) -> Type:
-    """Returns a type that has the values of all."""
+    """Returns a type that includes the values of all the given types."""
     return reduce(_join_pair, types, NEVER)
 
 

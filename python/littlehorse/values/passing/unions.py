@@ -1,7 +1,8 @@
-"""Finds the unions in pydantic models of which a member can never be read back, since another one has the same JSON.
+"""Finds the unions in Pydantic models that have a member which can never be read back from JSON.
 
-The converter checks all other unions. A union that loses only some values, such as `Decimal | str`, is common in
-models, and is left to the check of each value.
+If `Cat` and `Dog` have the same fields, a `Dog` in a field `Cat | Dog` arrives as a `Cat`. Such an annotation is
+refused at once. A union that loses only some values, such as `Decimal | str`, is common in models, so it is left to the
+check of each value. The unions outside models are checked by `converter/unions.py`.
 """
 
 from __future__ import annotations
@@ -78,7 +79,10 @@ def has_validators(cls: Any) -> bool:
 
 
 def _may_choose_members(cls: Any) -> bool:
-    """Returns whether code of the user may decide which class the fields get, or they keep no members of enums."""
+    """Returns whether a record decides by itself which member of a union a field gets, so that it is not checked.
+
+    It may do so with validators or a discriminator. With `use_enum_values`, its fields keep no enum members at all.
+    """
     if has_validators(cls) or not is_pydantic_model(cls):
         return has_validators(cls)
     return "'tagged-union'" in repr(cls.__pydantic_core_schema__) or bool(cls.model_config.get("use_enum_values"))
@@ -94,7 +98,7 @@ def _look_the_same(first: object, second: object) -> bool:
 
 
 def _shape(cls: Any) -> object:
-    """Returns all that decides which data a record accepts; None if it is no record, or has code for that."""
+    """Returns everything that decides which data a record accepts; None if it is no record, or has validators."""
     if not (is_pydantic_model(cls) or dataclasses.is_dataclass(cls)) or has_validators(cls):
         return None
     if not is_pydantic_model(cls):

@@ -1,6 +1,8 @@
-"""Chooses what an object of a library gives to the workflow when it is part of an exception (03/E-2220).
+"""Chooses which attributes of a library's object reach the workflow as a part of an exception (03/E-2220).
 
-A request may hold credentials, so an object gives only its numbers, flags and enums, unless it is an answer.
+An HTTP error, for example, refers to its request, which may hold credentials. So by default, only the numbers, flags
+and enums of such an object are sent. A response also gives its body and its public headers, and a request gives its
+method and a shortened URL.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from littlehorse.values.registry import encoding_of
 from littlehorse.values.registry.hooks import load_library
 
 RESPONSE_MARK = "lh_is_response"
-"""Is among the attributes of an HTTP response, so that the workflow's copy gets `json()` and `content`."""
+"""An attribute that marks an HTTP response, so that the workflow's copy gets `json()` and `content`."""
 
 _BODY_BYTES_MAX = 8 * 1024
 _HEADER_LENGTH_MAX = 200
@@ -33,7 +35,10 @@ _SIMPLE = (int, float, enum.Enum, type(None))
 
 
 def library_attributes(value: object, attributes: Mapping[str, object], error_text: str) -> dict[str, Any]:
-    """Returns the attributes of an object that may leave the task, given its own ones and the exception's text."""
+    """Returns those `attributes` of an object that may leave the task.
+
+    `error_text` is the text of the exception. The path of a URL is kept only if that text shows it anyway.
+    """
     sent = {name: part for name, part in attributes.items() if not name.startswith("_") and isinstance(part, _SIMPLE)}
     own_attributes = load_library(type(value).__module__.partition(".")[0]).error_attributes
     if own_attributes is not None and (found := own_attributes(value)) is not None:
@@ -46,7 +51,7 @@ def library_attributes(value: object, attributes: Mapping[str, object], error_te
 
 
 def _response_attributes(response: Any, error_text: str) -> dict[str, object]:
-    """Returns those of a response of httpx or requests. A body that nobody has read is not fetched."""
+    """Returns the attributes of a response of httpx or requests. A body that has not been read is not fetched."""
     found = {name: getattr(response, name) for name in _RESPONSE_ATTRIBUTES if hasattr(response, name)}
     encoding = encoding_of(type(response.headers))  # that of a passed response refuses to list what has stayed behind
     headers = response.headers if encoding is None else encoding.to_data(response.headers)

@@ -1,4 +1,9 @@
-"""Writes what JSON attributes cannot say of an exception, as data from which a workflow rebuilds it (03/E-1135).
+"""Encodes a raised exception as data from which a workflow rebuilds it (03/E-1135).
+
+A workflow may catch the exception of a task and read its attributes, as in `error.response.status_code`. Unlike a
+result, an exception cannot be refused, because the failure must be reported in any case. So a value that is too large
+or is no data is only marked as missing. The report has the simple attributes as plain JSON, and this module writes the
+rest.
 
 A *part* is a JSON scalar or a list that begins with a tag:
 
@@ -66,13 +71,13 @@ _VALIDATION_ERRORS_MAX = 20
 
 
 _WITHHELD = len
-"""Stands for a value that stays in the task. Like any function, it is missing."""
+"""Stands for a value that must not leave the task. It is a function, because functions are written as missing."""
 
 TEXT_BYTES_MAX = 8 * 1024
 """Maximum size of the text of an exception."""
 
 _DEPTH_MAX = 12
-"""Number of values within each other. An exception takes three of the server's 64 levels of JSON."""
+"""Maximum nesting of values. Each nested exception takes three of the 64 levels of JSON that the server allows."""
 
 
 def _time_text(value: dt.datetime) -> str:
@@ -135,7 +140,7 @@ def _is_private(name: str) -> bool:
 
 
 def _public(attributes: dict[str, object]) -> dict[str, Any]:
-    """Returns attributes with `_WITHHELD` for the private ones, which may be secrets."""
+    """Returns attributes in which `_WITHHELD` replaces the private values, which may be secrets."""
     return {name: _WITHHELD if _is_private(name) and it is not None else it for name, it in attributes.items()}
 
 
@@ -162,11 +167,12 @@ class _Writer:
         """The exceptions that are being written, the innermost last."""
 
     def data(self, error: BaseException, sent: Collection[str] = ()) -> dict[str, Any]:
-        """Returns the parts of an exception, apart from the attributes that are `sent` otherwise.
+        """Returns the data of an exception, without the attributes that are already `sent` as plain JSON.
 
-        `attributes` are those of the instance, with its cause and context, and its `args` unless they are its text.
-        `members` are those of each class, for a workflow that lacks it. The class "" has the properties that may need
-        a private attribute.
+        The key `attributes` has the instance's attributes, its cause and its context. It also has `args`, unless these
+        are just the exception's text. The key `members` has the constants and properties of each class, for a workflow
+        that lacks the class. Properties that may need a private attribute are listed under the class name "", because
+        the workflow could not compute them even with the class.
         """
         self._errors.append(error)
         try:
@@ -223,13 +229,14 @@ class _Writer:
         return {owner: members for owner, members in found.items() if members}
 
     def _spend(self, data: object) -> Any:
+        """Subtracts the size of some data from the remaining bytes, and returns the data. Raises _TooLarge."""
         self._remaining -= len(json.dumps(data)) + 4
         if self._remaining < 0:
             raise _TooLarge
         return data
 
     def _fields(self, values: dict[str, Any]) -> dict[str, Any]:
-        """Returns the parts of attributes. One that does not fit is missing, and leaves its bytes to the others."""
+        """Encodes attributes by name. An attribute that does not fit is missing, and leaves its bytes to the others."""
         found = self._spend(dict.fromkeys(values, MISSING))
         for name, value in values.items():
             before = self._remaining

@@ -1,4 +1,4 @@
-"""Formats durations with few significant digits."""
+"""Parses the durations that people type, and formats durations with few significant digits."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def parse_duration(text: str) -> int:
 
 
 def read_seconds(text: str) -> int:
-    """Does the same, but raises ValueError that contains only the reason."""
+    """Parses a duration as `parse_duration` does, but raises a ValueError that contains only the reason."""
     written = re.sub(r"(?<=[a-z])(?=\d)", " ", plain(text))
     parts = _PART.findall(written)
     # A number without a unit is ambiguous, and a capital M may mean months.
@@ -35,7 +35,10 @@ def read_seconds(text: str) -> int:
 
 
 def interval_ms(text: str) -> int | None:
-    """Parses the interval of a schedule, such as `every 15m`; None if the text is none. Raises ValueError."""
+    """Parses the interval of a schedule, such as `every 15m`. Raises ValueError.
+
+    Returns None if the text does not begin with `every`.
+    """
     word, _, duration = text.strip().partition(" ")
     try:
         return min(read_seconds(duration) * 1000, 1 << 62) if word.lower() == "every" else None

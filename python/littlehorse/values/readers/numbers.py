@@ -39,7 +39,7 @@ def read_decimal(text: str, mark: str = ".") -> Decimal:
 
 
 def read_double(text: str, mark: str = ".") -> float:
-    """Parses such a number as a float."""
+    """Parses a number as `read_decimal` does, and returns a float. It also accepts `nan` and `inf`."""
     if _NON_FINITE.fullmatch(plain(text)):
         return float(plain(text))
     exact = read_decimal(text, mark)
@@ -52,7 +52,7 @@ def read_double(text: str, mark: str = ".") -> float:
 
 
 def _decimal(text: str, mark: str, expected: str) -> Decimal:
-    """A whole number has no `mark`."""
+    """Parses a number with the decimal `mark`, which is empty for a whole number. `expected` is the error's advice."""
     found = _NUMBER.fullmatch(plain(text).replace("’", "'"))
     if found is None:
         raise ValueError(expected)

@@ -1,4 +1,11 @@
-"""Converts JSON to values of the contract for a receiver with a stored schema, which the server checks them against."""
+"""Converts JSON to values of the contract for a receiver with a stored schema, which the server checks them against.
+
+The JSON comes from a person or an HTTP client, so there is no Python annotation, only the JSON Schema that the
+receiver's version has stored. Most functions take a `schema` and its `root`, which has the `$defs` that it refers to.
+
+The contract has no type for `Any` or for a union such as `int | str`. Such a value is stored inside a *wrapper*, the
+object `{"value": ...}`.
+"""
 
 from __future__ import annotations
 
@@ -53,17 +60,20 @@ def allows_null(schema: Schema, root: Schema) -> bool:
 
 
 def is_wrapper(content: object) -> bool:
-    """Returns whether JSON may be the stored form of a union without a common type."""
+    """Returns whether JSON data looks like the wrapper of a union's value."""
     return isinstance(content, dict) and content.keys() == {WRAPPER}
 
 
 def unwrapped(content: Any) -> Any:
-    """Returns the value of such a union."""
+    """Returns the value inside a wrapper, and any other JSON data unchanged."""
     return content[WRAPPER] if is_wrapper(content) else content
 
 
 def without_wrapper(content: Any, schema: Schema, root: Schema) -> Any:
-    """Returns the value of a union that a user may have written in its stored form (03/E-5301)."""
+    """Removes the wrapper if a user has written it around the value of a union (03/E-5301).
+
+    An object `{"value": ...}` stays as it is if the schema accepts it as a value in its own right.
+    """
     is_stored_form = schema.get(WRAPPED) and is_wrapper(content) and not _takes_object(content[WRAPPER], schema, root)
     return content[WRAPPER] if is_stored_form else content
 
@@ -163,15 +173,16 @@ def typed_content(text: str, schema: Schema, root: Schema) -> Any:
 
 
 def has_several_types(schema: Schema) -> bool:
-    """Returns whether the type that the contract declares for a variable does not say how to read it."""
+    """Returns whether a variable allows several types, so that only its schema says how to read a value."""
     return bool(schema.get(WRAPPED)) or len(json_types(schema, schema) - {"null"}) > 1
 
 
 def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknown: bool = False) -> Any:
-    """Returns JSON from outside without what the server tolerates for the sake of Python. Raises ValueMismatch.
+    """Checks JSON from outside more strictly than the server does, and returns it. Raises ValueMismatch.
 
-    A field that no record in its place has may be a typo, and is refused or dropped. A decimal must be finite. A whole
-    number for a float becomes one, because JavaScript cannot write 2.0.
+    The server tolerates some values for the sake of Python programs, but from a person they are probably mistakes. A
+    field that no record at its position has may be a typo, so it is refused, or dropped with `drops_unknown`. A decimal
+    must be finite. A whole number becomes a float where a float is declared, because JavaScript cannot write 2.0.
     """
     members = list({id(it): it for each in schemas for it in members_of(each, root)}.values())
     members = [each for each in members if each.get("type") != "null"]
@@ -245,7 +256,7 @@ def answer_value(content: object, schema: Schema, root: Schema) -> VariableValue
 
 
 def answer_content(content: object, schema: Schema, root: Schema) -> Any:
-    """Returns the JSON of what such a field has saved. Text that is no JSON stays as it is."""
+    """Reverses `answer_value` for the saved content of a form's field. Text that is no JSON stays as it is."""
     try:
         return read_json(content) if isinstance(content, str) and not is_text(schema, root) else content
     except ValueError:  # drafts are not checked (06/U-38)

@@ -41,7 +41,7 @@ def register_context_variable(variable: ContextVar[Any], name: str) -> None:
 
 
 def add_variable_family(package: str, family: VariableFamily) -> None:
-    """Does the same for all variables of a library."""
+    """Registers all context variables of a library that creates them on demand."""
     _families[package] = family
 
 
@@ -80,7 +80,12 @@ def add_scope(package: str, function: str, make: Callable[..., Any]) -> None:
 
 
 def storable_scope(manager: Any) -> Any:
-    """Returns the context manager to leave in place of one that is about to be entered, which then enters it."""
+    """Returns the context manager whose exit method a `with` block will call, given the manager that it enters.
+
+    Usually that is `manager` itself. But a `@contextmanager` keeps a generator, which no run can store. If `add_scope`
+    has registered a replacement, this function returns the replacement, and changes `manager` so that entering it
+    enters the replacement instead of starting the generator.
+    """
     function = (
         manager.func if isinstance(manager, contextlib._GeneratorContextManager) and "func" in vars(manager) else None
     )

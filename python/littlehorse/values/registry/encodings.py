@@ -1,4 +1,9 @@
-"""Keeps the encoding of each registered type: the two functions that turn its values into simpler ones, and back."""
+"""Keeps the encoding of each registered type: the two functions that turn its values into simpler ones, and back.
+
+An encoding splits a value into a *simpler value* and optional *details*. The simpler value goes into the JSON, which
+every program sees. The details go into the type notes, which only Python programs read. For example, the simpler value
+of a `deque` is a list, and its `maxlen` is a detail.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +28,11 @@ class TypeEncoding:
     to_data: Callable[[Any], Any]
     """Returns a simpler value, which is what other programs see."""
     from_data: Callable[..., Any] | None
-    """Gets that value, and the details if there are any. Without it, the simpler value arrives."""
+    """Rebuilds a value from the simpler value and any details. If it is None, the simpler value itself arrives."""
     data_annotation: Any = Any
+    """The annotation of the simpler value."""
     details_of: Callable[[Any], Any] | None = None
-    """Returns what only Python programs need besides; None if there is nothing."""
+    """Returns the details that Python programs need besides the simpler value, or None for a value without any."""
     is_secret: bool = False
     """Whether clients must not see the details."""
     is_passed: bool = True
@@ -34,7 +40,10 @@ class TypeEncoding:
     retained_as: TypeEncoding | None = None
     """The encoding for the state of a run, if that keeps more than is passed."""
     is_later_addition: bool = False
-    """Whether released programs ran without it. It then changes neither a union's type nor what exceptions reveal."""
+    """Whether earlier releases ran without this encoding.
+
+    For compatibility, it then changes neither the type of a union nor the attributes that an exception reveals.
+    """
     serves_exceptions: bool = True
     """False if the attributes of a raised exception must not use it."""
 
@@ -68,12 +77,15 @@ def add_later_encoding(
     data_annotation: object,
     details_of: Callable[[Any], Any] | None = None,
 ) -> None:
-    """Registers an encoding that `is_later_addition`, as each further one of ours must be."""
+    """Registers an encoding that `is_later_addition`. Every new encoding of the SDK must be registered this way."""
     add_encoding(TypeEncoding(name, cls, to_data, from_data, data_annotation, details_of, is_later_addition=True))
 
 
 def add_state_encoding(name: str, cls: type, to_data: Callable[[Any], Any], from_data: Callable[[Any], Any]) -> None:
-    """Registers a class whose instances a run can hold, but not pass. Its data may be anything that a run can hold."""
+    """Registers a class whose instances a run can retain across an `await`, but cannot pass.
+
+    `to_data` may return any value that a run can retain.
+    """
     add_encoding(TypeEncoding(name, cls, to_data, from_data, is_passed=False))
 
 

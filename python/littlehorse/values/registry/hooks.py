@@ -26,10 +26,10 @@ SentChanges = list[tuple[object, bool, dict[str, Any]]]
 """For each row in the arguments of a call: the row, whether it was new, and its unsaved values. A run stores this."""
 
 Keys = dict[int, dict[str, object]]
-"""For the position of each committed row among these, the key columns that have changed."""
+"""The key columns that have changed in each committed row, by the row's position in `SentChanges`."""
 
 Updates = dict[int, Any]
-"""By the same positions, what else a task has learnt about the rows. Only the ORM reads it."""
+"""What else a task has learnt about the rows, by the same positions. Only the ORM's integration reads it."""
 
 
 class UnsupportedLibrary(UnsupportedAnnotation):
@@ -37,13 +37,13 @@ class UnsupportedLibrary(UnsupportedAnnotation):
 
 
 class RowRecorder(Protocol):
-    """Follows the rows that one attempt has received."""
+    """Records what happens to the rows that one attempt has received."""
 
     def watch(self) -> None:
-        """Begins to follow them in this process."""
+        """Begins to record the changes of the rows in this process."""
 
     def report(self, has_failed: bool) -> tuple[Keys, Updates]:
-        """Returns what their sender must learn."""
+        """Returns what the caller of the task must learn about its rows."""
 
 
 class Orm(Protocol):
@@ -76,7 +76,7 @@ class Orm(Protocol):
         """Returns all that the JSON of a value does not say about a row."""
 
     def link(self, table: object, rows: dict[int, object], /) -> None:
-        """Applies such entries to the rows that have been read."""
+        """Applies a table of `entry_of` results to the rows that have been read, which are given by their numbers."""
 
     # The rows in a run's state
     def retained_attributes(self, row: object, /) -> dict[str, object]:
@@ -105,7 +105,7 @@ class Orm(Protocol):
         """Updates the caller's rows, and returns the names of the columns whose values have come back."""
 
     def hand_over(self, rows: Iterable[object], /) -> None:
-        """Records that another run has got copies of some rows, of whose fate nothing will be known."""
+        """Records that another run has got copies of some rows, and will not report whether it saves them."""
 
 
 @dataclass(frozen=True)
@@ -117,17 +117,17 @@ class Hooks:
     after_task: Callable[[object], object] | None = None
     """Returns the result of a plain function with its lazy parts loaded. It runs in the function's thread."""
     error_attributes: Callable[[object], dict[str, object] | None] | None = None
-    """Returns what one of its objects gives as a part of an exception; None for the usual numbers and flags."""
+    """Returns the attributes to send of the library's object in an exception; None for the default selection."""
     complete_error: Callable[[Sequence[str], dict[str, object]], None] | None = None
-    """Completes the attributes of one of its exceptions, given the names of the class and its bases."""
+    """Completes the attributes of one of the library's exceptions, given the names of its class and its bases."""
     wrapper_policy: Callable[[Mapping[str, Any]], Mapping[str, object] | None] | None = None
     """Reads the options of a decorator from the closure of its wrapper (`durable/policies.py`)."""
     loop_policy: Callable[[object], Mapping[str, object]] | None = None
-    """Reads those of a retry loop."""
+    """Reads the options of a retry loop."""
     storable_option: Callable[[object], object] | None = None
-    """Returns one of its objects as a part of a policy."""
+    """Converts one of the library's objects to an option that can be stored in a policy."""
     renew_option: Callable[[object], None] | None = None
-    """Completes such an object, which another release of the library may have made."""
+    """Completes such a stored option, which another release of the library may have created."""
     functions: Mapping[str, Callable[..., object]] = field(default_factory=dict)
     """What a stored `LibraryFunction` may call, by name."""
     orm: Orm | None = None
@@ -165,7 +165,7 @@ def _release_of(version: str) -> tuple[int, ...]:
 
 @functools.cache
 def version_problem(package: str) -> str | None:
-    """Says that the version of a package is outside its range, if it is, and logs that once."""
+    """Returns a message if the installed version of a package is not supported, and logs that message once."""
     library = LIBRARIES.get(package, Library())
     if not library.distribution or library.distribution in os.environ.get(UNCHECKED_SETTING, "").split(","):
         return None
@@ -197,7 +197,10 @@ def is_collection_class(cls: type) -> bool:
 
 
 def with_lazy_parts_loaded(result: object) -> object:
-    """Prepares a result in the thread of its function, because it is written in the event loop."""
+    """Loads the lazy parts of a task's result, such as a Django QuerySet.
+
+    It runs in the thread of the task's function, because the result is later written in the event loop.
+    """
     for module, package in _LAZY_MODULES.items():
         if module in sys.modules and type(result) not in (type(None), bool, int, float, str):
             try:

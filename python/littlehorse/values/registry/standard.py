@@ -23,7 +23,7 @@ from littlehorse.values.converter.json_values import base64_text, duration_of, d
 from littlehorse.values.registry.encodings import TypeEncoding, add_encoding, add_later_encoding
 
 DICT_SUBCLASSES = (collections.Counter, collections.defaultdict, collections.OrderedDict)
-"""They look up or compare in their own way, so they keep their class where a `dict` is declared."""
+"""The subclasses that keep their class where `dict` is declared, because they look up or compare differently."""
 
 _FACTORIES: dict[str, type] = {
     cls.__name__: cls for cls in (list, set, dict, int, float, str, bool, tuple, Decimal, collections.Counter)
@@ -93,7 +93,10 @@ def _datetime_details(value: datetime) -> list[Any]:
 
 
 def _datetime(text: str, details: list[Any] | None = None) -> datetime:
-    """Restores the time on the wall, from a text that has either that or the same instant in another zone."""
+    """Restores a datetime with its original wall-clock time, zone and fold.
+
+    The text has either that wall-clock time, or the same instant in another zone, such as UTC.
+    """
     parsed = datetime.fromisoformat(text)
     if details is None:
         return parsed

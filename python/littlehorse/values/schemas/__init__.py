@@ -28,7 +28,10 @@ def schema_of(annotation: object, has_defaults: bool = True) -> Schema:
 
 
 def any_schema(annotations: Iterable[object], field: str | None = None) -> Schema:
-    """Returns the schema of a value that is read by one of these annotations. It may be a `field` of an object."""
+    """Returns the schema of a value that is read by any one of these annotations.
+
+    With `field`, the result describes an object that has the value under that name.
+    """
     builder, members = SchemaBuilder(), list[Schema]()
     for annotation in annotations:
         schema = builder.schema(annotation)
@@ -43,7 +46,7 @@ def any_schema(annotations: Iterable[object], field: str | None = None) -> Schem
 
 
 def _with_zone(schema: Schema) -> Schema:
-    """Returns the schema of a whole content, in which a time is an instant, as it is in an input."""
+    """Returns the schema for the whole content of an event, where a datetime needs a zone, as it does in an input."""
     if "anyOf" in schema:
         return schema | {"anyOf": [_with_zone(each) for each in schema["anyOf"]]}
     is_time = schema.get("format") == "date-time"

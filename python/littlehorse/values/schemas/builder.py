@@ -99,7 +99,8 @@ _EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
 class SchemaBuilder:
     """Builds schemas that share their definitions.
 
-    Only those for values from other programs need `has_defaults`. A default may be a setting that few should see.
+    With `has_defaults`, the schemas include the defaults of fields. Only the schemas for values from other programs
+    need them, and a default may be a setting that should not be stored without need.
     """
 
     def __init__(self, has_defaults: bool = True) -> None:
@@ -110,7 +111,7 @@ class SchemaBuilder:
         self._config: abc.Mapping[str, Any] = {}  # of the model whose fields are being described
 
     def complete(self, schema: Schema) -> Schema:
-        """Returns a schema of this builder with the definitions."""
+        """Adds the collected definitions to a schema of this builder, as its `$defs`."""
         for name, (original, tag) in self._tagged.items():
             self._definitions[name] = _requiring(self._definitions[original], tag)
         return {**schema, "$defs": self._definitions} if self._definitions else schema
@@ -295,7 +296,7 @@ class SchemaBuilder:
 
 
 def _container_in_model(annotation: object) -> Container | None:
-    """Returns a container of `collections`, which only Pydantic reads, as the one with the same JSON."""
+    """Returns a container of `collections` in a model as the list or the dict that has the same JSON."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (collections.OrderedDict, collections.defaultdict) and arguments:
         return Container(dict, arguments)
@@ -340,7 +341,10 @@ def _has_own_lookup(cls: type) -> bool:
 
 
 def is_completed_by_reader(annotation: object) -> bool:
-    """Returns whether only code gives some values their final form: a setting, a default's factory, or `_missing_`."""
+    """Returns whether the server cannot complete some values of an annotation, because that needs Python code.
+
+    Such code is a default that is a setting, the factory of a default, or the `_missing_` method of an enum.
+    """
     pending, seen = [annotation], set()
     while pending:
         for member in itertools.chain.from_iterable(unions_in(pending.pop())):

@@ -1,8 +1,14 @@
-"""Compares the schema by which a value is written with the one by which it is read (decision 060).
+"""Compares the schema by which a value is written with the schema by which it is read (decision 060).
+
+The writer and the reader may have different releases of a class, such as an open run and a new worker. If the writer
+has `Order(id, note)`, and the reader has `Order(id, coupon=None)`, then `note` is DROPPED and `coupon` is DEFAULTED.
+This module only lists such differences. Its callers decide which of them are acceptable.
 
 If there is no difference of the kinds REFUSED and UNTYPED, the reader accepts every value of the writer. A record is
-taken as the converter writes it: it has no other fields than its `properties`, and all of them unless it is partial.
-A keyword or a format that this module does not know must be the same on both sides.
+assumed to be as the converter writes it: it has no other fields than its `properties`, and it has all of them unless it
+is marked as partial. A keyword or a format that this module does not know must be the same on both sides.
+
+In the code, `ours` usually belongs to the writer, and `theirs` to the reader.
 """
 
 from __future__ import annotations
@@ -58,10 +64,10 @@ class Difference(NamedTuple):
     is_misread: bool = False
     """Whether it is REFUSED because a value would pass the reader's schema, and mean something else there."""
     new_choice: str | int | None = None
-    """If it is REFUSED only because the writer has a further choice: the value of that."""
+    """The writer's additional value of an enum or a Literal, if that value is the only reason for REFUSED."""
 
     def sentence(self, whole: str, writer: str, reader: str) -> str:
-        """Describes it with names for the whole value, which may be empty, and for the two sides."""
+        """Describes the difference, with names for the whole value (which may be empty) and for the two sides."""
         text = self.text.replace("<writer>", writer).replace("<reader>", reader)
         return f"{'.'.join(filter(None, (whole, *self.path))) or 'the value'} {text}"
 
@@ -98,7 +104,11 @@ def _field_names(record: Schema) -> dict[str, set[str]]:
 
 
 def reused_names(first: Mapping[str, Collection[str]], second: Mapping[str, Collection[str]]) -> dict[str, str]:
-    """Returns the fields of both sides that one of them has renamed, each with its new name there (04/E-1408)."""
+    """Returns the names that are a field on both sides, but also the former name of another field (04/E-1408).
+
+    Such a name may mean different things to the two sides. The arguments map each side's fields to all their names, and
+    the result maps each reused name to the field that used to have it.
+    """
     return {
         alias: name
         for ours, theirs in ((first, second), (second, first))
@@ -109,7 +119,7 @@ def reused_names(first: Mapping[str, Collection[str]], second: Mapping[str, Coll
 
 
 def paired_fields(writer: Schema, reader: Schema) -> dict[str, str]:
-    """Returns the reader's names of the fields that two records have in common, by the writer's names."""
+    """Maps the writer's name of each field that both records have to the reader's name, matching aliases too."""
     ours, theirs = _field_names(writer), _field_names(reader)
     pairs = {name: name for name in ours if name in theirs}
     for name in (each for each in ours if each not in theirs):
@@ -145,9 +155,10 @@ def _member_names(schema: Schema, root: Schema) -> dict[object, set[str]]:
 
 
 def _misread_members(ours: dict[object, set[str]], theirs: dict[object, set[str]]) -> Iterator[Difference]:
-    """Yields the values that mean another member to the reader (04/E-1360).
+    """Yields a difference for each enum value that means another member to the reader (04/E-1360).
 
-    A text may get a new name. A number may not, because `auto()` gives that of a removed member to the next one.
+    A member with a text value may be renamed. A member with a number may not, because that cannot be distinguished from
+    a removal: `auto()` gives the number of a removed member to the next member.
     """
     written, read = set().union(*ours.values()), set().union(*theirs.values())
     for value, names in ours.items():
@@ -256,7 +267,7 @@ class Comparison:
         self._known: dict[tuple[str, str], list[Difference]] = {}
 
     def of(self, writer: Schema, reader: Schema) -> list[Difference]:
-        """Returns the differences between two parts."""
+        """Returns the differences between a part of the writer's schema and a part of the reader's schema."""
         accepted = list(members_of(reader, self.reader))
         if any(_is_any(each) and each.keys() <= _KNOWN for each in accepted):
             return []
@@ -272,7 +283,10 @@ class Comparison:
         return [*found, *_misread_members(_member_names(writer, self.writer), _member_names(reader, self.reader))]
 
     def _of_alternative(self, member: Schema, members: list[Schema], accepted: list[Schema]) -> list[Difference]:
-        """Returns the differences of one of the writer's alternatives, which are the `members`."""
+        """Returns the differences for `member`, which is one of the writer's alternatives `members`.
+
+        `accepted` has the reader's alternatives. If the writer has only added a choice, the difference names it.
+        """
         found = self.counterpart(member, accepted)[1]
         choice = member.get("const")
         known = [other for other in accepted if type(other.get("const")) is type(choice)]
@@ -281,9 +295,11 @@ class Comparison:
         return found
 
     def _mistaken_records(self, members: list[Schema], accepted: list[Schema]) -> Iterator[Difference]:
-        """Yields the records of a union that the reader may take for another class (04/E-1407).
+        """Yields a difference for each record in a union that the reader may take for another class (04/E-1407).
 
-        A record belongs to the one of its name, or else to one with a new name and the same fields.
+        A reader chooses the member of a union by the fields in the data. The right choice is the record with the same
+        class name, or else a record with a new name and the same fields. Any other record that fits at least as well
+        may be chosen by mistake.
         """
         ours, theirs = ([it for it in each if "properties" in it] for each in (members, accepted))
         titles, unclaimed = {it.get("title") for it in ours}, list(theirs)
@@ -303,7 +319,10 @@ class Comparison:
                     )
 
     def _distance(self, writer: Schema, reader: Schema) -> tuple[int, int] | None:
-        """Returns the numbers of unknown and of missing fields, by which a union chooses. None if it never would."""
+        """Returns the numbers of unknown and of missing fields, by which a union chooses among its records.
+
+        Returns None if the reader's record would never be chosen for the writer's data.
+        """
         pairs, ours, theirs = paired_fields(writer, reader), writer["properties"], reader["properties"]
         for name, other in pairs.items():
             tags = resolved(ours[name], self.writer).get("enum"), resolved(theirs[other], self.reader).get("enum")
@@ -314,7 +333,7 @@ class Comparison:
         return (unknown, len(theirs) - len(pairs)) if has_required and not is_closed else None
 
     def counterpart(self, member: Schema, accepted: list[Schema]) -> tuple[Schema, list[Difference]]:
-        """Returns the reader's alternative that is closest to one of the writer, with their differences."""
+        """Returns the reader's alternative that best fits one alternative of the writer, and their differences."""
         if _is_any(member):
             return {}, [_unaccepted("any value", Kind.UNTYPED)]
         for other in accepted:
@@ -333,6 +352,11 @@ class Comparison:
         return min(compared, key=lambda each: (_refuses(each[1]), len(each[1])), default=unmatched)
 
     def _of_members(self, writer: Schema, reader: Schema) -> list[Difference]:
+        """Returns the differences between two alternatives of compatible types.
+
+        A recursive class is assumed to fit while it is being compared. If it turns out to be refused, the cached
+        results that may rest on this assumption are dropped.
+        """
         if writer["type"] not in ("array", "object"):
             return self._bounds(writer, reader)
         key = json.dumps(writer), json.dumps(reader)

@@ -12,7 +12,7 @@ _LISTS_MAX = 8
 
 
 def field_schemas(records: Iterable[Schema], key: str, root: Schema) -> list[Schema]:
-    """Returns the alternatives of a field in any of these alternatives; none if they have no such field."""
+    """Returns the alternatives that the field `key` has in any of the `records`; none if no record has that field."""
     fields = (_field_of(record, key) for record in records)
     return [member for field in fields if field is not None for member in without_lists(field, root)]
 

@@ -1,4 +1,8 @@
-"""Gives the fields of a value the names that its reader has for them, where one side has the other's as aliases."""
+"""Renames the fields of a value from the names of its writer to the names of its reader.
+
+Suppose that a new release renames `zip` to `postcode`, and keeps `zip` as an alias. An open run still has the old
+class, which knows nothing of `postcode`. So the worker renames that field to `zip` in the results for this run.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +16,16 @@ from littlehorse.values.schemas.comparison import Comparison, item_of, members_o
 
 
 class Renaming(Comparison):
-    """Renames fields in values of the writer. With `keeps_aliases`, a name that the reader also knows stays."""
+    """Renames the fields in values of the writer. With `keeps_aliases`, the reader's aliases are not renamed."""
 
     def __init__(self, writer: Schema, reader: Schema, keeps_aliases: bool = False) -> None:
         super().__init__(writer, reader)
         self._keeps_aliases = keeps_aliases
         self.dropped: set[str] = set()
-        """The fields so far that the reader does not know, and that had another value than their default."""
+        """The fields seen so far that the reader does not know, and whose values differed from their defaults."""
 
     def apply(self, value: VariableValue, writer: Schema, reader: Schema) -> None:
-        """Changes a value of the contract that has these parts of the schemas."""
+        """Renames the fields of a VariableValue in place. `writer` and `reader` are the two schemas of that value."""
         case = value.WhichOneof("value")
         if case in ("json_obj", "json_arr"):
             data = json.loads(getattr(value, case))

@@ -3,8 +3,9 @@
     class Account(BaseModel):
         region: str = os.environ["REGION"]
 
-Such a default is left to the reader, like the result of a factory. Only the source shows which members these are, and
-`littlehorse.durable` reads it.
+A schema with this default would store the value of the deploying machine, and the server would fill it in for every
+worker. So the default is left out, and the reader supplies it, as it does for a default factory. Only the source shows
+which members are settings. `littlehorse.durable` reads the source, and adds its function to `setting_finders`.
 """
 
 from collections.abc import Callable
@@ -13,7 +14,7 @@ from contextvars import ContextVar
 setting_finders: list[Callable[[type], frozenset[str]]] = []
 
 stores_settings = ContextVar("stores_settings", default=False)
-"""True while a workflow is compiled in a form that has the settings of its deployer."""
+"""True while a workflow is compiled in a variant that stores the settings of the deploying machine."""
 
 
 def settings_in(cls: type) -> frozenset[str]:
