@@ -25,7 +25,11 @@ def now(address: str) -> datetime:
 
 
 def skip(address: str, by: timedelta, patience: float | None) -> datetime:
-    """Advances the clock; returns the new time. Raises ValueError if the time is in the past, and RuntimeError."""
+    """Advances the clock by a duration, and returns the new time.
+
+    `patience` is the real time in seconds for which the server waits for a running task before the clock moves on.
+    Raises ValueError if the new time would be in the past, and RuntimeError for any other error of the server.
+    """
     duration = Duration()
     duration.FromTimedelta(by)
     return _call(address, "Skip", duration, patience)

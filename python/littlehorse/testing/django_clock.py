@@ -9,10 +9,12 @@ from datetime import datetime, tzinfo
 from typing import Any
 
 _clocks: list[Callable[[], datetime]] = []
-"""Those of all running workers of tests. The latest one applies."""
+"""The clocks of all test workers and worlds that are running. The last clock in the list applies."""
 
 
 class _SameInstances(type(datetime)):  # type: ignore[misc]  # freezegun's datetime has a metaclass
+    """Lets `isinstance(value, _ServerDatetime)` accept every datetime, as Django's own checks expect."""
+
     def __instancecheck__(cls, instance: object) -> bool:
         return isinstance(instance, datetime)
 
@@ -29,7 +31,11 @@ class _ServerDatetime(datetime, metaclass=_SameInstances):
 
 @contextlib.contextmanager
 def following(clock: Callable[[], datetime]) -> Iterator[None]:
-    """Replaces the class that `timezone.now` uses, so that modules which have imported the function follow, too."""
+    """Makes `timezone.now()` return the time of `clock` during a block.
+
+    It replaces the class `datetime` in Django's module instead of the function `now`, so that modules which have
+    already imported that function follow the clock too.
+    """
     timezone = getattr(sys.modules.get("django.utils.timezone"), "__dict__", {})
     if timezone.get("datetime") is datetime:
         timezone["datetime"] = _ServerDatetime

@@ -1,4 +1,12 @@
-"""Lets the running workers of a test follow `mock.patch` of their tasks (09/E-2503)."""
+"""Lets the running workers of a test follow `mock.patch` of their tasks (09/E-2503).
+
+    with mock.patch("shop.charge", return_value="receipt"):
+        client.start(order).result()
+
+`mock.patch` only replaces a module's variable, but a worker keeps the function with which it was started. So this
+module remembers each variable of the program that refers to a task. Before each attempt, it looks whether one of these
+variables now has another function, and calls that function instead.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +24,14 @@ from littlehorse.durable.discovery import location, task_below
 from littlehorse.durable.replacements import task_behind, with_replacement
 
 _Name = tuple[dict[str, Any], str, object]
-"""The variables of a module, a name in them, and its value when the workers were created."""
+"""One variable of a module: the module's globals, the variable's name, and its original value."""
 
 _PLAIN_CLASS_IDS = frozenset(map(id, (type, ModuleType, NoneType, str, int, float, dict, list, tuple)))
 """The classes of most variables, none of which is a task or its replacement. Other classes may not be hashable."""
 
 
 def following_patches(tasks: Mapping[str, TaskDefinition[..., Any]]) -> dict[str, Callable[..., Any]]:
-    """Returns the functions for workers. Each calls whatever has replaced its task in any module at that time."""
+    """Returns functions for the workers by task name. Each calls the task's current replacement, if it has any."""
     names = _names_of_tasks()
     functions = {}
     for name, task in tasks.items():
@@ -33,7 +41,7 @@ def following_patches(tasks: Mapping[str, TaskDefinition[..., Any]]) -> dict[str
 
 
 class PatchedTasks:
-    """The variables of the program that have tasks, or had them before a test patched them."""
+    """The variables of the program that refer to tasks, or did so before a test patched them."""
 
     def __init__(self) -> None:
         self._names = _names_of_tasks()
@@ -44,7 +52,7 @@ class PatchedTasks:
         return _replacement(self._names.get(self._identity(task), []))
 
     def task_at(self, replacement: object) -> TaskDefinition[..., Any] | None:
-        """Returns the task in whose place a module has an object."""
+        """Returns the task that an object, such as a mock, has replaced in some module, if there is such a task."""
         for names in self._names.values():
             for variables, name, original in names:
                 if variables.get(name) is replacement:
@@ -53,7 +61,10 @@ class PatchedTasks:
 
 
 class PatchedHelpers:
-    """Deploys again if a test has replaced a function or a constant of the program, which workflows have copied."""
+    """Deploys again when a test has replaced a helper function or a constant of the program.
+
+    Workflows execute frozen copies of these, so a patch takes effect only in a new version.
+    """
 
     def __init__(self, deploy: Callable[[], object]) -> None:
         self._deploy = deploy
@@ -76,7 +87,7 @@ def _identity(task: TaskDefinition[..., Any]) -> tuple[str, str]:
 
 
 def _names_of_tasks() -> dict[tuple[str, str], list[_Name]]:
-    """Finds each task where it is defined, and where the program has imported it by name."""
+    """Returns the variables that refer to each task: where it is defined, and where it is imported by name."""
     names = defaultdict[tuple[str, str], list[_Name]](list)
     for variables in variables_of_program():
         for name, value in list(variables.items()):

@@ -190,7 +190,7 @@ class Server:
         with LHConfig() as config:
             if config.bootstrap_server != self.address:
                 raise RuntimeError(f"The environment names another server than {self.address}: set {self.settings}")
-            deployment.register(config, stores_schedules=False)  # each skip would start their runs
+            deployment.register(config, stores_schedules=False)  # each skip would start scheduled runs
         return deployment
 
     @contextmanager
@@ -217,7 +217,10 @@ class Server:
             self._is_skipping = False
 
     def _estimated_now(self) -> datetime:
-        """Returns the server's time. It needs a call only during a skip, and once after it."""
+        """Returns the server's time, usually without a request.
+
+        Between skips, the server's clock runs at the normal speed, so one reading after each skip is enough.
+        """
         if self._is_skipping:
             return self.now()
         if self._clock_reading is None:

@@ -86,6 +86,7 @@ def _require_explorable(test: Test) -> None:
 
 
 def _check_one(search: Search, test: Callable[[World], None], plan: Plan) -> str:
+    """Runs only the scenario of a plan, and returns the summary. If the test fails, its error shows the scenario."""
     scenario = Scenario(search, plan, is_searching=False)
     try:
         scenario.run(test)
@@ -96,6 +97,11 @@ def _check_one(search: Search, test: Callable[[World], None], plan: Plan) -> str
 
 
 def _check_all(search: Search, test: Callable[[World], None], limit: int) -> str:
+    """Runs all scenarios, and returns the summary. Raises the error of the shortest scenario that fails.
+
+    After the first failure, the search still finishes the scenarios with the same number of faults, because one of them
+    may be shorter.
+    """
     summary = _Summary(search)
     shortest: Scenario | None = None
     with _without_worker_logs():
@@ -110,7 +116,7 @@ def _check_all(search: Search, test: Callable[[World], None], limit: int) -> str
             if scenario.error is not None:
                 if shortest is None or len(scenario.director.lines) < len(shortest.director.lines):
                     shortest = scenario
-                if isinstance(scenario.error, Endless):  # each of the others could take as long
+                if isinstance(scenario.error, Endless):  # each further scenario could take just as long
                     break
         if shortest is not None and shortest.error is not None:
             shortest.error.add_note(_report(search, test, shortest))
@@ -121,6 +127,10 @@ def _check_all(search: Search, test: Callable[[World], None], limit: int) -> str
 
 
 def _report(search: Search, test: Callable[[World], None], failed: Scenario) -> str:
+    """Returns the description of a failed scenario.
+
+    It also repeats the scenario without faults. If that fails now, the test has kept state between scenarios.
+    """
     paragraphs = [
         "\nThe shortest scenario in which the test fails, with ! before each fault:",
         tell(failed.director.lines, failed.director.started),

@@ -1,10 +1,15 @@
-"""Plays one scenario. At each *turn*, it lists the moves that are possible, of which the first is the usual one.
+"""Plays one scenario: at each turn, it lists the possible moves, lets a `Chooser` pick one, and performs it.
 
-Only the item that is next can fail, and a fault can move an item to the front or to the back. So n concurrent tasks
-give about 2n orders for each fault, instead of n! in all, and any two of them still appear in both orders.
+The first move of a turn is the usual one. For example, if `charge` is next, it usually succeeds. The faults are that it
+fails, that it times out, that another task overtakes it, that its run is cancelled, and so on.
 
-What a cancelled task does is no fault, since the cancellation was one. Tasks that are cancelled together behave alike,
-and each exception to that counts as a fault.
+Trying every order of n concurrent tasks would take n! scenarios. Instead, only the next item can fail, and a fault can
+move one item to the front or to the back. That gives about 2n orders for each fault, and any two tasks still appear in
+both orders.
+
+A cancelled task may stop before its effect, stop after it, or finish. None of these counts as a fault, because the
+cancellation was already one. To keep the number of scenarios small, tasks that are cancelled together behave alike, and
+each task that behaves differently counts as a fault.
 """
 
 from __future__ import annotations
@@ -45,14 +50,17 @@ _ABSENCE_AFTER_TIMER = timedelta(minutes=1)
 
 
 class Chooser(Protocol):
-    """Decides the turns of a scenario. It computes faults and the situation only if it needs them."""
+    """Decides which move a scenario takes at each turn."""
 
     def choose(self, moves: list[Move], faults: Callable[[], Iterator[Move]], situation: Callable[[], int]) -> Move:
-        """Returns one of the moves or of the further faults."""
+        """Returns one of the `moves`, or one of the further moves that `faults` yields.
+
+        `situation` returns a hash of the world's state. Both are functions, so that they are computed only if needed.
+        """
 
 
 class ScenarioDirector(Director):
-    """Also plays the faults of a scenario, and an operator who rescues each failed run at once."""
+    """A director that also injects the faults of a scenario, and rescues each failed run at once, like an operator."""
 
     def __init__(self, engine: Engine, chooser: Chooser, cancels: bool) -> None:
         super().__init__(engine)
@@ -63,22 +71,28 @@ class ScenarioDirector(Director):
         self._history = 0
         """A hash of the attempts and arrivals so far, in their order, and of the calls of the test."""
         self._injected = {"TimeoutError", "UserTaskCancelled"}
+        """The names of the exception classes that the scenario's faults explain if a run fails with them."""
         self._rescued: set[tuple[object, ...]] = set()
-        """The failures that were rescued since the latest fault. Another rescue would not help."""
+        """The failures that have been rescued since the latest fault. If they recur, another rescue would not help."""
         self._newest_seen = -1
-        """The number of the newest item at earlier turns. A task can come early only at its first turn."""
+        """The number of the newest item that was ready at an earlier turn.
+
+        A task may be moved to the front only at the first turn at which it is ready.
+        """
         self._stop_fate: Fate | None = None
+        """How the first of the tasks that were cancelled together has behaved. It is the usual move for the others."""
         self._outlasting: set[Attempt] = set()
         self.overrunning: set[Attempt] = set()
         """The attempts that have timed out before their effects."""
         self._rested_at: object = None
 
     def play(self, until_ms: int = NEVER_MS - 1, is_done: Callable[[], bool] = bool) -> None:
-        """See `Director`. The test may look at the world between two calls."""
+        """See `Director`. Each call changes the situation, because the test may inspect the world between calls."""
         self._history = hash((self._situation(), until_ms))
         super().play(until_ms, is_done)
 
     def _move_clock(self, until_ms: int) -> bool:
+        """See `Director`. It also stops at a loop that would wait for a lost event for ever (`loops.py`)."""
         if self.rounds.has_lost_event and until_ms == NEVER_MS - 1 and not self._expected():
             remaining = [item for item in self.engine.agenda.items if item.due_ms <= until_ms]
             if self.rounds.have_reached(ROUNDS_MAX, remaining):
@@ -110,7 +124,10 @@ class ScenarioDirector(Director):
         return True
 
     def _take_turn_at_rest(self) -> bool:
-        """Offers the faults of operators and workers once in each state in which all runs wait."""
+        """Takes a turn while all runs wait, at which a run or a form may be cancelled, or the workers may go away.
+
+        There is only one such turn in each state. Returns whether a fault has happened.
+        """
         state = len(self.lines), [run.history for run in self.started]
         if state == self._rested_at or not any(self._faults_at_rest()):
             return False
@@ -125,6 +142,10 @@ class ScenarioDirector(Director):
     # ---- what can happen
 
     def _natural_moves(self, item: Attempt | Arrival) -> list[Move]:
+        """Returns the moves for the next item that need no fault, with the usual move first.
+
+        For a cancelled task, the list also has the moves that differ from `_stop_fate`. These count as faults.
+        """
         if isinstance(item, Arrival):
             return [Move(Fate.ARRIVES, item, False)]
         if not item.is_cancelled:
@@ -145,6 +166,7 @@ class ScenarioDirector(Director):
         return [Move(usual, item, False), *(Move(fate, item) for fate in fates if fate is not usual)]
 
     def _faults(self, ready: list[Attempt | Arrival]) -> Iterator[Move]:
+        """Yields the faults that are possible when the first of the `ready` items is next."""
         item, *others = ready
         if isinstance(item, Attempt) and self.rounds.have_reached(FAULTY_ROUNDS_MAX, [item]):
             return
@@ -171,6 +193,7 @@ class ScenarioDirector(Director):
     def _other_orders(
         self, item: Attempt | Arrival, others: list[Attempt | Arrival], is_cancelled: bool
     ) -> Iterator[Move]:
+        """Yields the faults that change the order: the next item is last or late, or another item overtakes it."""
         if others and item.rank is not Rank.LAST:
             yield Move(Fate.LAST, item)
         for other in others:
@@ -182,9 +205,10 @@ class ScenarioDirector(Director):
                 yield Move(Fate.ALL_LATE, item, detail=delay)
 
     def _failures(self, attempt: Attempt) -> Iterator[Move]:
+        """Yields the ways in which an attempt can fail."""
         for error in self.assumptions.errors.get(attempt.task.name, ()):
             paid = [effect.key for effect in self.effects] + [late.key for late in self.overrunning]
-            if attempt.key not in paid:  # a bank does not decline what it has paid
+            if attempt.key not in paid:  # a bank does not decline the retry of a payment that it has made
                 yield Move(Fate.RAISES, attempt, detail=error)
         if attempt.task.name not in self.assumptions.reliable:
             yield Move(Fate.FAILS, attempt)
@@ -209,7 +233,7 @@ class ScenarioDirector(Director):
                     yield Move(Fate.DISMISSED, run, detail=call)
 
     def _absences(self) -> Iterator[Move]:
-        """Yields absences during which the first deadline passes, or all deadlines."""
+        """Yields the faults in which the workers are away until the first deadline, or the last, has passed."""
         timers = (item for item in self.engine.agenda.items if isinstance(item, Timer) and item.due_ms < NEVER_MS)
         deadlines = [timer for timer in timers if timer.call.kind == DEADLINE or len(timer.run.open) > 1]
         if deadlines and self.workers_return_ms <= self.engine.now_ms:
@@ -218,13 +242,17 @@ class ScenarioDirector(Director):
                 yield Move(Fate.UNSERVED, timer.run, detail=delay + _ABSENCE_AFTER_TIMER)
 
     def _delays(self) -> list[timedelta]:
+        """Returns the delays that move an item behind one of the next timers, or behind the last timer."""
         timers = (item for item in self.engine.agenda.items if isinstance(item, Timer))
         times = sorted({timer.due_ms for timer in timers} - {NEVER_MS})
         del times[_DELAYS_MAX:-1]
         return [timedelta(milliseconds=due_ms - self.engine.now_ms) for due_ms in times]
 
     def _situation(self) -> int:
-        """Returns a hash of all that decides the rest of the scenario, including what the test will see at its end."""
+        """Returns a hash of everything that decides the rest of the scenario, including what the test sees at its end.
+
+        The search gives up a scenario when it reaches a known situation, so state that is missing here loses scenarios.
+        """
         parts: list[object] = [self._history, self.engine.now_ms, self._stop_fate, len(self._outlasting)]
         parts += len(self.overrunning), max(self.workers_return_ms, self.engine.now_ms)
         for run in self.engine.runs.values():
@@ -244,6 +272,7 @@ class ScenarioDirector(Director):
     # ---- making it happen
 
     def _make(self, move: Move) -> None:
+        """Records a move and performs it."""
         self._record(move)
         if move.is_fault:
             self._rescued.clear()
@@ -282,12 +311,13 @@ class ScenarioDirector(Director):
                 self._disturb(attempt, move)
 
     def _keep_running(self, attempt: Attempt, until_ms: int) -> None:
-        """Lets an attempt that times out have its effect after everything else that is due at a time."""
+        """Lets an attempt that has timed out keep running. It has its effect at `until_ms`, after all other items."""
         remainder = replace(attempt, due_ms=until_ms, rank=Rank.LAST, is_left=True)
         self.overrunning.add(remainder)
         self.engine.agenda.add(remainder)
 
     def _disturb(self, attempt: Attempt, move: Move) -> None:
+        """Performs a move in which an attempt does not simply succeed: it fails, times out, repeats or is cancelled."""
         fate = move.fate
         if attempt.is_cancelled and not move.is_fault and attempt.retry_ms <= self.engine.now_ms:
             self._stop_fate = self._stop_fate or fate
@@ -334,7 +364,10 @@ class ScenarioDirector(Director):
         self.lines.append(line)
 
     def _attend_to(self, run: ServedRun, failure: Failure) -> None:
-        """Rescues a run if that may help. Raises AssertionError for an error that the scenario does not explain."""
+        """Handles a technical error of a run, and rescues the run if that may help.
+
+        Raises AssertionError if no injected fault explains the error, and the test has not allowed it.
+        """
         if not _is_among(vars(failure), self._injected | self.assumptions.tolerated):
             advice = f"If that is intended, write world.may_fail_with({failure.class_name})" if failure.classes else ""
             raise AssertionError(f"The run {run.id} fails with {failure}\n{failure.traceback}\n{advice}".strip())
@@ -351,7 +384,10 @@ def _may_overrun(attempt: Attempt) -> bool:
 
 
 def _is_among(failure: dict[str, object], names: set[str]) -> bool:
-    """Returns whether a failure has one of some classes, or is a group of such errors and business exceptions."""
+    """Returns whether a failure has one of the named classes.
+
+    An exception group also matches if each of its members has such a class or is a business exception.
+    """
     classes = {name.rpartition(".")[2] for name in cast(list[str], failure["classes"])}
     if "ExceptionGroup" not in classes or classes & names:
         return bool(classes & names)

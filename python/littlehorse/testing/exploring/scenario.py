@@ -1,4 +1,4 @@
-"""Records a scenario, and tells it with the lines of the source."""
+"""Defines the moves and the name of a scenario, and prints a scenario with the source line of each move."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from littlehorse.values.notes.secrets import has_secret_notes, secret_paths, wit
 from littlehorse.worker.calling.masked_texts import MASK
 
 Choices = dict[int, int]
-"""The number of the move for each turn at which a scenario does not take the first one."""
+"""The index of the chosen move, by the number of the turn. Turns at which the first move is taken are left out."""
 
 USUAL = "usual"
 """The name of the scenario without choices."""
@@ -65,7 +65,7 @@ class Move(NamedTuple):
     subject: Timer | Attempt | Arrival | ServedRun
     is_fault: bool = True
     detail: object = None
-    """The exception or the delay in the text of its fate, or the form of its run that it concerns."""
+    """The exception or the delay that the text of the fate shows, or the form that an operator cancels."""
 
 
 class Line(NamedTuple):
@@ -103,7 +103,10 @@ def end_of(run: ServedRun) -> str:
 
 
 def tell(lines: Sequence[Line], runs: Sequence[ServedRun]) -> str:
-    """Returns a scenario with `!` before each fault, and with the ends of the runs that the test has started."""
+    """Returns the text of a scenario: one line for each move, with `!` before a fault, and how each run has ended.
+
+    In a long scenario, the moves in the middle are left out unless they are faults.
+    """
     rows: list[tuple[str, str, str]] = []
     for number, line in enumerate(lines):
         is_in_middle = _LINES_MAX // 2 <= number < len(lines) - _LINES_MAX // 2

@@ -1,10 +1,10 @@
 """Finds all scenarios within a number of faults, those with fewer faults first.
 
-The fakes of a test cannot be copied, so each scenario runs the test from its start. It repeats the choices of an
-earlier scenario, departs from that at one turn, and then takes the usual moves. Each move that it passes by is a
-further scenario.
+The state of a test, such as its fakes, cannot be copied, so each scenario runs the test from its start. It repeats the
+choices of an earlier scenario, takes another move at one turn, and then takes the usual moves. Each alternative that it
+passes by after that turn is queued as a further scenario.
 
-Two scenarios are *equivalent* from the turn at which they reach the same situation: the same attempts in the same
+Two scenarios are *equivalent* from the turn at which they reach the same *situation*: the same attempts in the same
 order, the same outcomes in each workflow, and the same open work. The second scenario is then given up. For example, a
 task that fails before its effect and is rescued leads back to the scenario in which it has not failed.
 """
@@ -40,7 +40,11 @@ class _Equivalent(BaseException):
 
 @dataclass(frozen=True)
 class Plan:
-    """The choices of a scenario. `expected` is the fate and the situation of the last one, if a search has made it."""
+    """The choices that lead to a scenario, and the number of faults among them.
+
+    `expected` is the `_mark` of the last choice, by which the scenario notices a test that is not repeatable. It is
+    None if the plan does not come from a choice of the search.
+    """
 
     choices: Choices
     faults: int = 0
@@ -61,7 +65,10 @@ class Scenario:
         self._last_choice = max(plan.choices, default=-1)
 
     def choose(self, moves: list[Move], faults: Callable[[], Iterator[Move]], situation: Callable[[], int]) -> Move:
-        """See `Chooser`."""
+        """Returns the planned move of this turn, or else the usual move.
+
+        After the last planned choice, a search also queues a plan for each other move that it can afford.
+        """
         self._turn += 1
         if self._turn in self.plan.choices:
             return self._planned([*moves, *faults()])
@@ -78,7 +85,10 @@ class Scenario:
         return moves[0]
 
     def _mark(self, move: Move) -> tuple[Fate, int]:
-        """Returns what must be the same when a later scenario comes to this move."""
+        """Returns a fingerprint of a move and of the latest moves before it.
+
+        A later scenario that repeats these choices must get the same fingerprint.
+        """
         steps = tuple((line.move.fate, line.call and line.call.target) for line in self.director.lines[-8:])
         return move.fate, hash(steps)
 
@@ -118,7 +128,7 @@ class Scenario:
 
 
 class Search:
-    """The scenarios of a test, for a `with` block."""
+    """The scenarios of one test. Use it in a `with` block, which restores the state of `random` afterwards."""
 
     def __init__(self, faults: int, cancels: bool = True) -> None:
         self.faults = faults
@@ -142,7 +152,11 @@ class Search:
         self._plans.setdefault(plan.faults, deque()).append(plan)
 
     def is_new(self, situation: int) -> bool:
-        """Records a situation. An earlier scenario that has reached it had at least as many faults left."""
+        """Records a situation, and returns whether no earlier scenario has reached it.
+
+        Scenarios with fewer faults come first. So an earlier scenario had at least as many faults left at this
+        situation, and has queued every continuation that the current scenario could.
+        """
         is_new = situation not in self._situations
         self._situations.add(situation)
         return is_new

@@ -8,7 +8,7 @@
 | `events.py` | gives events and answers to the calls that wait for them |
 | `rescues.py` | continues failed runs |
 | `catalog.py` | compiles workflows, and follows `mock.patch` |
-| `results.py` | spares the scenarios of a test the activations that they have in common |
+| `results.py` | caches the results of the activations that the scenarios of a test have in common |
 | `tasks.py`, `execution.py` | decide what a task executes, and execute one attempt |
 | `sizes.py`, `schemas.py` | refuse the values that a server refuses |
 | `failures.py`, `masks.py` | describe failures and masked fields as the server does |

@@ -36,9 +36,10 @@ class Item:
     due_ms: int
     rank: Rank
     number: int = field(default_factory=_numbers.__next__, init=False)
+    """The order of creation, which decides between items with the same time and rank."""
 
     def position(self) -> tuple[int, int, int]:
-        """Returns its place in the order of all items."""
+        """Returns the key by which all items are sorted."""
         return self.due_ms, self.rank, self.number
 
 
@@ -61,9 +62,9 @@ class Attempt(Item):
     scheduled_ms: int
     earlier_attempts: int = 0
     retry_ms: int = 0
-    """The end of its backoff, before which no worker has it."""
+    """The end of the backoff before this attempt. Until then, no worker has the task."""
     is_left: bool = False
-    """Whether the run no longer waits for it."""
+    """Whether the run has stopped waiting for this attempt, so that its outcome is dropped."""
 
     @property
     def key(self) -> str:
@@ -82,9 +83,9 @@ class Arrival(Item):
 
     event: Event
     label: str
-    """What the test has called it."""
+    """The name by which the test knows the event or the form."""
     index: int
-    """The number of those that the test has planned before it."""
+    """The number of arrivals that the test has planned before this arrival."""
 
 
 class Agenda:
@@ -92,7 +93,7 @@ class Agenda:
 
     def __init__(self) -> None:
         self.items: list[Timer | Attempt] = []
-        """In the order of their positions."""
+        """The items, sorted by their positions."""
 
     def add(self, item: Timer | Attempt) -> None:
         """Adds an item, whose position must not change until it is removed."""

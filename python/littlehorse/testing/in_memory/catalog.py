@@ -1,4 +1,8 @@
-"""Compiles the workflows of a test once for all its scenarios, and again if it patches their helpers or constants."""
+"""Compiles the workflows of a test once for all its scenarios.
+
+A compiled workflow has frozen copies of its helper functions and constants. So it is compiled again if the test has
+patched any of them.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +62,7 @@ class Version:
         self.omissions = _omissions(workflow.in_python, thread)
         self.caught = list(map(class_name, compiled.exceptions))
         self.targets = {node["target"] for node in self.program.facts["nodes"].values()}
-        """The names of the tasks, workflows, events and forms that it uses."""
+        """The names of the tasks, workflows, events and forms that the workflow uses."""
         self._source = compiled.source
         names = {name for namespace in self.program.facts["namespaces"] for name in namespace["names"]}
         names |= {name.rpartition("__")[2] for name in names}  # the attributes of modules
@@ -70,12 +74,12 @@ class Version:
         ]
 
     def is_outdated(self) -> bool:
-        """Returns whether a global that it uses has been replaced or changed."""
+        """Returns whether a global that the workflow uses has been replaced or changed since it was compiled."""
         is_patched = any(variables.get(name) is not value for variables, name, value in self._globals)
         return is_patched or self.program.is_changed
 
     def receives(self, event: str) -> bool:
-        """Returns whether it has a `receive` or a handler for an event."""
+        """Returns whether the workflow has a `receive` or a handler for an event."""
         nodes = self.program.facts["nodes"].values()
         return any(node["target"] == event and node["kind"] in (RECEIVE, HANDLE) for node in nodes)
 
@@ -91,7 +95,7 @@ class Version:
 
 
 class Catalog:
-    """What the worlds of one test share."""
+    """What the worlds of one test share: the compiled workflows, the patched tasks, and the executor of tasks."""
 
     def __init__(self, shares_results: bool = False) -> None:
         self._shares_results = shares_results
@@ -101,7 +105,7 @@ class Catalog:
 
     @property
     def patches(self) -> PatchedTasks:
-        """The places at which the test can replace tasks."""
+        """The variables of the program in which the test can replace tasks."""
         if self._patches is None:
             record_fakes(variables_of_program())
             self._patches = PatchedTasks()
@@ -117,14 +121,14 @@ class Catalog:
         return version
 
     def targets_below(self, workflow: AnyWorkflow) -> set[str | None]:
-        """Returns the `targets` of a workflow and of all that it may start."""
+        """Returns the `targets` of a workflow and of every workflow that it may start, at any depth."""
         family = [self.version(workflow)]
         for member in family:
             family += {self.version(child) for child in member.children.values()}.difference(family)
         return {target for member in family for target in member.targets}
 
     def task_of(self, value: object) -> AnyTask:
-        """Returns the task that a test means, which may have a mock in its place. Raises TypeError."""
+        """Returns the task that a test refers to, even if a mock has replaced it. Raises TypeError."""
         if issubclass(type(value), TaskDefinition):
             return value  # type: ignore[return-value]
         task = task_below(value) or self.patches.task_at(value)

@@ -1,4 +1,15 @@
-"""Lets things happen in a world, one at a time: tasks take no time, and the clock moves only when all runs wait."""
+"""Decides what happens next in a world, and moves its clock.
+
+On a real server, workers, clients and timers act concurrently. A test needs the same result every time, so in a world
+only one thing happens at a time. `Director.play` repeats the first of these steps that is possible:
+
+1. Execute an activation that is due.
+2. Perform the next *item* that is due: a timer, an attempt of a task, or an event that the test has planned.
+3. Move the clock to the time of the next item.
+
+Tasks therefore take no time, and the clock moves only when all runs wait. `Director` always takes the usual course. Its
+subclass in `exploring/faults.py` overrides `take_turn` to inject faults.
+"""
 
 from __future__ import annotations
 
@@ -28,30 +39,33 @@ from littlehorse.text.run_ids import run_id_of
 from littlehorse.worker.calling.expected_schemas import add_caught_names
 
 STEPS_MAX = 100_000
-"""Number of activations and attempts in one call of a world, after which its runs count as endless."""
+"""Number of steps in one call of `Director.play` after which the runs count as endless."""
 
 NEVER_MS = 253_402_300_799_000
-"""The time of a timer without an end."""
+"""The due time of a timer that never fires: the end of the year 9999."""
 
 _DEFAULT_TIMEOUT_SECONDS = 60
-"""That of a server."""
+"""The timeout that a server gives to a task without one."""
 
 
 class Endless(RuntimeError):
-    """The runs of a world keep going."""
+    """The runs of a world have neither ended nor begun to wait within `STEPS_MAX` steps."""
 
 
 @dataclass
 class Assumptions:
-    """What a test has said about its faults, by the names of tasks and classes."""
+    """What a test has told `explore` about its faults."""
 
     errors: dict[str, list[Exception]] = field(default_factory=dict)
+    """The exceptions from `World.may_raise`, by task name."""
     reliable: set[str] = field(default_factory=set)
+    """The names of the tasks from `World.rely_on`."""
     tolerated: set[str] = field(default_factory=set)
+    """The names of the exception classes from `World.may_fail_with`."""
 
 
 class Director:
-    """Plays the workers, the clients and the clock when nothing goes wrong."""
+    """Acts as the workers, the clients and the clock of a world in which nothing goes wrong."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -61,16 +75,20 @@ class Director:
         self.started: list[ServedRun] = []
         """The runs that the test has started."""
         self.planned: list[Arrival] = []
+        """The events and answers that the test has planned, and that have not arrived yet."""
         self.planned_count = 0
-        """Includes the events that have arrived or were lost."""
+        """The number of all planned events and answers, including those that have arrived or were lost."""
         self.arrived: list[str] = []
         self.effects: list[Effect] = []
         self.workers_return_ms = -NEVER_MS
-        """The time before which no workflow is executed."""
+        """The end of a simulated absence of the workers. No activation is executed before this time."""
         self._is_playing = False
 
     def adopt(self, prepared: Director) -> None:
-        """Copies what a test has said to a world without runs."""
+        """Copies the setup of a world that has no runs yet: its time, fakes, assumptions and planned events.
+
+        `explore` uses this to give each scenario what the fixtures of the test have prepared.
+        """
         self.engine.now_ms = prepared.engine.now_ms
         self.functions.adopt(prepared.functions)
         errors = {name: errors[:] for name, errors in prepared.assumptions.errors.items()}
@@ -84,8 +102,13 @@ class Director:
         return datetime.fromtimestamp(self.engine.now_ms / 1000, UTC)
 
     def play(self, until_ms: int = NEVER_MS - 1, is_done: Callable[[], bool] = bool) -> None:
-        """Plays what is due until a time. The clock stops earlier if `is_done`, or if nothing is left to happen."""
-        if self._is_playing:  # a fake has sent an event or cancelled its run, and the outer call continues with that
+        """Lets everything happen that is due until `until_ms`. Raises Endless.
+
+        It returns earlier if nothing is left to happen, or if `is_done` returns True when the clock would have to move.
+        The default, `bool`, always returns False.
+        """
+        # A fake has sent an event or cancelled a run from inside a task. The outer call will play the consequences.
+        if self._is_playing:
             return
         self._is_playing = True
         try:
@@ -109,7 +132,11 @@ class Director:
         self.play(self.engine.now_ms)
 
     def send_workers_away(self, return_ms: int) -> None:
-        """Lets only timers and clients act until a time. The attempts then wait for their workflows (03/E-4400)."""
+        """Simulates an absence of all workers until `return_ms`, during which only timers and clients act.
+
+        The attempts that would be due meanwhile are moved to just after the return. The workflows then see their
+        expired deadlines first, and can cancel these attempts before they begin (03/E-4400).
+        """
         self.workers_return_ms = return_ms
         for item in self.engine.agenda.items[:]:
             if isinstance(item, Attempt) and not item.is_cancelled and item.due_ms <= return_ms:
@@ -117,7 +144,11 @@ class Director:
                 self.engine.agenda.move(item, item.retry_ms, item.rank)
 
     def _catch_up(self) -> None:
-        """Takes one step after an absence. Cancellations spread first, and parents precede children (03/E-4460)."""
+        """Takes one step at the moment when the workers return from an absence.
+
+        A child must not continue if its parent is about to cancel it (03/E-4460). So cancelled runs are activated
+        first, and parents before their children. Cancelled attempts are also stopped before a child continues.
+        """
         run = min(self.engine.due, key=lambda run: 0 if run.is_cancelled else run.depth)
         stopping = [item for item in self.ready() if isinstance(item, Attempt) and item.is_cancelled]
         if stopping and run.depth and not run.is_cancelled:
@@ -126,6 +157,7 @@ class Director:
             self.engine.activate(run)
 
     def _move_clock(self, until_ms: int) -> bool:
+        """Moves the clock to the next time at which anything is due. Returns False if that is after `until_ms`."""
         due_ms = min((item.due_ms for item in (*self.engine.agenda.items[:1], *self._expected())), default=NEVER_MS)
         if self.engine.due:
             due_ms = min(due_ms, self.workers_return_ms)
@@ -135,7 +167,10 @@ class Director:
         return True
 
     def _expected(self) -> list[Arrival]:
-        """Returns the planned events for which a run waits. Those of one name and key keep their order."""
+        """Returns the planned events for which a run waits.
+
+        Of several events with the same name and key, only the first is returned, so that they arrive in order.
+        """
         if self.engine.due:  # the workers are away, and what the runs wait for is not known yet
             return []
         first: dict[tuple[str, ...], Arrival] = {}
@@ -150,7 +185,10 @@ class Director:
         return next((run for run in self.engine.runs.values() if run.call_for(arrival.event)), None)
 
     def ready(self, count: int | None = None) -> list[Timer | Attempt | Arrival]:
-        """Returns what is due now in its usual order; with `count`, at least that many of the first items."""
+        """Returns the items that are due now, in their usual order.
+
+        With `count`, only that many timers and attempts are considered, which saves time if just the first is needed.
+        """
         items: list[Timer | Attempt | Arrival] = [*self.engine.agenda.items[:count]]
         if self.planned:
             items += self._expected()
@@ -165,7 +203,10 @@ class Director:
         return bool(ready)
 
     def perform(self, item: Timer | Attempt | Arrival) -> None:
-        """Lets an item happen in the usual way."""
+        """Lets an item take its usual course: an event arrives, a timer fires, or an attempt is executed.
+
+        A cancelled attempt stops without an effect. A retry in a failed run waits for the rescue of that run.
+        """
         if isinstance(item, Arrival):
             self._deliver(item)
             return
@@ -193,7 +234,11 @@ class Director:
             self.engine.mailboxes.post(receiver, arrival.event)
 
     def execute(self, attempt: Attempt, function: Callable[..., object] | None = None) -> VariableValue | ReportTaskRun:
-        """Calls the function of a task, or another one. Returns the result, or the report of a failure."""
+        """Executes an attempt, and returns its result or the report of its failure.
+
+        It calls `function` if that is given, and otherwise the function that the test has chosen for the task. An error
+        that is meant for the test, such as a failed `assert` in a fake, is raised instead of reported.
+        """
         run = attempt.run
         given = attempt.call.node.task.timeout_seconds
         declared = run.version.nodes[attempt.call.step.node_name].task.timeout_seconds
@@ -223,7 +268,11 @@ class Director:
         return outcome
 
     def report(self, attempt: Attempt, outcome: VariableValue | ReportTaskRun | Failure | None) -> None:
-        """Ends an attempt. A Failure ends its task too, and None says that it has stopped."""
+        """Ends an attempt, and gives its outcome to the run.
+
+        A VariableValue is the result of the task. A ReportTaskRun is a failed attempt, which may be retried. A Failure
+        fails the task without any retry. None says that the attempt has stopped because it was cancelled.
+        """
         self.engine.agenda.remove(attempt)
         if attempt.is_left:
             return
@@ -247,7 +296,11 @@ class Director:
                 self.retry(attempt, retry_ms)
 
     def retry_time(self, attempt: Attempt, delay_ms: int = 0) -> int | None:
-        """Returns when another attempt would follow a failure now, without jitter (04/TW-56b); None if none would."""
+        """Returns the time of the next attempt if this attempt fails now; None if there would be no retry.
+
+        `delay_ms` is a delay that the task has asked for, which replaces the backoff. Unlike a server, a world adds no
+        jitter (04/TW-56b).
+        """
         given = attempt.call.node.task
         declared = attempt.run.version.nodes[attempt.call.step.node_name].task
         if attempt.earlier_attempts >= (given if given.retries >= 0 else declared).retries:

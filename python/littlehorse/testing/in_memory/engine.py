@@ -1,4 +1,13 @@
-"""Does for the runs of a world what a server does by itself. `director.py` adds workers, clients and time."""
+"""Does for the runs of a world what a server does by itself. `director.py` adds workers, clients and time.
+
+An activation returns steps, such as "call this task" or "start this child". The engine executes each step at once, or
+puts a timer or an attempt on the agenda. When an operation ends, its outcome goes to the inbox of its run, and the run
+is due for another activation. The engine also ends runs, and passes results and cancellations between parents and
+children.
+
+This is a second implementation of the server's rules, which the comments cite. `tests/testing/oracle` checks that the
+two agree.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +38,10 @@ from littlehorse.text.run_ids import run_id_of, run_name
 _FINISHED = OperationOutcome.FINISHED
 
 _BLOCKED_OPERATIONS_MAX = 200
-"""That of the server (03/E-2320)."""
+"""The server's maximum number of failed operations for which the handlers of one run are blocked (03/E-2320)."""
 
 _DEPTH_MAX = 80
-"""That of the server (03/E-1166)."""
+"""The server's maximum nesting of child runs (03/E-1166)."""
 
 
 class Engine:
@@ -45,14 +54,17 @@ class Engine:
         self.agenda = Agenda()
         self.mailboxes = Mailboxes()
         self.due: dict[ServedRun, None] = {}
-        """The runs that need an activation."""
+        """The runs that need an activation, in the order in which they became due."""
         self.errors: list[tuple[ServedRun, Failure]] = []
-        """The technical errors that no code has caught: those of runs without a parent, of cleanups and of handlers."""
+        """The technical errors that no code has caught: those of runs without a parent, of cleanups and of handlers.
+
+        `explore` takes them from this list, and either rescues the run or fails the test.
+        """
 
     def start(
         self, workflow: AnyWorkflow, inputs: Iterable[ActivationVariable], key: str, parent: ServedRun | None = None
     ) -> ServedRun:
-        """Starts a run, unless its key has one."""
+        """Starts a run, and returns it. If a run with this key exists, returns that run instead."""
         name = key or f"{workflow.name}-{len(self.runs) + 1}".replace("_", "-")
         run_id = name if parent is None else f"{parent.id}_{name}"
         if run_id not in self.runs:
@@ -76,7 +88,7 @@ class Engine:
         self.due[run] = None
 
     def activate(self, run: ServedRun) -> None:
-        """Executes an activation that is due."""
+        """Executes the activation of a run that is due, and applies its result."""
         del self.due[run]
         if run.status != "RUNNING" or run.retried_first:
             return
@@ -102,7 +114,8 @@ class Engine:
         if result.has_caught_children:
             self._clean_up_caught(run)
         if run.failure is not None:
-            for cancellation in result.steps[:]:  # 03/E-4403
+            # A failed activation still cancels operations, and a rescue undoes that (03/E-4403).
+            for cancellation in result.steps[:]:
                 run.save()
                 run.take(cancellation)
             self._fail(run, run.failure)
@@ -112,7 +125,10 @@ class Engine:
             self.wake(run)
 
     def _fail(self, run: ServedRun, failure: ActivationFailure) -> None:
-        """Ends a run in ERROR once the task of its workflow function has ended (03/E-1109)."""
+        """Ends a run whose activation has failed, unless its workflow function still waits for a task (03/E-1109).
+
+        In that case, the end of the task makes the run due again, and `activate` repeats this call.
+        """
         if not any(call.kind == kinds.TASK and call.step.branch == MAIN_BRANCH for call in run.open.values()):
             self._finish(run, Failure.from_arguments(failure.arguments))
 
@@ -126,6 +142,7 @@ class Engine:
             self._continue_as_new(run, step)
 
     def _continue_as_new(self, run: ServedRun, step: BranchStep) -> None:
+        """Starts a run again with new inputs under the same id. It keeps the events that the run has not read."""
         unread = [Event(event.name, event.content, event.key) for event in step.unread]
         for outcome in run.inbox:
             if outcome.event or outcome.key:
@@ -143,7 +160,7 @@ class Engine:
             self.mailboxes.post(run, event)
 
     def _finish(self, run: ServedRun, failure: Failure | None) -> None:
-        """Ends a run whose workflow has ended, with the children that it leaves behind."""
+        """Ends a run whose workflow function has ended, and cancels the children that must not outlive it."""
         self._end(run, failure)
         if run.has_ended_for_good and not (run.is_listed_by_parent and run.savepoint is not None):
             self._clean_up_caught(run)
@@ -151,6 +168,7 @@ class Engine:
             self.cancel(run)
 
     def _end(self, run: ServedRun, failure: Failure | None) -> None:
+        """Sets the final status of a run, and reports its end to the calls of its parent."""
         is_uncaught = (run.parent is None or run.is_cancelled) and not run.is_abandoned
         if failure is not None and failure.is_technical and is_uncaught:
             self.errors.append((run, failure))
@@ -165,7 +183,7 @@ class Engine:
             for number in list(run.open):
                 run.on_left(run.open.pop(number))
         if any(call.kind == kinds.CHILD and call.is_stopping for call in run.open.values()):
-            run.savepoint = None  # the cleanup of that child may still do anything (03/E-1821)
+            run.savepoint = None  # A rescue could not undo what the cleanup of that child may still do (03/E-1821).
         for call in run.parent_calls[:]:
             self._report_to_parent(run, call)
 
@@ -184,7 +202,7 @@ class Engine:
             parent.fail(call, child.ending.for_parent())
 
     def begin(self, run: ServedRun, call: OpenCall) -> None:
-        """Executes a step, or puts it on the agenda."""
+        """Begins the operation of a call: executes it at once, or puts a timer or an attempt on the agenda."""
         if (refusal := failure_of_step(call.step.arguments) or self._failure_of_inputs(run, call)) is not None:
             run.fail(call, refusal)
             return
@@ -260,7 +278,7 @@ class Engine:
             event = Event(call.target, content, address.str)
             versions = {other.version for other in self.runs.values() if other.version.receives(event.name)}
             refusals = sorted(version.schemas.refusal_of_event(event) or "" for version in versions)
-            if refusals and all(refusals):  # 03/E-1243
+            if refusals and all(refusals):  # the event is refused only if every receiver refuses it (03/E-1243)
                 run.fail(call, Failure.of_server("CHILD_FAILURE", refusals[0], ValueError))
                 return
             self.mailboxes.publish(self.runs.values(), event)
@@ -289,7 +307,7 @@ class Engine:
             self.cancel(run.children[call.step.operation], cleans_up=run.is_abandoned)
 
     def leave(self, run: ServedRun, call: OpenCall) -> None:
-        """Drops a call for which its run no longer waits."""
+        """Drops a call for which its run no longer waits. A task stays on the agenda, as it may still take effect."""
         item = run.items.get(call.step.operation)
         if isinstance(item, Attempt):
             item.is_left = True
@@ -298,9 +316,10 @@ class Engine:
             self.agenda.remove(item)
 
     def cancel(self, run: ServedRun, is_forced: bool = False, cleans_up: bool = False) -> None:
-        """Cancels a run, and the runs below it that it does not cancel itself (03/E-4402).
+        """Cancels a run, and those of its descendants that its own code will not cancel (03/E-4402).
 
-        With `cleans_up`, failed runs let their other branches clean up too.
+        A running workflow cancels the children that it awaits by itself, as part of its cleanup. With `is_forced`, no
+        run cleans up. With `cleans_up`, a failed run lets its other branches clean up too.
         """
         if cleans_up and run.status == "ERROR" and run.failure and (run.failure.pending_cleanup or run.open):
             run.repeat_failure()
@@ -312,10 +331,12 @@ class Engine:
                 self.cancel(child, is_forced, cleans_up)
 
     def _clean_up_caught(self, run: ServedRun) -> None:
+        """Cancels the failed children whose errors a run has caught, so that their other branches clean up."""
         for child in run.caught_children():
             self.cancel(child, cleans_up=True)
 
     def _cancel_alone(self, run: ServedRun, is_forced: bool) -> None:
+        """Cancels one run without its children. It ends at once, unless its code must see the cancellation."""
         parent = run.parent
         if run.is_listed_by_parent:
             open_children = [child for child in run.children.values() if not child.has_ended_for_good]

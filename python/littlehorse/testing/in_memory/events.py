@@ -54,7 +54,11 @@ def _key_of(call: OpenCall) -> str:
 
 
 class Mailboxes:
-    """The events of a world. Each run has its own in `ServedRun.unclaimed`."""
+    """Delivers the events of a world to the calls that wait for them.
+
+    An event for one run is *posted*, and waits in that run's `unclaimed`. An event with a correlation key is
+    *published*, and waits here for every run that asks for its key.
+    """
 
     def __init__(self) -> None:
         self._sequence = itertools.count(1)
@@ -63,6 +67,7 @@ class Mailboxes:
         self._series = defaultdict[tuple[str, str], list[tuple[int, Event]]](list)
         """The events of each name and correlation key. Every run gets each of them once."""
         self._taken = Counter[tuple[str, str, str]]()
+        """How many events of a series a run has taken, by run id, event name and key."""
 
     def post(self, run: ServedRun, event: Event) -> None:
         """Stores an event for a run."""

@@ -46,7 +46,10 @@ _KNOWN_INPUTS_MAX = 256
 
 @dataclass
 class Execution:
-    """One attempt. `function` stands for that of the task. The fields from `args` on say what has happened."""
+    """The inputs and the outcome of one attempt.
+
+    `function` is called in place of the task's function. The executor sets the fields from `args` on.
+    """
 
     function: Callable[..., Any]
     checkpoints: list[Checkpoint] = field(default_factory=list)
@@ -62,14 +65,14 @@ class Execution:
 
     @property
     def ends_test(self) -> bool:
-        """Whether its error is meant for the test runner, like that of an `assert` in a fake."""
+        """Whether the attempt's error is meant for the test runner, like that of an `assert` in a fake."""
         if self.error is None or isinstance(self.error, asyncio.CancelledError):
             return False
         return isinstance(self.error, (AssertionError, BdbQuit)) or not isinstance(self.error, Exception)
 
 
 class _MemoryContext(WorkerContext):
-    """Keeps its checkpoints in a list."""
+    """A WorkerContext that keeps its checkpoints in a list instead of on a server."""
 
     def __init__(self, original: WorkerContext, execution: Execution) -> None:
         vars(self).update(vars(original))
@@ -144,7 +147,7 @@ class Executor:
         return attempt.report
 
     def _worker_task(self, task: AnyTask) -> LHTask:
-        """Returns the task with its types and options, but with the function of the current execution."""
+        """Returns the worker's object for a task, which has the task's types but calls `_current.function`."""
         if task in self._tasks:
             return self._tasks[task]
 
@@ -181,7 +184,11 @@ class Executor:
         return execution.result
 
     def _call_blocking(self, function: Callable[[], object]) -> Awaitable[object]:
-        """Stops the loop for a function without `async`, which may use Django's ORM or an event loop of its own."""
+        """Has a function without `async` called outside the event loop, and returns a future for its result.
+
+        Such a function may use Django's ORM or run an event loop of its own, and both fail inside a running loop. So
+        this method stops the loop, and `_run` calls the function in the same thread before it resumes the loop.
+        """
         loop = self._runner.get_loop()
         future = loop.create_future()
 

@@ -79,7 +79,7 @@ class Failure:
 
     @property
     def traceback(self) -> str:
-        """The lines through which it has left the workflow, and the traceback of its task."""
+        """The workflow's lines through which the exception has passed, and the traceback of the task that raised it."""
         frames = self.fields.get(WORKFLOW_FRAMES, ())
         lines = [f'  File "{file}", line {line}, in {function}' for file, line, function in frames]
         return "\n".join([*lines, self.message] if has_traceback(self.message) else lines)
@@ -90,7 +90,7 @@ class Failure:
         return replace(self, name=name, message=f"Child WfRun failed: {self.message}")
 
     def to_value(self) -> VariableValue:
-        """Returns the value of an outcome."""
+        """Returns the failure as the value of an operation's outcome."""
         return VariableValue(json_obj=json.dumps(vars(self)))
 
 

@@ -17,7 +17,7 @@ class MaskFlags(TypedDict):
 
 
 def note_masked_fields(value: VariableValue, definition: AnyTask | AnyWorkflow, name: str) -> None:
-    """Adds the paths that a definition masks in an input, or in "return", to the notes of that value."""
+    """Adds to the notes of a value the paths that its definition masks. `name` is that of an input, or "return"."""
     paths = cast("dict[str, list[Path]]", definition.masked_fields.get("masked_fields", {}))
     if name in paths:
         value.ParseFromString(with_masked_paths(value.SerializeToString(), paths[name]))

@@ -1,4 +1,11 @@
-"""Continues a failed run as `lh runs rescue` does without options (03/E-1112, E-1150, E-1202, E-1820, E-2321)."""
+"""Continues a failed run as `lh runs rescue` does without options (03/E-1112, E-1150, E-1202, E-1820, E-2321).
+
+A rescue returns a run to its *savepoint*: the state before the activation that received the failure. It retries the
+failed operations and those that were cancelled since, and delivers all other outcomes again. If the run has begun a new
+operation since the savepoint, the workflow would repeat that operation, so the rescue is refused.
+
+A run that is still RUNNING can be rescued too, if one of its event handlers is blocked by a failed operation.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +35,7 @@ def can_rescue(run: ServedRun) -> bool:
 
 
 def _can_continue_children(run: ServedRun) -> bool:
+    """Returns whether each child that was cancelled since the run's savepoint can return to a savepoint of its own."""
     children = run.savepoint.cancelled_children if run.savepoint else []
     cancelled = [child for child in children if child.is_cancelled]
     return all(child.savepoint is not None and _can_continue_children(child) for child in cancelled)
@@ -47,9 +55,12 @@ def rescue(engine: Engine, run: ServedRun) -> None:
 
 
 def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
+    """Restores the savepoint of a failed or cancelled run, and retries or redelivers what has ended since."""
     savepoint = run.save()
     failure = run.failure or ActivationFailure()
-    retries_caught = not (failure.operations or run.is_cancelled)  # 03/E-1413
+    # If the workflow's own code has failed, an error that it had caught may be the cause, so that operation is retried
+    # (03/E-1413).
+    retries_caught = not (failure.operations or run.is_cancelled)
     undone = [*savepoint.outcomes, *run.inbox]
     run.changes = savepoint.changes
     run.written = savepoint.written
@@ -83,6 +94,7 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
 
 
 def _is_retried(run: ServedRun, outcome: OperationOutcome, failure: ActivationFailure, retries_caught: bool) -> bool:
+    """Returns whether a rescue begins an operation again, instead of delivering its outcome again."""
     number = outcome.operation
     if outcome.kind != outcome.FAILED:
         return outcome.kind == outcome.CANCELLED and number in run.uncancelled

@@ -1,7 +1,10 @@
-"""Lets the scenarios of a test share the results of equal activations, which are most of them.
+"""Lets the scenarios of a test share the results of equal activations.
 
-That is exact only if the workflow's own code neither reads nor changes anything outside its run. So a version that
-reaches a worker-supplied global, a mock, or a library that is not listed here, executes every activation.
+Each scenario runs the test from its start, so most of its activations have already happened in an earlier scenario.
+Reusing their results is correct only if the workflow's own code neither reads nor changes anything outside its run.
+Such a version is called *closed*. A version that reaches a worker-supplied global, a mock, or a library that is not
+listed here executes every activation.
+
 An activation that logs is not shared either, because a test may read the log.
 """
 
@@ -68,8 +71,9 @@ def watching_log() -> Iterator[LogWatcher]:
 class KnownResults:
     """The results of the activations of a version, by their requests.
 
-    A state's id follows from its rows, so scenarios join again after different orders. A result that cannot depend on
-    the time is shared between all times, so they also join after the delay of a retry.
+    A request contains the id of the run's state. That id is replaced by a hash of the state's rows, so scenarios that
+    reach the same state in different orders make equal requests. A result that cannot depend on the time is stored
+    without a time, so it also serves a scenario in which a retry has delayed the run.
     """
 
     def __init__(self, program: Program) -> None:
@@ -79,11 +83,17 @@ class KnownResults:
         self._bytes = 0
 
     def get(self, request: bytes, now_ms: int) -> ActivationResult | None:
-        """Returns the result of an equal activation, which the caller must not change. `request` has no time."""
+        """Returns the result of an equal activation, which the caller must not change.
+
+        `request` is serialized without its time, which is `now_ms`.
+        """
         return self._results.get((request, None)) or self._results.get((request, now_ms))
 
     def add(self, request: bytes, now_ms: int, result: ActivationResult, *, has_logged: bool) -> None:
-        """Keeps the result of a silent activation while there is room, and gives its state another id."""
+        """Replaces the state id in a result by the hash of the state, and keeps the result unless it `has_logged`.
+
+        It does nothing once the cache is full.
+        """
         self._bytes += len(request) + result.ByteSize()
         if self._bytes > _BYTES_MAX:
             return

@@ -36,7 +36,11 @@ _CANCELLED = OperationOutcome.CANCELLED
 
 @dataclass
 class Savepoint:
-    """The state to which a rescue returns, and what has happened since (03/E-1112)."""
+    """The state to which a rescue returns, and what has happened since (03/E-1112).
+
+    A run saves its state before the activation that receives a failure. It gives the savepoint up when it begins
+    another operation, because a rescue would repeat that operation.
+    """
 
     changes: tuple[StateChange, ...]
     written: list[ActivationVariable]
@@ -47,7 +51,7 @@ class Savepoint:
 
 
 class ServedRun(MemoryRun):
-    """A run of a world. Numbers in its collections are those of operations."""
+    """A run of a world. Unless stated otherwise, the numbers in its collections are operation numbers."""
 
     def __init__(self, engine: Engine, version: Version, run_id: str, parent: ServedRun | None) -> None:
         super().__init__(version.program, run_id)
@@ -56,22 +60,25 @@ class ServedRun(MemoryRun):
         self.validated = version.validated
         self.parent = parent
         self.parent_calls: list[OpenCall] = []
-        """The calls of its parent that have waited for it. With a key, several can wait at once (03/E-5100)."""
+        """The parent's calls that have waited for this run. With a key, several calls can wait at once (03/E-5100)."""
         self.status: Status = "RUNNING"
         self.ending: Failure | None = None
-        """The failure with which it has ended."""
+        """The failure with which the run has ended; None if it is running or has completed."""
         self.is_cancelled = False
         self.has_begun_cleanup = False
         self.cleanup_error: Failure | None = None
-        """What its parent gets instead of its cancellation (03/E-4463)."""
+        """The error of this run's cleanup, which its parent gets instead of the cancellation (03/E-4463)."""
         self.is_abandoned = False
-        """Whether it was cancelled after its failure, and cleans up (03/E-2420)."""
+        """Whether the run was cancelled after it had failed, so that it only cleans up now (03/E-2420)."""
         self.needs_cleanup = False
         self.allows_shortcuts = False
         self.generation = 0
-        """How often it has continued as new."""
+        """How often the run has continued as new."""
         self.history = 0
-        """A hash of what the workflow has seen. A rescue takes back what it undoes."""
+        """A hash of the outcomes that the workflow has seen, by which `explore` recognises equivalent scenarios.
+
+        A rescue resets it to the hash of the savepoint.
+        """
 
         self.variables: dict[str, VariableValue] = {}
         self.unclaimed: dict[int, Event] = {}
@@ -80,10 +87,10 @@ class ServedRun(MemoryRun):
         self.emitted: list[Event] = []
         self.replies: dict[str, VariableValue] = {}
         self.calls: dict[int, OpenCall] = {}
-        """All that have begun."""
+        """All calls that have begun, including those that have ended."""
         self.items: dict[int, Timer | Attempt] = {}
         self.checkpoints: dict[str, list[Checkpoint]] = {}
-        """By the guids of their tasks, which a rescue keeps (04/E-1610)."""
+        """The checkpoints of each task by its guid, which stays the same after a rescue (04/E-1610)."""
         self.children: dict[int, ServedRun] = {}
 
         self.savepoint: Savepoint | None = None
@@ -94,13 +101,13 @@ class ServedRun(MemoryRun):
         self.retried_first: set[int] = set()
         """The retried tasks that must end before the workflow sees anything else (03/E-1574)."""
         self.retried_place = 0
-        """The place in the inbox for the next of their outcomes."""
+        """The position in the inbox at which the next outcome of a task in `retried_first` is inserted."""
         self.paused: list[Attempt] = []
         """The retries that wait for a rescue."""
 
     @property
     def has_ended_for_good(self) -> bool:
-        """Whether no rescue can continue it."""
+        """Whether the run has ended in a way that no rescue can continue."""
         return self.status in ("COMPLETED", "EXCEPTION")
 
     @property
@@ -110,25 +117,31 @@ class ServedRun(MemoryRun):
 
     @property
     def is_listed_by_parent(self) -> bool:
-        """Whether a rescue of its parent would undo its cancellation."""
+        """Whether the parent's savepoint lists this run, so that a rescue of the parent would undo its cancellation."""
         savepoint = self.parent.savepoint if self.parent else None
         return savepoint is not None and self in savepoint.cancelled_children
 
     @property
     def has_pending_cleanup(self) -> bool:
-        """Whether it has failed while other branches, or those of a failed child, wait inside a `try` or a `with`."""
+        """Whether the run has failed while other branches, or those of a failed child, wait in a `try` or a `with`."""
         if self.status != "ERROR" or self.failure is None:
             return False
         return bool(self.failure.pending_cleanup) or any(child.has_pending_cleanup for child in self.children.values())
 
     def caught_children(self) -> list[ServedRun]:
-        """Returns the children with pending cleanup whose errors the workflow has got for good (03/E-4405)."""
+        """Returns the failed children that still have to clean up, and whose errors the workflow has received.
+
+        A child whose error is still waiting to be delivered is left out, because a rescue may continue it (03/E-4405).
+        """
         waiting = () if self.has_ended_for_good else {outcome.operation for outcome in (*self.inbox, *self.postponed)}
         awaited = {self.children.get(number) for number in waiting}
         return [child for child in self.children.values() if child.has_pending_cleanup and child not in awaited]
 
     def repeat_failure(self) -> None:
-        """Has the workflow fail again, after which its other branches clean up (03/E-2420)."""
+        """Returns a failed run to its savepoint, and delivers the same outcomes again (03/E-2420).
+
+        The workflow then fails once more, but this time its other branches are cancelled and clean up.
+        """
         savepoint = self.save()
         self.changes = savepoint.changes
         self.written = savepoint.written
@@ -139,12 +152,16 @@ class ServedRun(MemoryRun):
         self.resume_retries()
 
     def resume_retries(self) -> None:
-        """Schedules the attempts that have waited while it was in ERROR."""
+        """Schedules the retries that have waited while the run was in ERROR."""
         while self.paused:
             self._engine.agenda.move(self.paused.pop(), self._engine.now_ms, Rank.TASK)
 
     def is_past_deadline(self, call: OpenCall) -> bool:
-        """Returns whether a cancellation, or a timeout around a form or a child run, waits for a worker (03/E-4404)."""
+        """Returns whether a form or a child call is about to be cancelled by an outcome that no worker has seen yet.
+
+        That outcome is a cancellation or an expired timeout, in this run or an ancestor. A server refuses the answer to
+        such a form, even while the workers are away (03/E-4404).
+        """
         for outcome in self.inbox if self.status == "RUNNING" else ():
             if outcome.kind == outcome.RUN_CANCELLED:
                 return True
@@ -180,7 +197,8 @@ class ServedRun(MemoryRun):
             self.retry(number)
             return
         earlier_event = next(reversed(self.unclaimed), 0)
-        if call.kind not in (TASK, CHILD):  # 03/E-2904
+        # An event with a key precedes later timers, events and answers, but not results (03/E-2904).
+        if call.kind not in (TASK, CHILD):
             earlier_event = max([earlier_event, *self._engine.mailboxes.published[-1:]])
         self.end(call, kind, value, earlier_event=earlier_event, **fields)
         if number in self.retried_first:
@@ -199,14 +217,22 @@ class ServedRun(MemoryRun):
         self.on_begun(self.add_call(self.calls[number].step))
 
     def put_in_order(self, sequence: int) -> None:
-        """Moves the latest outcome, which has an event, before those that are younger (03/E-2900)."""
+        """Moves the latest outcome, which delivers the event with this sequence number, to its place in the inbox.
+
+        The event may have arrived long before a call claimed it. The workflow must see it before the outcomes that have
+        happened after its arrival (03/E-2900).
+        """
         outcome = self.inbox.pop()
         outcome.earlier_event = sequence - 1
         younger = (index for index, other in enumerate(self.inbox) if other.earlier_event >= sequence)
         self.inbox.insert(next(younger, len(self.inbox)), outcome)
 
     def next_outcomes(self) -> list[OperationOutcome]:
-        """Ends before an outcome that is younger than an unclaimed event, or than one with a key."""
+        """Returns the outcomes for the next activation.
+
+        The list ends before any further outcome that is younger than an unclaimed event or an event with a key. The
+        workflow may ask for that event in this activation, and must then receive it first.
+        """
         outcomes = super().next_outcomes()
         published = self._engine.mailboxes.published
         if len(outcomes) > 1 and (self.unclaimed or published) and not self.is_cancelled:
@@ -217,7 +243,10 @@ class ServedRun(MemoryRun):
         return outcomes
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
-        """Loads the run as a worker without a cache does, or takes the result from an earlier scenario."""
+        """Executes an activation, or reuses the result of an equal activation in an earlier scenario.
+
+        A small state is loaded from its rows each time, as on a worker that has not cached the run.
+        """
         if self._state is not None and len(self._state.heap) <= RELOADED_ROWS_MAX:
             self._state = None
         known = self.version.results
@@ -232,7 +261,7 @@ class ServedRun(MemoryRun):
         if result is None:
             with watching_log() as log:
                 result = super().execute(request)
-            if self._state is not None and self._state.aliases is not None:  # they belong to this scenario
+            if self._state is not None and self._state.aliases is not None:  # the aliases are this scenario's
                 return result
             known.add(key, now_ms, result, has_logged=log.has_records)
             if self._state is not None:
@@ -240,7 +269,7 @@ class ServedRun(MemoryRun):
         return result
 
     def on_delivered(self, outcomes: list[OperationOutcome], result: ActivationResult) -> None:
-        """Keeps what a rescue needs."""
+        """Records what a rescue needs after an activation. A delivered failure or timeout creates the savepoint."""
         self.needs_cleanup = result.needs_cleanup
         self.allows_shortcuts = result.allows_shortcuts
         self.is_rescued = False
@@ -259,7 +288,7 @@ class ServedRun(MemoryRun):
         super().take(step)
 
     def on_begun(self, call: OpenCall) -> None:
-        """Gives the savepoint up, because the workflow would make the call again."""
+        """Begins a call. The savepoint is given up, because after a rescue the workflow would make this call again."""
         self.savepoint = None
         self.has_begun_cleanup = self.is_cancelled
         self.calls[call.step.operation] = call
@@ -275,14 +304,17 @@ class ServedRun(MemoryRun):
         self._engine.stop(self, call)
 
     def on_cancelled_again(self, call: OpenCall) -> None:
-        """Cancels the cleanup of a child, unless that has not begun."""
+        """Passes a second cancellation to a child, which interrupts its cleanup, unless that cleanup has not begun."""
         child = self.children[call.step.operation]
         if child.status == "RUNNING" and all(outcome.kind != outcome.RUN_CANCELLED for outcome in child.inbox):
             child.cancel()
             self._engine.wake(child)
 
     def on_left(self, call: OpenCall) -> None:
-        """Drops a wait. A task may have its effect all the same, which no rescue can undo."""
+        """Drops a call that the workflow no longer waits for.
+
+        A task may still have its effect, which no rescue could undo, so leaving a task gives up the savepoint.
+        """
         self.signed_forms.close(call)
         number = call.step.operation
         if call.kind == TASK:
@@ -294,5 +326,8 @@ class ServedRun(MemoryRun):
 
 
 def summary_of(outcome: OperationOutcome) -> tuple[int, int, str]:
-    """Returns what tells an outcome from others. A result follows from the attempts so far, or is a random id."""
+    """Returns the parts of an outcome by which `explore` distinguishes scenarios.
+
+    A successful result is left out, because it either follows from the attempts so far or is a random id.
+    """
     return outcome.operation, outcome.kind, outcome.value.json_obj if outcome.kind == _FAILED else outcome.event

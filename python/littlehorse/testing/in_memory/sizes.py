@@ -9,7 +9,7 @@ from littlehorse.testing.in_memory.failures import Failure
 from littlehorse.worker.reports import STORED_VALUE_MAX_BYTES
 
 _TASK_INPUTS_BYTES_MAX = (4 << 20) - (64 << 10)
-"""That of the server, which sends all inputs of a task in one message."""
+"""The server's maximum size of all inputs of a task, which it sends in one message."""
 
 
 def _excess(what: str, size: int, size_max: int = STORED_VALUE_MAX_BYTES) -> str:
@@ -23,13 +23,13 @@ def require_acceptable(what: str, value: VariableValue) -> None:
 
 
 def failure_of_result(result: VariableValue) -> Failure | None:
-    """Returns the failure that replaces the result of a task, without a retry."""
+    """Returns the failure for a task's result that is too large, or else None. Such a task is not retried."""
     excess = _excess("The result", result.ByteSize())
     return Failure.of_server("VAR_MUTATION_ERROR", excess, None) if excess else None
 
 
 def failure_of_step(arguments: bytes) -> Failure | None:
-    """Returns the failure of a call that cannot be executed."""
+    """Returns the failure for a call whose event or task inputs are too large, or else None."""
     if len(arguments) <= STORED_VALUE_MAX_BYTES:
         return None
     node = Node.FromString(arguments)

@@ -62,7 +62,7 @@ class TaskFunctions:
         self._fakes: dict[str, Callable[..., Any]] = {}
 
     def adopt(self, other: TaskFunctions) -> None:
-        """Allows and replaces what another world does."""
+        """Copies the allowed and the replaced tasks of another world."""
         self._allowed |= other._allowed
         self._fakes |= other._fakes
 
@@ -81,11 +81,11 @@ class TaskFunctions:
         self._allowed |= {task.name: task for task in tasks}
 
     def replace(self, task: object, fake: Callable[..., Any]) -> None:
-        """Has a function executed in place of a task."""
+        """Makes attempts of a task call `fake` instead of the task's function."""
         self._fakes[self._catalog.task_of(task).name] = fake
 
     def function_of(self, task: AnyTask) -> Callable[..., Any]:
-        """Returns what an attempt calls now. Raises TaskNotAllowed."""
+        """Returns the function for an attempt: a fake, a patch, or the allowed task. Raises TaskNotAllowed."""
         fake = self._fakes.get(task.name) or self._catalog.patches.replacement_of(task)
         if fake is not None:
             return with_replacement(task, lambda: fake).function
@@ -94,12 +94,16 @@ class TaskFunctions:
             raise _refusal("The workflow", task)
         if isinstance(allowed, TaskMethod):
             raise TaskNotAllowed(f"{task.__qualname__} is a method: give its object to world.allow()")
-        # A task of the same name is a replacement. The workflow's own has the decorators above `@task`.
+        # An allowed task with the same name replaces the workflow's task. But if the workflow's task is only the
+        # allowed task with decorators above `@task`, these decorators must run.
         is_decorated = allowed is not task and task_below(getattr(task, "wrapper", None)) is allowed
         return task.function if is_decorated else allowed.function
 
     def direct_function_of(self, task: AnyTask) -> Callable[..., Any]:
-        """Returns what another task calls. That has already passed any patch or decorator. Raises TaskNotAllowed."""
+        """Returns the function for a task that another task calls directly. Raises TaskNotAllowed.
+
+        Patches and outer decorators are not looked up, because the direct call has already gone through them.
+        """
         if (fake := self._fakes.get(task.name)) is not None:
             return with_replacement(task, lambda: fake).function
         if task.name not in self._allowed:
@@ -109,13 +113,16 @@ class TaskFunctions:
 
 @dataclass
 class DirectCalls:
-    """Applies the same rules to the tasks that an attempt calls directly."""
+    """Applies `allow` and `replace` to the tasks that an attempt calls directly, and records their effects."""
 
     functions: TaskFunctions
     effects: list[Effect]
     key: str
     callers: tuple[str, ...]
-    """The names of the tasks that are being executed. Their spies and decorators reach the real functions."""
+    """The names of the tasks that are being executed.
+
+    A call of such a task comes from its own spy or decorator, and must reach the real function.
+    """
 
     async def __call__(self, task: AnyTask, /, *args: object, **kwargs: object) -> object:
         """Executes a call, and records its effect."""

@@ -48,7 +48,11 @@ class World:
 
     @contextlib.contextmanager
     def _standing_for(self, scenario: World) -> Iterator[None]:
-        """Makes the world that fixtures have prepared, and may still hold, that of one scenario."""
+        """Lets this world act as the world of one scenario during a block.
+
+        Fixtures are created only once for all scenarios, and may keep a reference to this world. So the scenario gets a
+        copy of their setup, and this object is attached to the scenario's director.
+        """
         if self._engine.runs:
             raise RuntimeError("A fixture has started a run, which @explore cannot repeat: start it in the test")
         prepared = self._director
