@@ -217,7 +217,7 @@ def test_a_waiting_receive_without_a_type_gets_its_content(
     statements: list[str], version: Version, client: Client
 ) -> None:
     """03/E-5310. The old version is the variant that 0.3.0 compiles."""
-    with patch("littlehorse.durable.compiler.variants._reading_untyped_events", lambda _, ignoring: ignoring):
+    with patch("littlehorse.durable.compiler.variants._corrected", lambda _, released: released):
         run = client.start(version(*statements, "await reserve(str(verdict))"))
     eventually(lambda: run.waits_for("verdict"), "the wait")
     version(*statements, "await reserve(str(verdict))")

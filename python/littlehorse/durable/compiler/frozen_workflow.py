@@ -57,6 +57,8 @@ class FreezingChoices:
     """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""
     keeps_protocol_methods: bool = False
     """Whether `isinstance` with a protocol sees the `async` methods that the code never names."""
+    keeps_tuple_slices: bool = False
+    """Whether the slice of a tuple stays a tuple. Up to 0.3.0, a shortcut made it a list."""
 
 
 @dataclass(frozen=True)

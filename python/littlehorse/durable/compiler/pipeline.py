@@ -149,6 +149,8 @@ class CompiledWorkflow:
     """Whether the form of one of its user tasks has a secret type."""
     has_protocol_methods: bool = False
     """Whether `keeps_protocol_methods` changes its code."""
+    has_tuple_slices: bool = False
+    """Whether `keeps_tuple_slices` may change its shortcuts."""
     choices: FreezingChoices = field(default_factory=FreezingChoices)
     """The choices with which the workflow was compiled."""
 
@@ -215,7 +217,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
     freezer.refusals.check()
     masks = find_masked_sources(definition, graph, analysis.derivation, choices.masks_secret_answers)
     _require_masked_names(workflow, graph, analysis.derivation)
-    shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion)
+    shortcuts = _add_shortcuts(workflow, analysis, lowered, graph, masks, expansion, choices)
     interface = _final_interface(workflow, analysis, shortcuts)
     _complete_spec(workflow, analysis, graph, interfaces, masks, shortcuts)
     source = _source(workflow, analysis, graph, expansion)
@@ -264,6 +266,7 @@ def _compile(definition: AnyWorkflow, choices: FreezingChoices, may_expand: bool
         has_exact_masks=analysis.derivation.is_exact,
         asks_for_secrets=any(map(asks_for_secret, graph.steps)),
         has_protocol_methods=bool(freezer.protocol_methods),
+        has_tuple_slices=shortcuts.has_tuple_slices,
         choices=choices,
     )
 
@@ -380,6 +383,7 @@ def _add_shortcuts(
     graph: Graph,
     masks: MaskedSources,
     expansion: Expansion | None,
+    choices: FreezingChoices,
 ) -> ShortcutsResult:
     """Adds the shortcuts unless the workflow cannot have any. Raises NeedsWorker and _ShortcutsFailed."""
     needs_worker = workflow.is_wrapped or masks.spares_result or _starts_in_worker(workflow.definition)
@@ -398,6 +402,7 @@ def _add_shortcuts(
                 analysis.variables,
                 analysis.annotations,
                 only_corrects,
+                choices.keeps_tuple_slices,
             )
         raise _ShortcutsFailed
     if expansion is not None:

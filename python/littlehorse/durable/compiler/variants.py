@@ -38,24 +38,24 @@ def _with_earlier_variants(definition: AnyWorkflow) -> CompiledWorkflow:
     assert compiled.code is not None
     # The context has the precision of decimals, which another thread would lack.
     earlier = EarlierVariants(partial(contextvars.copy_context().run, released_code, definition))
-    if compiled.has_protocol_methods or compiled.has_untyped_events:
+    if compiled.has_protocol_methods or compiled.has_untyped_events or compiled.has_tuple_slices:
         earlier = earlier.with_newest(compiled.code)
-    if compiled.has_protocol_methods:
-        compiled = apply_passes(definition, replace(compiled.choices, keeps_protocol_methods=True))
-    if compiled.has_untyped_events:
-        compiled = _reading_untyped_events(definition, compiled)
+        compiled = _corrected(definition, compiled)
     assert compiled.code is not None
     settings = tuple(setting for setting in compiled.stored_settings if not setting.is_constant)
     return replace(compiled, stored_settings=settings, code=replace(compiled.code, earlier_variants=earlier))
 
 
-def _reading_untyped_events(definition: AnyWorkflow, ignoring: CompiledWorkflow) -> CompiledWorkflow:
-    """Compiles a workflow again, so that a `receive` without an annotation returns the content of its event.
+def _corrected(definition: AnyWorkflow, released: CompiledWorkflow) -> CompiledWorkflow:
+    """Compiles a workflow again, without the three wrong results that 0.3.0 gave.
 
-    Only a worker can read such content, so a workflow that was standalone now gets worker-supplied settings.
+    The corrected code may need a worker. A workflow that was standalone then gets worker-supplied settings.
     """
-    compiled = apply_passes(definition, replace(ignoring.choices, reads_untyped_events=True))
-    return with_worker_supplied_settings(definition, compiled) if ignoring.is_standalone else compiled
+    choices = replace(released.choices, keeps_protocol_methods=True, reads_untyped_events=True, keeps_tuple_slices=True)
+    compiled = apply_passes(definition, choices)
+    if released.is_standalone and not compiled.is_standalone:
+        return with_worker_supplied_settings(definition, compiled)
+    return compiled
 
 
 def _deployed_variant(definition: AnyWorkflow) -> CompiledWorkflow:

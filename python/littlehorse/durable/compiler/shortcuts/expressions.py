@@ -146,6 +146,8 @@ class Expressions(Conversions, abc.ABC):
                 value = self.mapping(holder)
             case ast.Tuple(elements):
                 value = self.evaluate(ast.List(elements, ast.Load()))
+            case ast.Subscript(holder, ast.Slice(step=None) as bounds) if self._is_tuple(holder):
+                value = self._slice(holder, bounds)
             case _:
                 value = self.evaluate(node)
         if get_origin(value.annotation) is list:
@@ -168,11 +170,23 @@ class Expressions(Conversions, abc.ABC):
 
     def _container(self, node: ast.expr) -> Value:
         """Returns the value of an expression. Raises Unsupported unless it may have a length and items."""
-        is_tuple = isinstance(node, ast.Tuple) or type(self.known(node)) is tuple
-        value = self.items(node) if is_tuple else self.evaluate(node)
+        value = self.items(node) if self._is_tuple(node) else self.evaluate(node)
         if value.annotation not in (str, UNKNOWN_TYPE) and not get_origin(value.annotation):
             raise Unsupported
         return value
+
+    def _is_tuple(self, node: ast.expr) -> bool:
+        """Returns whether an expression is a tuple. The server has no tuples, so a shortcut may only use its items."""
+        if isinstance(node, ast.Subscript) and isinstance(node.slice, ast.Slice):
+            return self._is_tuple(node.value)
+        return isinstance(node, ast.Tuple) or type(self.known(node)) is tuple
+
+    def _slice(self, holder: ast.expr, bounds: ast.Slice) -> Value:
+        """Returns a slice without a step. The slice of a tuple is a list."""
+        container = self._container(holder)
+        terms = [bound and self.passed(bound, int).term for bound in (bounds.lower, bounds.upper)]
+        origin = (CONTAINING,) if container.origin else ()
+        return Value(term("slice", container.json, *terms), container.annotation, origin)
 
     def _short_circuit(self, node: ast.BoolOp, evaluate: Callable[[ast.expr], Term]) -> Term:
         result = evaluate(node.values[0])
@@ -244,11 +258,12 @@ class Expressions(Conversions, abc.ABC):
                 return built(term("dict", *pairs), dict_of(annotation), *items)
             case ast.Call():
                 return self._constructed(node)
-            case ast.Subscript(holder, ast.Slice(lower, upper, None)):
-                container = self._container(holder)
-                bounds = [bound and self.passed(bound, int).term for bound in (lower, upper)]
-                origin = (CONTAINING,) if container.origin else ()
-                return Value(term("slice", container.json, *bounds), container.annotation, origin)
+            case ast.Subscript(holder, ast.Slice(step=None) as bounds):
+                if self._is_tuple(holder):
+                    self.variables.has_tuple_slices = True
+                    if self.variables.keeps_tuple_slices:
+                        raise Unsupported
+                return self._slice(holder, bounds)
             case ast.IfExp():
                 return self._choice(node, expected)
         return None
