@@ -13,6 +13,7 @@ from typing import Annotated, Any
 import grpc
 import pytest
 from pydantic import BaseModel, Field, condecimal
+from typing_extensions import TypeAliasType
 
 from littlehorse import create_workflow_spec
 from littlehorse.client import InvalidRequest, RunFailed
@@ -117,8 +118,16 @@ async def paid_out(mode: Mode) -> str:
     return "paid"
 
 
+Score = TypeAliasType("Score", Annotated[int, Field(le=100)])
+
+
 async def event_of(kind: Any) -> Any:
     return await receive("scored", kind)
+
+
+@workflow
+async def scored_by_alias() -> int:
+    return await event_of(Score)
 
 
 @workflow
@@ -151,7 +160,7 @@ async def balanced(balances: Balances) -> str:
 
 @pytest.fixture(scope="module")
 def sender(lh_server_of_session: Server) -> Iterator[Sender]:
-    definitions = [paid_twice, asked_twice, paid_out, bounded, billed, balanced, transfer_all, scored]
+    definitions = [paid_twice, asked_twice, paid_out, bounded, billed, balanced, transfer_all, scored, scored_by_alias]
     with sending(lh_server_of_session, definitions, []) as sender:
         yield sender
 
@@ -209,6 +218,16 @@ def test_an_event_is_checked_however_its_type_is_written(
     assert received(valid)
     with pytest.raises((grpc.RpcError, RunFailed), match=reason):
         received(wrong)
+
+
+def test_an_alias_keeps_its_bounds_in_a_helper(sender: Sender) -> None:
+    """03/E-1550"""
+    valid, wrong = sender.start("scored-by-alias"), sender.start("scored-by-alias")
+    sender.post(valid, "scored", "100")
+    sender.post(wrong, "scored", "101")
+    assert sender.result(valid) == 100
+    with pytest.raises(RunFailed, match="less than or equal to 100"):
+        sender.result(wrong)
 
 
 def test_a_handler_has_the_bounds_of_its_run(sender: Sender) -> None:

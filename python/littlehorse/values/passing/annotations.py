@@ -237,11 +237,11 @@ def plain_annotation(annotation: Any, known: dict[Any, Any], keeps_bounds: bool 
         bounds = storable_bounds(arguments[1:]) if keeps_bounds else ()
         return typing.Annotated[inner, bounds] if bounds else inner
     if isinstance(annotation, typing.NewType):
-        return plain_annotation(annotation.__supertype__, known)
+        return plain_annotation(annotation.__supertype__, known, keeps_bounds)
     if is_alias(annotation):
         if annotation not in known:
             known[annotation] = Any  # where it contains itself
-            known[annotation] = plain_annotation(annotation.__value__, known)
+            known[annotation] = plain_annotation(annotation.__value__, known, keeps_bounds)
         return known[annotation]
     if origin is None or origin is typing.Literal or not arguments:
         return Any if annotation is inspect.Signature.empty else annotation
