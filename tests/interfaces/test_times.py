@@ -13,7 +13,7 @@ from pydantic import AwareDatetime
 from littlehorse import create_struct_def
 from littlehorse.client.values import read, timestamp
 from littlehorse.config import LHConfig
-from littlehorse.durable import task, workflow
+from littlehorse.durable import receive, task, workflow
 from littlehorse.lh_struct import lh_struct_def
 from littlehorse.model import ExternalEventDef, ScheduleWfRequest, VariableValue
 from littlehorse.testing import Server
@@ -185,6 +185,19 @@ def test_an_http_event_with_a_declared_type_keeps_its_offset() -> None:
     """03/E-5301."""
     event = EventInterface(ExternalEventDef(type_information={"return_type": {"primitive_type": "TIMESTAMP"}}), {})
     assert read(event.read_content(MARCH), datetime).isoformat() == MARCH
+
+
+@workflow
+async def await_arrival() -> str:
+    return (await receive("arrived", datetime)).isoformat()
+
+
+def test_an_event_with_an_explicit_type_keeps_its_offset(lh_server: Server, lh: Callable[[str], Result]) -> None:
+    """03/E-5301."""
+    with served(lh_server, await_arrival) as client:
+        run = client.start(await_arrival)
+        assert lh(f"events send {run.id} arrived {MARCH} --type TIMESTAMP").exit_code == 0
+        assert run.result(timeout=DEADLINE_SECONDS) == MARCH
 
 
 @pytest.mark.parametrize("flags", ["", "--time-zone UTC"])

@@ -12,7 +12,7 @@ from littlehorse.cli.access.connection import Connection
 from littlehorse.cli.display import show
 from littlehorse.cli.display.output import CommandResult
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.values import parse_annotated, parse_value, parse_wf_run_id
+from littlehorse.cli.input.values import parse_annotated, parse_wf_run_id
 from littlehorse.cli.lookup import find, if_permitted
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.client.keys import id_of_event
@@ -38,6 +38,9 @@ from littlehorse.runs.display.spelling import status_word
 from littlehorse.runs.fallback.refusals import refusal_reason
 from littlehorse.runs.story.event_schema import fetch_common_event_schema, fetch_event_schema
 from littlehorse.text.run_ids import run_name
+
+_TIME_SCHEMA = {"type": "string", "format": "date-time"}
+"""With a schema, a time is sent with its offset, which a TIMESTAMP alone would lose."""
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -155,7 +158,8 @@ def event_content(connection: Connection, arguments: argparse.Namespace) -> Vari
             expected = VariableType.Name(declared.primitive_type)
             raise CliError(f"Event {arguments.event} declares {expected}, not {arguments.type}.")
         declared = TypeDefinition(primitive_type=arguments.type)
-    return parse_value(arguments.value, declared, arguments.event, role="event", struct_defs=connection.struct_def)
+    schema = _TIME_SCHEMA if declared.primitive_type == VariableType.TIMESTAMP else None
+    return parse_annotated(arguments.value, schema, declared, arguments.event, "event", connection.struct_def)
 
 
 def _schema(connection: Connection, arguments: argparse.Namespace) -> dict[str, Any] | None:
