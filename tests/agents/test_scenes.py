@@ -7,8 +7,9 @@ from collections import Counter
 
 import pytest
 
-from littlehorse.agents import StepOptions
+from littlehorse.agents import StepOptions, ToolApproval
 from littlehorse.client import Progress
+from littlehorse.durable import ask
 from littlehorse.model import VariableValue
 from littlehorse.testing import async_until
 from littlehorse.web.dashboard.conversation import last_page
@@ -71,6 +72,25 @@ async def test_a_tool_without_retries_waits_for_a_rescue(library: Library, provi
         await run.rescue()
         await run.result()
     assert shop.keys == 2 * shop.keys[:1]
+
+
+class AskingShop(Shop):
+    """Asks a person inside a tool, which only a workflow can do."""
+
+    async def send_mail(self, body: str, to: str) -> str:
+        """Sends a mail."""
+        await ask(ToolApproval, group="office")
+        return await super().send_mail(body, to)
+
+
+@in_event_loop
+async def test_a_question_inside_a_tool_fails_the_run(library: Library, provider: Provider) -> None:
+    """11/E-5604: the library must not hand the error to the model, and complete the run without an approval."""
+    shop = AskingShop(needs_approval=False)
+    del provider.script[0]
+    async with started(library(shop)[0]) as run:
+        assert "workflow" in await failure(run)
+    assert (shop.effects, len(provider.requests)) == ([], 1)
 
 
 @in_event_loop
