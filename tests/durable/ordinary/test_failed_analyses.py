@@ -49,7 +49,7 @@ UNUSED = {"add_index", "declares_masks", "handled_nodes", "location_of", "annota
 """These workflows do not need them."""
 
 
-@pytest.mark.parametrize("name", [*sorted(set(PASSES) - UNUSED), "Places", "Graph", "Interfaces"])
+@pytest.mark.parametrize("name", [*sorted(set(PASSES) - UNUSED), "CallSites", "Graph", "Interfaces"])
 def test_a_failed_pass_refuses_the_workflow(name: str, tmp_path: Path) -> None:
     flows = module_of(PROGRAM, tmp_path)
     planted = mock.patch.object(pipeline, name, side_effect=KeyError("planted"))
