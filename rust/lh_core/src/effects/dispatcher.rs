@@ -9,9 +9,12 @@
 //! A claim that takes too long (the shard cannot write) closes the stream, so that its worker polls another server
 //! (TW-25).
 //!
-//! A poll goes to the shard whose tasks have waited longest. A shard that requests polls too early gets none, and the
-//! other one is notified that a poll waits (`waiting_shards.rs`). Polls that no local shard needs are forwarded to
-//! leaders on other servers (`dispatcher/forwarding.rs`).
+//! A poll goes to the shard whose tasks have waited longest. A shard that asks for polls while another shard has older
+//! tasks gets no poll, and that other shard is notified that a poll waits (`waiting_shards.rs`). Polls that no local
+//! shard needs are forwarded to leaders on other servers (`dispatcher/forwarding.rs`).
+//!
+//! A *backlog* is the report of such a leader that it has tasks but no polls for them. Before a poll is forwarded, it
+//! may be *kept* for a few milliseconds, because a local task is likely to need it (`dispatcher/kept_polls.rs`).
 
 mod claim_source;
 mod forwarding;
@@ -69,7 +72,7 @@ pub struct Dispatcher {
     has_remote_backlog: AtomicBool,
     /// Results of forwarded polls.
     forward_results: ForwardResults,
-    /// Notified when polls are kept for a moment.
+    /// Wakes [`Self::run_maintenance`] when polls are kept, so that it forwards them when their time is over.
     on_polls_kept: Notify,
     machine_version: ClusterMachineVersion,
 }
@@ -89,11 +92,13 @@ struct DispatcherState {
     close_reason: Option<String>,
     /// Backlogs of other servers.
     remote_backlogs: RemoteBacklogs,
-    /// Polls that those backlogs get soon, in the order of their times.
+    /// Kept polls, which are forwarded to those servers if they still wait at their deadline. The earliest comes first.
     kept_polls: VecDeque<KeptPolls>,
-    /// `last_number` at the latest check of forwarded polls.
+    /// `last_number` at the latest check of forwarded polls. The next check returns the forwarded polls up to this
+    /// number.
     last_checked_poll: u64,
-    /// Whether polls that name a workflow wait in the queue of its steps.
+    /// Whether the cluster supports a queue of built-in steps for each workflow. If not, all polls for built-in steps
+    /// share one queue (`dispatcher/step_polls.rs`).
     separates_steps: bool,
 }
 
@@ -102,39 +107,43 @@ struct DispatcherState {
 struct PollQueue {
     /// Polls of local streams by number, which is the order of arrival.
     polls: BTreeMap<u64, WaitingPoll>,
-    /// Polls of other servers. They are claimed when no local one waits.
+    /// Polls of other servers. They are claimed when no local poll waits.
     forwarded_polls: BTreeMap<u64, WaitingPoll>,
-    /// Whether a local stream has ever polled it.
+    /// Whether a local stream has ever polled this queue.
     has_local_worker: bool,
+    /// How recently local shards have taken polls, which decides whether new polls are kept or forwarded.
     local_use: LocalUse,
     /// Shards that have tasks but no polls for them.
     waiting_shards: WaitingShards,
+    /// Shards that must be notified of the next poll.
     subscribers: Subscribers,
 }
 
 /// An unanswered request of a stream, on this server or another one.
 struct WaitingPoll {
-    /// 0 for a poll of another server.
+    /// Number of the poll's stream; 0 for a poll of another server.
     stream: u64,
     client_id: String,
     task_worker_version: Option<String>,
-    /// The workflow whose built-in steps it asks for; empty for any other poll.
+    /// For a poll of `python-step`, the TaskDef that executes the built-in steps of all Python workflows: the workflow
+    /// whose steps the worker serves. Empty if the poll names none, and for other TaskDefs.
     workflow: String,
-    /// Its serialized `WorkerFit`.
+    /// A serialized `WorkerFit`, which says what the worker's release supports and which tasks it has declined.
     fit: Vec<u8>,
     heartbeat_timeout_ms: u32,
     origin: Option<PollOrigin>,
+    /// Whether the task may bring the preview from which its worker executes an early activation.
     takes_preview: bool,
     /// Bytes that the poll uses.
     bytes: usize,
-    /// Origin of a poll of another server.
+    /// Where the result goes if another server has forwarded the poll.
     forwarded_from: Option<Box<ForwardOrigin>>,
 }
 
 struct ReservedPoll {
     poll: WaitingPoll,
     since: Instant,
-    /// Stored here as well, because the stream may be gone when the claim returns.
+    /// The tenant of the stream. It is stored here as well, because the stream may be gone when the claim returns.
     tenant: Arc<str>,
     task_def: Arc<str>,
 }
@@ -144,7 +153,7 @@ struct PollStream {
     deliveries: UnboundedSender<Delivery>,
     /// Waiting polls with their TaskDefs, so that they can be withdrawn.
     waiting: BTreeMap<u64, Arc<str>>,
-    /// Waiting polls that are in no queue, because the stream does not read what it got.
+    /// Waiting polls that are in no queue, because the worker has left too many delivered tasks unread.
     parked: BTreeMap<u64, ReservedPoll>,
     /// Number of polls that are named in claims.
     reserved: usize,
@@ -228,7 +237,7 @@ impl Dispatcher {
     }
 
     /// Handles the results of forwarded polls, and looks for overdue claims, until its task is aborted. Only the first
-    /// call does so; others return at once.
+    /// call does so; later calls return at once.
     pub async fn run_maintenance(self: Arc<Self>) {
         let Some(mut results) = self.forward_results.receiver() else { return };
         let mut next_check = Instant::now() + limits::CLAIM_CHECK_INTERVAL;
@@ -262,7 +271,8 @@ impl Dispatcher {
                 unclaimed.push(PollNotification { tenant: tenant.clone(), task_def: task_def.clone(), subscribers });
             }
         }
-        // Independent of the order of the map, because a simulated run must depend on its seed alone.
+        // The order of the hash map varies, so the notifications are sorted: a simulated run must depend on its seed
+        // alone.
         unclaimed.sort_unstable_by_key(|it| (it.tenant.clone(), it.task_def.clone()));
         unclaimed.into_iter().for_each(|notification| self.notify(notification));
     }

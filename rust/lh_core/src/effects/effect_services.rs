@@ -25,7 +25,7 @@ use crate::{
 /// Function that receives each new state of the metadata.
 type MetadataListener = Box<dyn Fn(&MetaSnapshot) + Send + Sync>;
 
-/// The services that execute effects: all shards of a server share them.
+/// The services that execute effects: all shards of a server share them. The numbers give the order of the effects.
 pub struct EffectServices {
     /// 1. Timers.
     pub timers: Arc<Timers>,

@@ -1,5 +1,5 @@
 //! Keeps calls of `AwaitWorkflowEvent` until the commands that throw their events are committed (05/E-64, E-68). Every
-//! server applies these commands, so it does not matter which one leads the shard of the run.
+//! server applies these commands, so it does not matter which server leads the shard of the run.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,8 +1,10 @@
 //! Defines the limits of the effects, each with its reason.
+//!
+//! A *follower* here is a client that follows a run with `FollowWfRun`, not a replica.
 
 use std::time::Duration;
 
-/// Unanswered polls per stream: published clients keep one; each costs memory.
+/// Unanswered polls per stream: published clients keep one poll open, and each poll costs memory.
 pub const MAX_WAITING_POLLS_PER_STREAM: usize = 10_000;
 
 /// Bytes that a waiting poll uses in addition to its texts.
@@ -32,7 +34,8 @@ pub const REMOTE_BACKLOG_TTL: Duration = Duration::from_secs(3);
 /// How long a new poll waits for a local task before another server gets it: about one batch of a busy shard.
 pub const KEPT_POLL_TIME: Duration = Duration::from_millis(5);
 
-/// Progress of a run that is kept for its followers, in bytes. Half of it holds an answer of 128,000 tokens.
+/// Progress of a run that is kept for its followers, in bytes. Half of it holds a language model's answer of 128,000
+/// tokens.
 pub const RUN_PROGRESS_BYTES: usize = 16 * 1024 * 1024;
 
 /// Progress other than text that a new follower gets, in bytes.

@@ -4,8 +4,8 @@
 //! themselves and their acknowledgement, which deletes them at the source. The target recognises repeated messages by
 //! source and sequence, so a repetition after a restart is harmless.
 //!
-//! A new message waits neither for the command before it nor for an acknowledgement, because a permit is idle for as long
-//! as it travels. Commands can overtake each other, so each of them repeats the messages that are still under way.
+//! A new message waits neither for the command before it nor for an acknowledgement, because a permit is idle for as
+//! long as it travels. Commands can overtake each other, so each of them repeats the messages that are still under way.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -75,13 +75,13 @@ impl OutboxState {
 struct TargetQueue {
     /// Messages that the target may not have applied, oldest first.
     waiting: VecDeque<OutboxMessage>,
-    /// Number of the first of them that are under way.
+    /// Number of messages at the front of `waiting` that are under way.
     sent: usize,
-    /// Number of tasks that send messages.
+    /// Number of tokio tasks that send messages.
     senders: usize,
     /// Sequence for the next acknowledgement, if the target has applied messages since the last acknowledgement.
     unacknowledged: Option<u64>,
-    /// Whether a task sends acknowledgements.
+    /// Whether a tokio task sends acknowledgements.
     is_acknowledging: bool,
 }
 
@@ -103,7 +103,8 @@ impl TargetQueue {
         Some(group)
     }
 
-    /// Removes the messages up to a sequence, which the target has applied. A later command may have brought them first.
+    /// Removes the messages up to a sequence, which the target has applied. A later command may have brought them
+    /// first.
     fn remove_applied(&mut self, sequence: u64) {
         let applied = self.waiting.iter().take(self.sent).take_while(|message| message.sequence <= sequence).count();
         if applied > 0 {
@@ -129,7 +130,7 @@ struct OutboxGroup {
 }
 
 impl OutboxGroup {
-    /// Joins at most `most` messages. A single one is its own command.
+    /// Joins at most `most` messages. A single message is sent as it is, without a group around it.
     fn first_of(waiting: &VecDeque<OutboxMessage>, most: usize) -> Option<Self> {
         let mut bytes = 0;
         let has_space = |message: &&OutboxMessage| {
@@ -173,7 +174,7 @@ impl Outbox {
             let pair = (source, message.target_shard);
             let queue = state.queues.entry(pair).or_default();
             queue.waiting.push_back(message);
-            // Further messages join the first unsent message in its command.
+            // Only the first unsent message starts a sender, whose command takes the later messages along.
             if queue.waiting.len() == queue.sent + 1 && queue.senders < SENDERS_MAX {
                 queue.senders += 1;
                 tokio::spawn(self.clone().deliver(MessageDelivery { pair, epoch }));

@@ -3,6 +3,9 @@
 //!
 //! A language model reports each token, and the id of its task is much longer than a token. The messages of an attempt
 //! therefore share a serialized header. Protobuf reads a header that is followed by a body as one message.
+//!
+//! A *follower* here is a client that calls `FollowWfRun`, not a replica. A run that *continues as new* starts again
+//! under the same id, and loses its earlier steps.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -24,7 +27,8 @@ use crate::effects::limits;
 const PROGRESS_FIELD: u32 = 2;
 const REMOVED_STEPS_FIELD: u32 = 4;
 
-/// The latest entries of a run. A follower's place in the log is the number of entries before it, dropped ones included.
+/// The latest entries of a run. A follower's place in the log is the number of entries before it, dropped ones
+/// included.
 #[derive(Default)]
 pub struct ProgressLog {
     entries: VecDeque<ProgressEntry>,
@@ -39,7 +43,7 @@ pub struct ProgressLog {
 
 struct AttemptProgress {
     header: Arc<[u8]>,
-    /// Workers repeat messages whose delivery is uncertain.
+    /// Number of the latest message. It identifies the messages that a worker repeats after an uncertain delivery.
     last_number: i64,
 }
 
@@ -110,10 +114,12 @@ impl ProgressLog {
             self.dropped += 1;
         }
         self.entries.shrink_to_fit();
+        // An attempt is forgotten when no entry shares its header any more.
         self.attempts.retain(|_, attempt| Arc::strong_count(&attempt.header) > 1);
     }
 
-    /// Returns the place at which a new follower begins. Text is only useful as a whole, unlike fractions and values.
+    /// Returns the place at which a new follower begins. It gets the recent entries, but begins no later than the first
+    /// text, because text is only useful as a whole.
     pub fn start_of_new_follower(&self) -> u64 {
         let mut bytes = 0;
         let recent = self.entries.iter().rev().take_while(|entry| {

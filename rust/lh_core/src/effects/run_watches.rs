@@ -1,5 +1,10 @@
-//! Keeps the progress that running tasks report, and the calls that wait for it or for a change of a run. The server that
-//! leads the shard of a run has both; nothing of it is stored.
+//! Keeps the progress that running tasks report, and the calls that wait for it or for a change of a run.
+//!
+//! Both are only in the memory of the server that leads the shard of the run.
+//!
+//! A *follower* here is a client that calls `FollowWfRun`, not a replica. Each response has a position, which the
+//! client sends with its next call. That call waits until the run has progress or changes beyond the position. Other
+//! calls wait for the end of a run, or for a *stop*: any command that may have made a running attempt unnecessary.
 
 use std::{
     collections::HashMap,
@@ -46,9 +51,10 @@ struct WatchState {
 /// Point up to which a follower knows a run. Clients get it as bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Position {
-    /// Identifies the entry of the run: another server, or this one after a while, has another entry.
+    /// Identifies the [`WatchedRun`] that the other fields refer to; 0 for a new follower. It differs on another
+    /// server, and after a cleanup has removed the run.
     instance: u64,
-    /// Place in the log of the run.
+    /// Place in the [`ProgressLog`] of the run.
     sequence: u64,
     /// Number of changes of the run.
     changes: u64,
@@ -100,6 +106,7 @@ impl WatchedRun {
         let known = match after.instance {
             0 => self.log.start_of_new_follower(),
             instance if instance == self.end.instance => after.sequence,
+            // The position is from another log, so the follower gets all of this log.
             _ => 0,
         };
         let (mut page, sequence) = self.log.page(known);
@@ -140,7 +147,7 @@ impl WatchState {
 impl RunWatches {
     /// Creates an empty registry.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        // Instances of different servers and processes must differ.
+        // Instance numbers must differ between servers and processes, so they start at the current time.
         let state = WatchState { last_instance: clock.wall_us().unsigned_abs(), ..WatchState::default() };
         let [followed_runs, stop_waits, end_waits] = Default::default();
         Self { clock, followed_runs, stop_waits, end_waits, state: Mutex::new(state) }
@@ -208,7 +215,7 @@ impl RunWatches {
         let mut state = self.lock();
         for RunChange { run_key, kind } in changes {
             let Some(run) = state.runs.get_mut(&run_key) else { continue };
-            // Followers get the other change that the same command causes.
+            // The command that ends a run also reports another kind of change, so followers can skip the end.
             if run.followed_ns.is_some() && kind != RunChangeKind::End {
                 run.end.changes += 1;
                 run.notify_followers();
@@ -236,7 +243,7 @@ impl RunWatches {
         state.append(run_key, now_ns, |log| steps.iter().for_each(|step| log.push_step(step)));
     }
 
-    /// Returns all waiting calls of a shard, because another server leads it.
+    /// Answers all waiting calls of a shard with `NotLeader`, so that they are repeated at the new leader.
     pub fn on_leadership_lost(&self, shard: u32) {
         let mut state = self.lock();
         for (_, run) in state.runs.extract_if(|_, run| run.shard == shard) {
@@ -284,7 +291,8 @@ impl WatchState {
         self.limit_progress(now_ns);
     }
 
-    /// Shortens large and idle logs until all logs fit, so that neither kind displaces an answer that is being written.
+    /// Shortens large and idle logs until all logs fit, so that such logs do not displace the text that a task is still
+    /// streaming.
     fn limit_progress(&mut self, now_ns: u64) {
         let cost = |run: &WatchedRun| {
             let idle = Duration::from_nanos(now_ns.saturating_sub(run.reported_ns));

@@ -197,7 +197,7 @@ impl Timers {
         let _ = timeout(wait.min(SLEEP_MAX), self.on_earlier_deadline.notified()).await;
     }
 
-    /// Proposes `FireTimer` for each timer. One that a shard cannot take now is proposed again later.
+    /// Proposes `FireTimer` for each timer. A timer that its shard cannot take now is proposed again later.
     fn fire(self: Arc<Self>, due: Vec<DueTimer>) {
         let started_ms = self.started_ms();
         let mut proposed = Vec::with_capacity(due.len());

@@ -20,12 +20,12 @@ impl WaitingShards {
         self.0.retain(|(waiting, _)| *waiting != shard);
     }
 
-    /// Returns the shard that has waited longest, except for this one.
+    /// Returns the shard that has waited longest, other than the shard `except`.
     pub fn oldest_except(&self, except: u32) -> Option<u32> {
         self.oldest(except).map(|(shard, _)| shard)
     }
 
-    /// Returns the shard that takes precedence over this one, whose oldest task was scheduled at `since_ms`.
+    /// Returns the shard that takes precedence over `shard`. The oldest task of `shard` was scheduled at `since_ms`.
     pub fn ahead_of(&self, shard: u32, since_ms: i64) -> Option<u32> {
         self.oldest(shard)
             .filter(|(_, oldest_ms)| oldest_ms.saturating_add(SAME_AGE_MS) < since_ms)
@@ -42,7 +42,7 @@ impl WaitingShards {
         !self.0.is_empty()
     }
 
-    /// Removes all shards, so that none waits for another one.
+    /// Removes all shards, so that no shard has precedence any more.
     pub fn clear(&mut self) {
         self.0.clear();
     }

@@ -1,4 +1,7 @@
 //! Gives waiting polls to the shards that ask for them.
+//!
+//! A shard asks for a poll for each task in its queue, and for each *expected* task, which the batch that it is closing
+//! may add. An expected task prefers a poll of its *holder*, the worker that has the state of its run in memory.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -49,6 +52,7 @@ impl ClaimSource for Dispatcher {
             queue.local_use.latest_claim = Some((Instant::now(), since_ms));
         }
         let mut reservation = PollReservation { streams, reserved, tenant: &tenant, task_def: &task_def };
+        // The first polls are for the queued tasks, which have no preferred worker here.
         let mut holders = std::iter::repeat_n(None, queued_tasks).chain(holders.iter().copied());
         let next_poll = || {
             let preferred = holders.next().flatten().and_then(|worker| take_poll_of(&mut queue.polls, worker));
@@ -69,7 +73,7 @@ impl ClaimSource for Dispatcher {
                 Some(next_shard) => {
                     self.shards.send(next_shard, poll_waiting(&tenant, &task_def));
                 }
-                // Polls of other servers that no local shard needs are returned.
+                // No local shard needs the polls of other servers. Dropping them sends them back.
                 None => removed += std::mem::take(&mut queue.forwarded_polls).len(),
             }
         }

@@ -79,8 +79,8 @@ impl RemoteBacklogs {
         backlogs.push(RemoteBacklog { shard, tasks, since_ms, reported_at: Instant::now() });
     }
 
-    /// Returns the backlog whose tasks have waited longest, unless the local tasks take precedence, the oldest of which
-    /// was scheduled at `local_ms`.
+    /// Returns the backlog whose tasks have waited longest, unless the local tasks take precedence. `local_ms` is the
+    /// time at which the oldest local task was scheduled.
     fn next(&mut self, queue: &(String, String), local_ms: Option<i64>) -> Option<&mut RemoteBacklog> {
         let oldest = self.0.get_mut(queue)?.iter_mut().min_by_key(|backlog| backlog.since_ms)?;
         let is_first =
@@ -88,7 +88,7 @@ impl RemoteBacklogs {
         is_first.then_some(oldest)
     }
 
-    /// Returns the side queues of a TaskDef that have backlogs.
+    /// Returns the side queues of a TaskDef that have backlogs. A side queue has tasks that a worker has declined.
     fn side_queues(&self, tenant: &str, task_def: &str) -> Vec<(String, String)> {
         let is_side = |queue: &str| incompatible_tasks::parts_of(queue).is_some_and(|(name, _)| name == task_def);
         self.0.keys().filter(|(other, queue)| other == tenant && is_side(queue)).cloned().collect()
@@ -123,7 +123,8 @@ impl RemoteBacklogs {
 }
 
 impl DispatcherState {
-    /// Returns the selected polls of other servers to them, in the order of arrival. The result is their number.
+    /// Sends the selected forwarded polls back to their servers by dropping them, in the order of arrival. Returns
+    /// their number.
     pub fn return_forwarded(&mut self, is_selected: impl Fn(u64, &ForwardOrigin) -> bool) -> usize {
         let is_selected = |number: u64, poll: &WaitingPoll| {
             poll.forwarded_from.as_ref().is_some_and(|origin| is_selected(number, origin))
@@ -195,6 +196,7 @@ impl Dispatcher {
                 forwarded
                     .extend(claims.into_iter().map(|it| (shard, ClaimTask { task_def_name: names.1.clone(), ..it })));
             }
+            // Polls that are left although another server needs them are kept, and forwarded at a deadline.
             if let Some((&last_number, _)) = queue.polls.last_key_value()
                 && remote_backlogs.0.contains_key(&names)
                 && queue.local_demand_ms().is_some()
@@ -238,7 +240,8 @@ impl Dispatcher {
         let mut guard = self.lock();
         let DispatcherState { reserved, remote_backlogs, .. } = &mut *guard;
         if let Some(ReservedPoll { tenant, task_def, since, .. }) = reserved.get(&number) {
-            // Those that still need polls report that again.
+            // The shard had no task for the poll, so its backlogs are outdated. It reports them again if it needs
+            // polls.
             for names in remote_backlogs.side_queues(tenant, task_def) {
                 remote_backlogs.remove_outdated(&names, forwarded_to, *since);
             }
@@ -252,10 +255,10 @@ impl Dispatcher {
         }
     }
 
-    /// Returns polls for which tasks may have been claimed that will not arrive.
+    /// Puts back polls whose outcome is unknown: a task may have been claimed for such a poll, and will never arrive.
     ///
-    /// A worker reconciles its claims when a stream ends with an error, so its stream is closed (04/E-2302). Published
-    /// workers keep their streams, because they would take a minute to open new ones.
+    /// A worker reconciles its claims when a stream ends with an error, so its stream is closed (04/E-2302). Workers of
+    /// the published LittleHorse SDKs keep their streams, because they would take a minute to open new streams.
     pub fn give_up(&self, polls: Vec<u64>) {
         let mut streams = BTreeSet::new();
         let mut state = self.lock();
@@ -330,8 +333,8 @@ impl Dispatcher {
         self.shards.send(origin.shard, message);
     }
 
-    /// Returns polls that were forwarded to this server before the previous call, because other servers may need them,
-    /// and drops remote backlogs that were not reported again.
+    /// Sends back the polls that were forwarded to this server before the previous call, because other servers may need
+    /// them, and drops remote backlogs that were not reported again.
     pub(super) fn expire_forwarded(&self) {
         let mut state = self.lock();
         let last_number = state.last_number;
@@ -345,8 +348,8 @@ impl Dispatcher {
         self.has_remote_backlog.store(state.remote_backlogs.expire(), Ordering::Relaxed);
     }
 
-    /// Returns the polls that were forwarded to a shard, because another peer leads it, and lets no other shard wait
-    /// for it.
+    /// Sends back the polls that were forwarded to a shard, because another peer leads it now. The shard also loses its
+    /// precedence over the other local shards.
     pub fn on_leadership_lost(&self, shard: u32) {
         let mut state = self.lock();
         state

@@ -1,7 +1,8 @@
 //! Keeps new polls at this server for a moment while its own shards use their queue (04/E-4011).
 //!
 //! A worker polls again when it reports a task, and the report mostly brings the next task. If the poll were forwarded
-//! in between, that task would have to ask for another poll, and a busy cluster would exchange all of them.
+//! in between, that task would have to ask for another poll, and a busy cluster would forward all its polls back and
+//! forth.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use super::{Dispatcher, PollQueue};
 use crate::effects::limits;
 
-/// Polls that another server needs, and gets if they still wait at `until`.
+/// Polls of one queue that another server needs. They are forwarded if no local task has taken them by `until`.
 pub struct KeptPolls {
     pub until: Instant,
     pub tenant: Arc<str>,
@@ -26,12 +27,14 @@ pub struct LocalUse {
     pub latest_claim: Option<(Instant, i64)>,
     /// Whether there are [`KeptPolls`] of the queue.
     pub has_kept_polls: bool,
-    /// Polls up to this number have been kept in vain.
+    /// Polls up to this number have been kept until their deadline, so they are not kept again.
     released_number: u64,
 }
 
 impl PollQueue {
-    /// Returns since when the local tasks have waited with which other servers compete for the oldest poll.
+    /// Returns since when local tasks have waited, which is compared with the backlogs of other servers. If no local
+    /// shard waits but the oldest poll should be kept, the time of the latest local claim's tasks is used. `None` means
+    /// that there is no local demand.
     pub(super) fn local_demand_ms(&self) -> Option<i64> {
         self.waiting_shards.oldest_ms().or_else(|| {
             let (claimed_at, since_ms) = self.local_use.latest_claim?;
@@ -44,7 +47,7 @@ impl PollQueue {
 }
 
 impl Dispatcher {
-    /// Forwards the kept polls whose time is over. Returns when the next are due.
+    /// Forwards the kept polls whose time is over. Returns the next deadline of kept polls.
     pub(super) fn release_kept_polls(&self) -> Option<Instant> {
         loop {
             let mut state = self.lock();

@@ -26,7 +26,7 @@ impl Subscribers {
         }
     }
 
-    /// Returns all of them, and leaves none.
+    /// Returns the subscribers and clears the list, so that each shard is notified once.
     pub fn take(&mut self) -> Self {
         std::mem::replace(self, Self::Only(Vec::new()))
     }

@@ -1,7 +1,10 @@
 //! Gives a side queue the polls of its TaskDef that do not decline its key (04/E-1301).
 //!
-//! Its tasks may wait for days, so their age never reserves polls, as that of other tasks does. Only the polls that
-//! other servers forward for it wait under its own name.
+//! A worker that cannot execute a task declines it under a *key*, and lists that key in its later polls. The task then
+//! waits in the *side queue* `TASK@KEY` for a poll that does not list the key.
+//!
+//! Such tasks may wait for days, so their age gives their shard no precedence over other shards. Local polls wait under
+//! the name `TASK`. Only the polls that other servers forward for the side queue wait under `TASK@KEY`.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -10,7 +13,7 @@ use lh_machine::{incompatible_tasks, internal::ClaimTask};
 use super::{Dispatcher, DispatcherState, PollReservation, WaitingPoll};
 use crate::ports::PollDemand;
 
-/// Removes the oldest poll that does not decline the key of a side queue; without a key, the oldest one.
+/// Removes the oldest poll that does not decline the key of a side queue; without a key, the oldest poll of all.
 pub fn pop_fitting(polls: &mut BTreeMap<u64, WaitingPoll>, key: Option<&str>) -> Option<(u64, WaitingPoll)> {
     let Some(key) = key else { return polls.pop_first() };
     let number = *polls.iter().find(|(_, poll)| !incompatible_tasks::declines(&poll.fit, key))?.0;
@@ -22,6 +25,7 @@ impl Dispatcher {
     pub(super) fn take_side_polls(&self, state: &mut DispatcherState, demand: PollDemand<'_>) -> Vec<ClaimTask> {
         let mut claims = Vec::new();
         let Some((task_def, key)) = incompatible_tasks::parts_of(demand.task_def) else { return claims };
+        // The polls that were forwarded for the side queue come first, then the local polls of its TaskDef.
         for name in [demand.task_def, task_def] {
             let Some((tenant, name)) = state.interned_names(demand.tenant, name) else { continue };
             let DispatcherState { queues, streams, reserved, .. } = &mut *state;

@@ -1,6 +1,8 @@
 //! Chooses the queue of a poll for the built-in steps of one workflow (04/TW-79).
 //!
-//! Until all servers support queues for each workflow, shards have only the shared one, so the poll waits there.
+//! The built-in steps of all Python workflows are tasks of the TaskDef `python-step`, but each workflow has its own
+//! queue, `python-step/WORKFLOW`. Until all servers support these queues, shards have only the shared queue
+//! `python-step`, so the poll waits there.
 
 use std::sync::Arc;
 
@@ -18,8 +20,8 @@ impl DispatcherState {
 }
 
 impl Dispatcher {
-    /// Moves the waiting polls that name a workflow if the machine version of the cluster has changed their queue.
-    /// Does nothing unless `used_queue` is one of steps.
+    /// Moves the waiting polls that name a workflow if the machine version of the cluster has changed their queue. Does
+    /// nothing unless `used_queue` is a queue of built-in steps.
     pub(super) fn regroup_step_polls(&self, used_queue: &str) {
         if !step_queues::is_step_queue(used_queue) {
             return;

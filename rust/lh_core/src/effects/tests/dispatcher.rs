@@ -411,7 +411,7 @@ fn polls_per_stream_are_bounded() {
     assert!(matches!(bench.dispatcher.enqueue(stream, request("charge", "a")), Err(ShardError::Exhausted(_))));
 }
 
-/// All streams together cannot either; a poll that is answered or withdrawn frees memory.
+/// The polls of all streams together have a memory limit. A poll that is answered or withdrawn frees memory.
 #[test]
 fn polls_of_all_streams_are_bounded() {
     let bench = Bench::new();

@@ -12,7 +12,7 @@ use crate::{
     ports::{ClaimSource, Delivery, PollService, ShardHandle},
 };
 
-/// The shard that the server of the worker leads, and the one that the other server leads.
+/// The shard that the server of the worker leads, and the shard that the other server leads.
 const LOCAL_SHARD: u32 = 0;
 const REMOTE_SHARD: u32 = 1;
 

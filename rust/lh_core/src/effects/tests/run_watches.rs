@@ -1,4 +1,4 @@
-//! Tests of the calls that watch runs.
+//! Tests the calls that watch runs. A follower here is a client that follows a run, not a replica.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::{

@@ -65,7 +65,8 @@ fn update(due_ms: i64, id: &str, is_armed: bool) -> TimerUpdate {
     TimerUpdate { due_ms, tenant: "default".into(), wf_run_id, is_armed }
 }
 
-/// 03, sleeps and 04, timeouts: never early, at most 20 ms late, earliest first, in whatever order timers were set.
+/// Timers of sleeps (03) and timeouts (04) fire never early, at most 20 ms late, and the earliest first, in whatever
+/// order they were set.
 #[tokio::test(start_paused = true)]
 async fn in_order_and_never_early() {
     let mut bench = Bench::new();
