@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 
 use super::{MetaSnapshot, RunChange, ShardError, ShardMessage, WatchReply, WatchedCommands};
 
-/// Executes effects after the commit: on the leader, and the last two on every server. The shard's thread makes these
-/// calls once per batch; they never block.
+/// Executes effects after the commit. Every replica publishes events and metadata; the other effects are the leader's.
+/// The shard's thread makes these calls once per batch; they never block.
 pub trait EffectExecutor: Send + Sync {
     /// Sets or removes timers of this shard's runs.
     fn update_timers(&self, shard: u32, timers: Vec<TimerUpdate>);
@@ -18,7 +18,8 @@ pub trait EffectExecutor: Send + Sync {
     fn dispatch_tasks(&self, shard: u32, tasks: Vec<TaskDispatch>);
     /// Puts polls back at their previous position in the queue, because their claims found no task.
     fn requeue_polls(&self, polls: Vec<u64>);
-    /// Does the same for polls whose claims have an unknown outcome. Workers that reconcile claims are told to do so.
+    /// Puts back polls whose claims have an unknown outcome. If a worker can reconcile its claims, its stream is
+    /// closed, which makes it do so.
     fn give_up_polls(&self, polls: Vec<u64>) {
         self.requeue_polls(polls);
     }
@@ -47,7 +48,8 @@ pub trait EffectExecutor: Send + Sync {
     }
     /// Notifies the callers that watch these runs. Only the leader calls it.
     fn on_runs_changed(&self, _changes: Vec<RunChange>) {}
-    /// Keeps the steps of a run that continues as new for its followers. Only the leader calls it.
+    /// Keeps the steps that a run loses when it continues as new, for the clients that follow the run. Only the leader
+    /// calls it.
     fn on_steps_removed(&self, _run_key: &[u8], _steps: &[RemovedStep]) {}
 }
 

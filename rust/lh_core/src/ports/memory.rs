@@ -1,18 +1,18 @@
-//! Limits how much of the memory that is reserved for runs they may use now.
+//! Reduces the memory that runs may use while the process is near its memory limit.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
-/// Factor of the whole share.
+/// The factor at which runs may use all memory that is reserved for them. Factors are fractions of this number.
 const SCALE: usize = 1024;
 
 /// Smallest factor: runs may always use this much of their share.
 const SHARE_MIN: usize = SCALE / 8;
 
-/// Percentages of its memory limit that the process uses: above the first, runs get less; below the second, they get
-/// more again.
+/// Thresholds for the memory of the process, in percent of its limit. Above the high watermark, runs get less memory;
+/// below the low watermark, they get more again.
 const HIGH_WATERMARK_PERCENT: usize = 90;
 const LOW_WATERMARK_PERCENT: usize = 82;
 
@@ -32,8 +32,7 @@ impl Default for RunMemoryLimit {
 }
 
 impl RunMemoryLimit {
-    /// Creates the share of a replica. `total_bytes` are divided among the replicas that have runs, while their shares
-    /// exist.
+    /// Creates the share of a replica. `total_bytes` are divided evenly among all existing shares with `has_runs`.
     pub fn share(&self, total_bytes: usize, has_runs: bool) -> RunMemoryShare {
         self.run_replicas.fetch_add(usize::from(has_runs), Ordering::Relaxed);
         RunMemoryShare { limit: self.clone(), total_bytes, has_runs }

@@ -109,7 +109,7 @@ pub struct ShardMetrics {
     pub term: AtomicU64,
     /// Number of entries that this server has but has not applied yet.
     pub unapplied_entries: AtomicU64,
-    /// Time for which it has had such entries without applying any. A paused process counts none.
+    /// Time for which it has had such entries without applying any. Time in which the process is paused does not count.
     pub stalled_ms: AtomicU64,
     /// Commands of clients, timers and other shards that were executed since the shard was opened.
     pub commands: CommandCounts,
@@ -128,7 +128,8 @@ pub struct ShardMetrics {
 pub struct EndedRunCounts(Mutex<BTreeMap<RunEnd, u64>>);
 
 impl EndedRunCounts {
-    /// Number of counts after which further ones lose their names. Programs may create and delete workflows for ever.
+    /// Number of counters after which further runs are counted without tenant and workflow. Programs may create and
+    /// delete workflows for ever.
     const NAMED_MAX: usize = 30_000;
 
     /// Counts runs.
@@ -160,7 +161,7 @@ struct SlotSamples {
 }
 
 impl SlotLoad {
-    /// One command is sampled of one in so many log entries. A prime avoids the rhythm of most clients.
+    /// Number of log entries per sampled command. A prime avoids the rhythm of most clients.
     pub const ENTRIES_PER_SAMPLE: u64 = 13;
     /// After so many samples, some minutes of full load, the earlier ones count half.
     const HALF_LIFE_SAMPLES: u32 = 16_384;
@@ -219,6 +220,7 @@ impl LogWriteMetrics {
 
     /// Records that a write has started.
     pub fn start(&self) {
+        // At least 1, because 0 means that there is no write.
         self.started_ns.store(self.clock.monotonic_ns().max(1), Relaxed);
     }
 

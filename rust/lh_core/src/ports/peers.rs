@@ -116,7 +116,8 @@ impl SharedLeader {
         Some(self.peer.load(Ordering::Relaxed)).filter(|peer| *peer != 0)
     }
 
-    /// Records whether this server cannot use the leader: it has no connection to it, or its replica waits for the disk.
+    /// Records whether this server cannot use the leader: it has no connection to it, or its replica waits for the
+    /// disk.
     pub fn set_out_of_reach(&self, is_out_of_reach: bool) {
         self.is_out_of_reach.store(is_out_of_reach, Ordering::Relaxed);
     }
@@ -178,8 +179,8 @@ pub enum MemberChange {
     AddVoter(u64),
     /// The peer receives the log but does not vote.
     AddLearner(u64),
-    /// The same for a new replica on a server that may have had one before: late messages of the former one do not
-    /// count.
+    /// Adds a learner on a server that may have had a replica before. It gets a new Raft id, so that late messages of
+    /// the former replica do not count.
     AddReplica(u64),
     /// The peer leaves the group.
     Remove(u64),
@@ -218,7 +219,7 @@ pub struct PeerProgress {
     pub matched: u64,
     /// Whether the peer has sent anything within the shortest election timeout.
     pub recent_active: bool,
-    /// Whether the peer's next entry is no longer in the leader's memory, as far as the leader knows. This is often
-    /// true for a moment.
+    /// Whether the peer's next entry is no longer in the leader's memory, so that the peer needs a copy of a store.
+    /// This is often true for a moment.
     pub needs_data_copy: bool,
 }

@@ -31,7 +31,8 @@ pub trait PollService: Send + Sync {
     /// Gives the attempts that are claimed for later polls of a stream a heartbeat timeout (04/TW-54c).
     fn set_heartbeat_timeout(&self, stream: u64, timeout_ms: u32);
 
-    /// Has the claims for later polls of a stream record their origin, so that its worker can reconcile them (04/E-2300).
+    /// Sets the origin of a stream's later polls, which identifies the worker and the stream. Claims record it, so that
+    /// the worker can reconcile them (04/E-2300).
     fn set_origin(&self, stream: u64, origin: PollOrigin);
 
     /// Adds a poll behind all others of its TaskDef. Errors: `Exhausted` if the stream has too many.
@@ -68,9 +69,10 @@ pub struct PollDemand<'a> {
     pub queued_tasks: usize,
     /// Number of tasks that the batch may add.
     pub expected_tasks: usize,
-    /// For each of those, the worker that has the state of its run. It may be shorter (04/E-2001).
+    /// For each expected task, the worker that has the state of its run in memory, and whose polls are preferred. The
+    /// list may have fewer items than there are expected tasks (04/E-2001).
     pub holders: &'a [Option<&'a str>],
-    /// Time when the oldest of them was scheduled, in ms since the epoch.
+    /// Time when the oldest task was scheduled, in ms since the epoch.
     pub since_ms: i64,
 }
 
@@ -87,8 +89,8 @@ pub struct TaskBacklog {
     pub since_ms: i64,
 }
 
-/// A poll that waits at another server than the one its worker is connected to. Dropping it returns it, so that no poll
-/// is lost when a server, shard or stream ends.
+/// A poll that waits at another server than the one its worker is connected to. When it is dropped, the poll goes back
+/// to that server without a task, so that no poll is lost when a server, shard or stream ends.
 #[derive(Debug)]
 pub struct ForwardedPoll {
     /// Heartbeat timeout of the attempt that is claimed for it; 0 = none.
@@ -140,7 +142,7 @@ impl ForwardedPoll {
         result_sender.send(result).map_err(|unsent| unsent.0.task.map(|(_, task)| task).unwrap_or_default())
     }
 
-    /// Returns the poll without knowing whether a task was claimed for it.
+    /// Sends the poll back to its server, with the note that a task may have been claimed for it.
     pub fn give_up(mut self) {
         self.is_uncertain = true;
     }
@@ -168,7 +170,7 @@ impl Drop for ForwardedPoll {
 pub trait ClaimSource: Send + Sync {
     /// Takes waiting polls of a queue, oldest first, and reserves them for claims. Returns none while tasks of another
     /// shard have waited longer (04/TW-20). Only a shard that got fewer polls than it demanded is notified of the next
-    /// poll. It repeats the call then, even if it has no task for it any more.
+    /// poll. The shard must then repeat the call, even if it has no task any more, so that other shards get their turn.
     fn take_polls(&self, demand: PollDemand<'_>) -> Vec<internal::ClaimTask>;
     /// Returns whether any poll waits or another server has a backlog. This check is cheap: the shard can skip its
     /// estimate of new tasks.

@@ -16,7 +16,8 @@ impl RunShards {
         self.0.get(number)?.get()
     }
 
-    /// Returns the shard with this number, or the first one if this server lacks it: every shard sends requests on.
+    /// Returns the shard with this number, or shard 0 if this server lacks it. Any shard will do, because a shard
+    /// passes a request on to the shard that has its tree.
     ///
     /// # Panics
     /// The list is empty.

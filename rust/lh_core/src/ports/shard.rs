@@ -203,7 +203,7 @@ pub enum GroupRequest {
     },
 }
 
-/// Records that a server has a replica.
+/// A function that records durably that this server stores the shard.
 pub struct CommitReplica(pub Box<dyn FnOnce() -> io::Result<()> + Send>);
 
 impl fmt::Debug for CommitReplica {
@@ -267,8 +267,8 @@ impl ShardMessage {
         }
     }
 
-    /// Returns whether this shard may forward the command to its leader, although another server has forwarded it: that
-    /// server does not know this shard.
+    /// Returns whether another shard has passed the command on. A follower may then forward it to its leader although
+    /// it was forwarded before, because the first server has addressed another shard and cannot find that leader.
     pub fn is_sent_on(&self) -> bool {
         matches!(self, Self::Propose { reply: Some(reply), .. } if reply.is_sent_on)
     }

@@ -7,8 +7,8 @@ use prost::Message;
 
 use super::MetaSnapshot;
 
-/// The run shard of each hash slot as of the latest metadata. Requests by an outdated table take longer: the shard sends
-/// them on.
+/// The run shard of each hash slot as of the latest metadata. An outdated table only makes a request slower, because
+/// the former shard passes it on.
 #[derive(Clone, Debug)]
 pub struct SharedSlotTable(Arc<RwLock<SlotTable>>);
 
@@ -18,7 +18,7 @@ impl SharedSlotTable {
         Self(Arc::new(RwLock::new(SlotTable::modulo(run_shards))))
     }
 
-    /// Updates the table from metadata, if they have one.
+    /// Updates the table from the metadata. Without a stored table, nothing changes.
     pub fn update(&self, metadata: &MetaSnapshot) {
         let stored = metadata.get(&key::slot_table()).and_then(|entry| internal::SlotTable::decode(&*entry.value).ok());
         if let Some(record) = stored {

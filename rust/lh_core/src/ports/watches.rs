@@ -12,9 +12,9 @@ pub type WatchReply = oneshot::Sender<Result<Vec<u8>, ShardError>>;
 pub enum WatchedCommands {
     /// None: no caller watches a run.
     None,
-    /// Those that end or delete a run.
+    /// Commands that end or delete a run.
     Ends,
-    /// Those as well that can stop running tasks.
+    /// Commands that end or delete a run, and commands that can stop running tasks.
     Stops,
     /// All.
     All,
