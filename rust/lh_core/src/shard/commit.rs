@@ -47,7 +47,7 @@ impl InFlightBatch {
 struct UnacknowledgedReply {
     /// Outbox sequence that must be acknowledged.
     sequence: u64,
-    /// Whether parked messages count.
+    /// Whether the reply also waits for *parked* messages, which stay in the outbox while their target tree moves.
     awaits_parked: bool,
     /// Receives the reply.
     sender: ReplySender,
@@ -278,7 +278,7 @@ fn sample_slot<C>(parts: &ReplicaParts<C>, index: u64, commands: &[Command]) {
 /// Returns the runs that a command is about to change, if callers must be notified of it.
 fn changed_by(state: &State, command: &Command, watched: WatchedCommands) -> impl Iterator<Item = RunChange> + use<> {
     use Kind::{ConditionalCommand, DeleteWfRun, ExpireAttempt, FireTimer, StopWfRun};
-    // A timer may end an attempt.
+    // `FireTimer` counts as a stop, because a timer may end an attempt.
     let is_stop = matches!(
         command.kind,
         Some(StopWfRun(_) | DeleteWfRun(_) | ConditionalCommand(_) | FireTimer(_) | ExpireAttempt(_))

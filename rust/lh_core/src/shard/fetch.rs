@@ -1,6 +1,8 @@
 //! Reads stored records for a shard in a background job, the records of many commands with one read of the store.
 //!
 //! The store may lack recent changes. The state has them, and prefers its own records to fetched ones.
+//!
+//! Each request has a *ticket*, a number that the shard chooses and that comes back with the values.
 
 use std::{
     io,
@@ -26,7 +28,7 @@ pub type FetchReply = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 pub enum FetchExtent {
     /// All of them.
     All,
-    /// The first ones, until they have [`limits::PREFETCH_BYTES`].
+    /// The first records, until their size reaches [`limits::PREFETCH_BYTES`].
     Bounded,
 }
 

@@ -36,10 +36,11 @@ pub struct FlushScheduler {
 }
 
 struct RunningFlush {
-    /// The set is still being encoded, in slices between batches.
+    /// The set is still being encoded, a few objects at a time between batches.
     is_encoding: bool,
     /// Last applied entry that the flush contains.
     entry_id: EntryId,
+    /// The store is made durable afterwards, so that the log can be compacted.
     persist: bool,
     /// The log is compacted up to `entry_id`, although peers may still need some of the entries.
     removes_entries: bool,
@@ -156,7 +157,8 @@ impl<C: Consensus> ReplicaCore<C> {
         }
     }
 
-    /// Returns whether the log is too long or has expired entries, and can be compacted further.
+    /// Returns whether the log can be compacted further, and should be: it is too long, or has *expired* entries, which
+    /// must leave the disk because they may contain deleted values.
     fn can_shorten_log(&self) -> bool {
         let (log, shard) = (&self.parts.log, self.parts.shard);
         let compactable_to = if log.has_expired_entries(shard) {
@@ -183,8 +185,9 @@ impl<C: Consensus> ReplicaCore<C> {
         has_space && self.flushes.flushing.is_some() && self.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR)
     }
 
-    /// Starts a flush if runs take too much memory, and returns whether a follower must wait for it. One with a backlog
-    /// is otherwise always amid an entry, and could neither flush nor evict (03/E-1932).
+    /// Starts a flush if runs take too much memory, and returns whether a follower must wait for it. A follower with
+    /// many unapplied entries would otherwise always be in the middle of an entry, and could neither flush nor evict
+    /// (03/E-1932).
     pub(super) fn flush_before_entry(&mut self) -> bool {
         if self.flushes.is_idle() && self.exceeds_memory_by(limits::OVERSIZE_FLUSH_DIVISOR) {
             self.flush_if_due();
@@ -236,8 +239,8 @@ impl<C: Consensus> ReplicaCore<C> {
             self.parts.state.evict(limit / 10 * 9);
         }
         if finished.persist {
-            // Entries that peers may still need are retained, unless they have expired. Peers can get those from memory
-            // until the next restart, and a data copy afterwards.
+            // Entries that peers may still need are retained, unless they have expired. Peers can get expired entries
+            // from memory until the next restart, and need a copy of the store afterwards.
             let compactable_to = self.parts.consensus.compactable_to();
             let EntryId { index, term } =
                 if finished.removes_entries { finished.entry_id } else { finished.entry_id.min(compactable_to) };

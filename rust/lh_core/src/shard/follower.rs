@@ -31,7 +31,7 @@ use crate::shard::replication::{
 
 /// Error for callers that have waited too long for the outcome of their commands.
 const LEADER_CHANGED: &str = "the leader of the shard has changed; the command may still take effect";
-/// The same after [`limits::UNKNOWN_OUTCOME_TIMEOUT`].
+/// Error for callers whose outcome is still unknown after [`limits::UNKNOWN_OUTCOME_TIMEOUT`].
 const OUTCOME_LATE: &str =
     "the leader of the shard has changed, and its result is late; the command may still take effect";
 
@@ -50,7 +50,7 @@ pub struct Follower {
     pub read_index: ReadIndexQueue,
     /// Committed entries that are not applied yet, in order.
     unapplied_entries: VecDeque<UnappliedEntry>,
-    /// Number of them whose missing records have been requested.
+    /// Number of entries at the front of that queue whose missing records have been requested.
     prefetched_entries: usize,
     applying: Option<PartlyAppliedBatch>,
     /// Ticket of the fetch that the next command waits for, and the number of its keys.
@@ -207,7 +207,8 @@ impl Follower {
                 self.forward_to_leader(core, message);
             }
             ShardMessage::Flush { .. } | ShardMessage::Metadata { .. } | ShardMessage::AwaitDelivery { .. } => {
-                // A sole voter applies everything it has acknowledged before it leads.
+                // `push` returns the request to a sole voter that is about to lead. It is held until then, because only
+                // then has the replica applied everything that it has acknowledged.
                 self.read_index.push(core, message).into_iter().for_each(|message| self.hold_request(message));
             }
             // Only the leader requests polls of other servers.
@@ -266,7 +267,7 @@ impl Follower {
             }
         }
         let leader = core.parts.consensus.leader_id();
-        // Without a connection they would come back, and so never expire.
+        // Without a connection to the leader, forwarded requests would come back and be queued again, and never expire.
         if leader != 0 && !core.parts.consensus.is_leader() && !core.parts.network.is_unreachable(leader) {
             self.leaderless_requests.drain().into_iter().for_each(|message| self.forward_to_leader(core, message));
         }
@@ -300,6 +301,7 @@ impl Follower {
             && core.insert(values).await
         {
             self.fetching = None;
+            // The fetch has stopped at its size limit, so the records of later entries must be requested again.
             if values.len() < requested {
                 self.prefetched_entries = 0;
             }
@@ -307,8 +309,8 @@ impl Follower {
     }
 }
 
-/// Requests each key once, in the order of their use, because only the first ones may be read. Returns the ticket and the
-/// number of keys.
+/// Requests each key once, in the order of their use, because the fetch may stop before the last keys. Returns the
+/// ticket and the number of keys.
 fn fetch_in_order<C>(core: &mut ReplicaCore<C>, mut keys: Vec<Vec<u8>>) -> (u64, usize) {
     let mut seen = BTreeSet::new();
     keys.retain(|key| seen.insert(key.clone()));
@@ -336,7 +338,8 @@ fn collect_prefetch_keys<'a, C>(
             // A decoding error is reported when the entry is applied.
             *batch = Batch::decode(bytes.as_slice()).ok();
         }
-        // The run of a claim depends on the preceding entries, one of which has usually changed it.
+        // Claims are skipped: which run a claim needs depends on the preceding entries, and these have usually brought
+        // that run into memory.
         let commands = batch.iter().flat_map(|batch| &batch.commands);
         let commands = commands.filter(|command| !matches!(command.kind, Some(Kind::ClaimTask(_))));
         keys.extend(commands.flat_map(|command| missing_records(&core.parts.state, command, 0)));

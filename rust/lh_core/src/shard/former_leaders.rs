@@ -27,9 +27,9 @@ impl FormerLeaders {
         self.leader_since = Instant::now();
     }
 
-    /// Fails requests that were forwarded to former leaders which do not reply; `leader` is the present one. A silent
-    /// server whose connection is still open would otherwise keep callers waiting until the connection times out. A
-    /// former leader that responds, and is only busy, gets more time.
+    /// Fails requests that were forwarded to former leaders which do not reply; `leader` is the present leader, or 0. A
+    /// silent server whose connection is still open would otherwise keep callers waiting until the connection times
+    /// out. A former leader that responds, and is only busy, gets more time.
     pub fn abandon_silent(&mut self, shard: u32, leader: u64, network: &dyn PeerNetwork) {
         let since = self.leader_since.elapsed();
         if leader != 0 && since >= limits::FORMER_LEADER_TIMEOUT {

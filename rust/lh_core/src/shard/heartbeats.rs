@@ -1,12 +1,12 @@
 //! Counts the heartbeats of running attempts in the memory of the leader, and times out those without any (04/TW-54c).
 //!
-//! A worker continues an attempt for one heartbeat timeout after it has sent a heartbeat that was confirmed. The attempt
-//! never times out earlier:
+//! A worker continues an attempt for one heartbeat timeout after it has sent a heartbeat that was confirmed. The
+//! attempt never times out earlier:
 //!
 //! * A heartbeat is a read, so a quorum has confirmed the leadership after its arrival. A later leader begins to count
 //!   after that.
 //! * No heartbeat is confirmed once the leader has decided on the timeout.
-//! * The command names the leadership that has decided, and no other one proposes it.
+//! * `ExpireAttempt` names the shard and the term of the leader that has decided, and no other leader proposes it.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ use crate::ports::{ShardError, ShardMessage};
 pub struct Heartbeats {
     shard: u32,
     term: u64,
-    /// Stamp of the last batch of former leaders. Workers of attempts up to it may have to reconnect.
+    /// Stamp of the last batch of former leaders. Attempts that were claimed by then get additional time, because their
+    /// workers may have to reconnect.
     inherited_ms: i64,
     /// Whether the shard has no other server, so that the connections of those workers were closed (04/E-2821).
     has_restarted: bool,
@@ -41,7 +42,8 @@ pub struct Heartbeats {
 struct CountedAttempt {
     tenant: String,
     attempt: HeartbeatAttempt,
-    /// Value of `awake_ms` at which it times out, apart from its grace.
+    /// Value of `awake_ms` at which the attempt times out. Its *grace*, `attempt.grace_ms`, is added to this: further
+    /// time that it gets while only silence suggests that its worker has died.
     due_ms: u64,
     /// Whether its worker has not returned since the server has restarted. It gets no grace then.
     is_absent: bool,
@@ -61,13 +63,15 @@ impl Heartbeats {
         self.awake_ms + (now_ns.saturating_sub(self.last_tick_ns) / 1_000_000).min(limits::COUNTED_PAUSE_MAX_MS)
     }
 
-    /// Begins to count for an attempt that the machine has named, with a full period. A known one keeps its period.
+    /// Begins to count for an attempt that the machine has listed in its effects. A new attempt gets a full heartbeat
+    /// timeout, and a known attempt keeps its deadline.
     pub fn on_reminder(&mut self, tenant: &str, attempt: HeartbeatAttempt, now_ns: u64) {
         let reconnect_ms = if attempt.claimed_ms <= self.inherited_ms { limits::RECONNECT_GRACE_MS } else { 0 };
         self.entry(tenant, attempt, self.awake_at(now_ns) + reconnect_ms);
     }
 
-    /// Counts a heartbeat. Takes and returns the serialized state of its attempt, which has ended if it is too late.
+    /// Counts a heartbeat. `state` is the serialized state of its attempt. It is returned unchanged, unless the timeout
+    /// has been proposed already: then the returned state says that the attempt has ended.
     pub fn on_heartbeat(&mut self, tenant: &str, id: &TaskAttemptId, state: Vec<u8>, now_ns: u64) -> Vec<u8> {
         let found = TaskAttemptState::decode(&*state).ok().filter(|found| found.heartbeat_timeout_ms > 0);
         let Some(found) = found else { return state };
@@ -90,14 +94,15 @@ impl Heartbeats {
         state
     }
 
-    /// Returns the entry of an attempt. A new one, whose period begins at `from_ms`, replaces that of an earlier claim.
+    /// Returns the entry of an attempt. If there is none, or only the entry of an earlier claim, a new entry is
+    /// created, whose timeout counts from `from_ms`.
     fn entry(&mut self, tenant: &str, attempt: HeartbeatAttempt, from_ms: u64) -> &mut CountedAttempt {
         let due_ms = from_ms + u64::from(attempt.timeout_ms);
         let is_absent = self.has_restarted && attempt.claimed_ms <= self.inherited_ms;
         let new =
             || CountedAttempt { tenant: tenant.to_owned(), attempt: attempt.clone(), due_ms, is_absent, expiry: None };
         let counted = self.attempts.entry(key_of(tenant, &attempt.task_run_id)).or_insert_with(new);
-        // The time in which a worker must return begins when its connection is closed.
+        // The grace shrinks when the worker's connection is closed. The worker gets a full timeout from then to return.
         if std::mem::replace(&mut counted.attempt.grace_ms, attempt.grace_ms) > attempt.grace_ms {
             counted.due_ms = counted.due_ms.max(due_ms);
         }
@@ -125,7 +130,7 @@ impl Heartbeats {
             let grace_ms = if counted.is_absent { 0 } else { u64::from(counted.attempt.grace_ms) };
             match counted.expiry.as_mut().map(oneshot::Receiver::try_recv) {
                 Some(Err(TryRecvError::Empty)) => return true,
-                // The shard has refused the command for the moment.
+                // The shard has refused the command for the moment, so it is proposed again.
                 Some(Ok(Err(error))) if error.is_retryable() => {}
                 Some(_) => return false,
                 None if awake_ms <= counted.due_ms + grace_ms => return true,

@@ -57,7 +57,7 @@ struct RunningFetch {
     purpose: FetchPurpose,
     /// The flush generation in which it started. Its values are stale in a later one.
     generation: u64,
-    /// It replaces a stale fetch, so the generation lasts until it has ended.
+    /// It repeats a stale fetch. No flush is completed until it has ended, so it cannot become stale too.
     is_repeated: bool,
 }
 
@@ -87,12 +87,13 @@ pub struct Leader {
     pub(super) heartbeats: Heartbeats,
     pub(super) pacer: BatchPacer,
     pub(super) expected_reports: ExpectedReports,
-    /// Whether the next batch has been kept open for them.
+    /// Whether the next batch has been kept open for expected reports.
     pub(super) has_awaited_reports: bool,
     pub(super) overload: OverloadDetector,
     /// Commands whose records are in memory, but which would delay others.
     pub(super) heavy: HeavyCommands,
-    /// Latest stamp of a clock that was ahead, once its timers are being checked.
+    /// The stamp at which the clock was last found to be set back. It keeps the check of all timers from starting
+    /// twice.
     ahead_clock_ms: i64,
     /// Number and size of the commands that wait for a batch or for their records.
     pub(super) load: QueueLoad,
@@ -201,7 +202,7 @@ impl Leader {
             ShardMessage::Watch { request, reply } => {
                 core.parts.effector.watch_run(core.parts.shard, *request, reply);
             }
-            // The former leader sent it.
+            // The former leader has sent this backlog, so it is outdated.
             ShardMessage::RemoteBacklog(_) => {}
             ShardMessage::Read { .. }
             | ShardMessage::Flush { .. }
@@ -360,7 +361,7 @@ impl Leader {
             }
             FetchPurpose::Command(mut pending) => {
                 core.insert_pinned(&values, &mut pending.pins).await;
-                // Later commands may have overtaken it.
+                // Later commands may have overtaken it, so it must not be applied once its caller is gone.
                 if pending.is_abandoned() {
                     let evicted = self.retry_cache.insert(std::mem::take(&mut pending.pins), &values);
                     core.unpin(&evicted);
@@ -390,7 +391,7 @@ impl Leader {
 
     /// Starts fetches for queued commands, up to the limit of concurrent ones.
     pub(super) fn fetch_next<C>(&mut self, core: &mut ReplicaCore<C>) {
-        // Fetched records stay in memory until their command is applied.
+        // Fetched records stay in memory until their command is applied, so free memory limits the fetches.
         let limit = core.free_run_capacity().min(limits::FETCHING_COMMANDS);
         let limit = if self.ready.is_empty() { limit.max(limits::COMMANDS_IN_FLIGHT_WHILE_OVERSIZE) } else { limit };
         while self.fetching_commands < limit {
@@ -413,7 +414,8 @@ impl Leader {
             && (core.exceeds_memory_by(limits::OVERSIZE_REFUSE_DIVISOR)
                 || self.pacer.is_backlogged(self.load.commands())
                 || !self.admits_new_run(core));
-        // A tree that arrives from another shard may be larger than the queue, and stays frozen until it is admitted.
+        // The class `Removal` includes the import of a tree from another shard. The tree may be larger than the whole
+        // queue, and stays frozen until it is admitted, so only a part of its size counts.
         let bytes =
             if class == AdmissionClass::Removal { pending.bytes.min(limits::BATCH_BYTES) } else { pending.bytes };
         let level = self.load.admission_level(bytes, core.run_memory_limit(), is_overloaded);

@@ -10,7 +10,8 @@ pub const SEGMENT_BYTES: u64 = 16 << 20;
 pub const TIGHT_BYTES: u64 = 2 * RESERVE_BYTES;
 
 /// Free space in bytes below which work that grows the data (new runs, new definitions) is refused, so that existing
-/// runs can still finish (fault 7). The space that the stores need for a compaction is added to this and the limit above.
+/// runs can still finish (fault 7). The space that the stores need for a compaction is added to this and the limit
+/// above.
 pub const RESERVE_BYTES: u64 = 64 << 20;
 
 /// Free space in bytes below which only deletions are proposed: the size of two segments, so that a segment that is
@@ -33,8 +34,8 @@ pub const BATCH_BYTES: usize = 1 << 20;
 /// Commands per batch: bounds the time for which reads wait until it is applied.
 pub const BATCH_COMMANDS: usize = 4096;
 
-/// Time in ns that applying a batch should take at most, if commands are so costly that fewer fit. Heartbeats of workers
-/// are reads, so this is well below their shortest timeout.
+/// Time in ns that applying a batch should take at most, if commands are so costly that fewer fit. Heartbeats of
+/// workers are reads, so this is well below their shortest timeout.
 pub const BATCH_APPLY_NS: f64 = 250e6;
 
 /// Time in ns after which a busy replica lets the other tasks of its thread run: other shards, the frontend, and the
@@ -94,7 +95,7 @@ pub const QUEUED_COMMANDS_HARD_MAX: usize = 65_536;
 /// Share (1 / this) of a shard's memory for runs that queued commands may take, encoded, before new runs are refused.
 pub const QUEUED_MEMORY_SOFT_DIVISOR: usize = 4;
 
-/// The same share before every command with a caller is refused.
+/// Share (1 / this) of that memory that queued commands may take before every command with a caller is refused.
 pub const QUEUED_MEMORY_HARD_DIVISOR: usize = 2;
 
 /// Bytes that may always be queued, however little memory there is: some of the largest commands.
@@ -103,7 +104,8 @@ pub const QUEUED_BYTES_MIN: usize = 4 << 20;
 /// Share (1 / this) by which runs may exceed their memory limit before a flush is due, after which some can be evicted.
 pub const OVERSIZE_FLUSH_DIVISOR: usize = 4;
 
-/// The same share before new runs are refused and all commands wait for the current flush: the store does not keep up.
+/// Share (1 / this) by which runs may exceed their memory limit before new runs are refused and all commands wait for
+/// the current flush: the store does not keep up.
 pub const OVERSIZE_REFUSE_DIVISOR: usize = 1;
 
 /// Bytes that runs may always take before either limit applies: some of the largest runs.
@@ -134,7 +136,8 @@ pub const WAITING_TASKS_PER_CLAIM_MAX: f64 = 0.1;
 /// Time for which an overload that a batch revealed is assumed to last after the batch was applied, if none follows.
 pub const OVERLOAD_TTL_NS: u64 = 250_000_000;
 
-/// The same while the batch is in flight: longer than any sync of a disk that works.
+/// Time for which an overload is assumed to last while the batch is in flight: longer than any sync of a disk that
+/// works.
 pub const OVERLOAD_IN_FLIGHT_TTL_NS: u64 = 10_000_000_000;
 
 /// Number of tasks that may always wait.
@@ -150,24 +153,25 @@ pub const BATCH_WEIGHT: f64 = 0.125;
 /// While other commands are active, one log entry contains at most this much of a large command.
 pub const CHUNK_BYTES: usize = 64 << 10;
 
-/// The same when no other commands are active. Every request of a client is smaller, but a tree that arrives from another
-/// shard may be larger than a segment of the log.
+/// Bytes of a large command in one log entry when no other commands are active. Every request of a client is smaller,
+/// but a tree that arrives from another shard may be larger than a segment of the log.
 pub const IDLE_CHUNK_BYTES: usize = 5 << 20;
 
 /// Size of the large commands in one batch, in chunks, when no other commands are active. The last one may exceed it.
 pub const CHUNKS_PER_BATCH_MAX: usize = 4;
 
 /// Pause for other commands after a batch with a chunk of a large command, as a multiple of the batch's duration: the
-/// number of its chunks, clamped to this range. Beside values of a megabyte, the 99th percentile of other commands is
-/// four times that without them with a factor of three, and three times with ten. Splitting itself hardly matters, but
-/// a megabyte is also received, applied and flushed.
+/// number of its chunks, clamped to this range. Values of a megabyte raise the 99th percentile of other commands'
+/// latency fourfold with a factor of three, and threefold with a factor of ten. Splitting itself hardly matters, but a
+/// megabyte is also received, applied and flushed.
 pub const REST_FACTOR_AFTER_CHUNK: RangeInclusive<u64> = 3..=10;
 
-/// The same after a run of a WfSpec that loops until it is stopped: such runs are useless, and each takes a
-/// millisecond.
+/// The factor of that pause after a run of a WfSpec that loops until it is stopped: such runs are useless, and each
+/// takes a millisecond.
 pub const REST_FACTOR_AFTER_LOOPING: u64 = 99;
 
-/// The same after a slice of a long computation: all of them together get at most a third of a busy shard's time.
+/// The factor of that pause after a slice of a long computation: all computations together get at most a third of a
+/// busy shard's time.
 pub const REST_FACTOR_AFTER_SLICE: u64 = 2;
 
 /// Time for which a WfSpec counts as looping after one of its runs was stopped for that, in ns.
@@ -189,7 +193,7 @@ pub const COMMANDS_IN_FLIGHT_WHILE_OVERSIZE: usize = 16;
 /// Commands whose records stay in memory although the caller had disconnected, see [`super::retry_cache`].
 pub const RETRY_CACHE_COMMANDS: usize = 256;
 
-/// The same in bytes of records; the latest records stay whatever their size.
+/// Bytes of the records that stay for such commands; the latest records stay whatever their size.
 pub const RETRY_CACHE_BYTES: usize = 4 << 20;
 
 /// Keys per read of the store: bounds how long one fetch delays the others.
@@ -205,11 +209,11 @@ pub const PREFETCH_SLICE_KEYS: usize = 16;
 /// for events: some 0.2 ms.
 pub const FLUSH_SLICE: usize = 64;
 
-/// Slices that are encoded at a time while a caller waits for the flush.
+/// Multiple of [`FLUSH_SLICE`] that is encoded at a time while a caller waits for the flush.
 pub const SLICES_WITH_WAITERS: usize = 8;
 
-/// Number of slices of finished runs from which they are evicted: each eviction costs a second check of the queued
-/// commands.
+/// Finished runs are packed once they have this many times [`FLUSH_SLICE`] objects: each eviction costs a second check
+/// of the queued commands.
 pub const SLICES_TO_PACK: usize = 4;
 
 /// Longest time that a change is only in memory and in the log. Writing live records more often would encode them again
@@ -236,7 +240,8 @@ pub const SLOW_SYNC_TICKS: u32 = 5;
 /// fit into the shortest election timeout.
 pub const DELAYING_SYNC_TICKS: u32 = 3;
 
-/// Ticks for which a group waits for one sync: five seconds, after as long for that of another shard, and a margin.
+/// Ticks for which a group waits for one sync: five seconds for an earlier sync of another shard, five for its own, and
+/// a margin.
 pub const SYNC_PATIENCE_TICKS: u32 = 120;
 
 /// Ticks that slow syncs may cost a shard before its leader hands over: several times the cost of the handover.
@@ -292,11 +297,12 @@ pub const LEADERLESS_REQUESTS_MAX: usize = 16_384;
 /// needs up to two seconds to step down, and its callers must reach another server within ten (03/E-1855).
 pub const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The same for reports. Published workers give one up after three refusals, and ours do not wait for a single server.
+/// Time for which reports of tasks are queued without a leader. It is longer, because published workers give a report
+/// up after three refusals. The wait does not hold up our workers, which also try other servers.
 pub const LEADERLESS_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same for reads at a replica that knows a leader, but makes no progress. If it has led and its disk hangs, they
-/// have already waited for the [`HANDOVER_TICKS`].
+/// Time for which reads are queued at a replica that knows a leader, but makes no progress. If the replica has led and
+/// its disk hangs, the reads have already waited for the [`HANDOVER_TICKS`].
 pub const STALLED_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for which a former leader keeps its last batch, whose claims still reach their workers if it was committed.
@@ -310,14 +316,15 @@ pub const UNKNOWN_OUTCOME_TIMEOUT: Duration = Duration::from_secs(4);
 /// its leadership, or is only slow, has reported the outcome of its last commands by then.
 pub const FORMER_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The same if the former leader still responds: it may be busy with other work, or only the new leader cannot reach
-/// it.
+/// Time for which those replies are awaited if the former leader still responds: it may be busy with other work, or
+/// only the new leader cannot reach it.
 pub const BUSY_FORMER_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Bytes of committed entries that are applied at a time: bounds memory while a long log is replayed.
 pub const APPLY_BYTES: u64 = 4 << 20;
 
-/// A wall clock that is set back by no more is slightly off, and time waits for it; by more it was wrong before.
+/// If the wall clock is set back by more ms than this, it was wrong before, and stamps follow it back. After a smaller
+/// step, stamps keep their latest time until the clock has caught up.
 pub const CLOCK_SET_BACK_MIN_MS: i64 = 10_000;
 
 /// Longest pause of heavy commands in ns. The pause is a multiple of the latest batch's duration, but the disk may have

@@ -82,7 +82,7 @@ use crate::ports::{
 pub struct ShardsConfig {
     /// Identity of the cluster. A log of another cluster is refused.
     pub cluster: ClusterId,
-    /// Number of this data copy; 0 = the original.
+    /// Number of this copy of the data; 0 = the original. It makes the ids of a copy differ from those of the original.
     pub copy_number: u32,
     /// Number of run shards when the server starts.
     pub run_shards: u32,
@@ -163,8 +163,8 @@ pub struct Shards<C = Raft> {
     failure: FailureHandler,
 }
 
-/// Opens log and stores. `stores` has those of the run shards by number, then that of the metadata group; `None` = other
-/// servers store the shard. Blocks while it reads them. The caller must hold the lock of the data directory.
+/// Opens log and stores. `stores` has those of the run shards by number, then that of the metadata group; `None` =
+/// other servers store the shard. Blocks while it reads them. The caller must hold the lock of the data directory.
 ///
 /// # Errors
 /// [`OpenError`] if anything is damaged, missing or does not belong together. No acknowledged data was changed then.

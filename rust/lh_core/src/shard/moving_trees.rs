@@ -1,4 +1,7 @@
-//! Sends requests on whose tree has moved to another shard, or is moving there (decision 036).
+//! Redirects requests for a tree that has moved to another shard, or is moving there (decision 036).
+//!
+//! A tree is *frozen* while it is copied. Its requests are repeated after a short delay, until the tree is at its new
+//! shard.
 
 use std::time::Duration;
 
@@ -10,14 +13,15 @@ use crate::ports::{ReplySender, ShardMessage};
 /// Delay after which a request for a frozen tree is repeated. A tree is frozen for some log entries.
 const FROZEN_DELAY: Duration = Duration::from_millis(3);
 
-/// Returns a request whose tree is here. Any other one is sent on.
+/// Returns the request if its tree is here. Otherwise sends it to the tree's shard, or repeats it later.
 pub fn keep_or_send_on<C>(core: &ReplicaCore<C>, mut message: ShardMessage) -> Option<ShardMessage> {
     let state = &core.parts.state;
     if !state.has_slot_table() {
         return Some(message);
     }
     let location = match &message {
-        // The machine detects all others, so that this check costs nothing while no tree moves.
+        // Commands are checked only during a move, which saves time. At other times the machine rejects a command whose
+        // tree is gone, and `propose_again` redirects it.
         ShardMessage::Propose { command, .. } if state.slots().slot_move().is_some() => state.locate_execution(command),
         ShardMessage::Read { tenant, read, .. } => state.locate_read(tenant, read),
         ShardMessage::Watch { request, .. } => {

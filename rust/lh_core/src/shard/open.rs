@@ -74,7 +74,7 @@ pub enum OpenError {
         /// Index up to which the log was compacted.
         compacted_to: u64,
     },
-    /// The store of a new replica is older than the log of the former one.
+    /// The store of a new replica is older than the log of this server's former replica.
     #[error("the copy of shard {} lacks entries that this server has confirmed", shard_name(*.shard))]
     OutdatedCopy {
         /// Number of the shard.
@@ -159,6 +159,7 @@ pub fn load(config: MachineConfig, store: &Arc<dyn Store>) -> Result<State, Open
             scan_table(shard, store, table, &mut |key, value| state.load(key, value))?;
         }
     }
+    // An earlier release has written the store without run counts, so they are computed once from all runs.
     if state.lacks_counts() {
         let mut counts = RunCountTable::default();
         scan_table(shard, store, key::TABLE_TREE, &mut |key, value| {

@@ -172,7 +172,7 @@ impl RequestForwarder {
         self.former_leaders.abandon_silent(self.shard, leader, self.network.as_ref());
         let is_unreachable = self.network.is_unreachable(leader);
         self.leader.set_out_of_reach(is_unreachable);
-        // Without a connection they would come back, and so never expire.
+        // Without a connection to the leader, forwarded requests would come back and be queued again, and never expire.
         if leader != 0 && !is_unreachable {
             self.leaderless_requests.drain().into_iter().for_each(|message| self.forward(message));
         }

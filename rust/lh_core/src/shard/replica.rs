@@ -9,6 +9,9 @@
 //!
 //! One batch is in flight at a time. Runs are evicted only between two batches, so that the records that a batch was
 //! closed with are still in memory when it is applied.
+//!
+//! The loop works in *turns* of a few milliseconds, between which the other shards and connections of its thread run. A
+//! *tick* is the step of Raft's logical clock, and also starts the periodic checks.
 
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
@@ -82,7 +85,7 @@ pub struct ClosedReplica {
     pub events: UnboundedReceiver<ShardEvent>,
     /// Requests that were not executed.
     pub unfinished: Vec<ShardMessage>,
-    /// What it has promised to its group.
+    /// Its term, its vote and the end of its log, which bind the next replica on this server.
     pub former: FormerReplica,
     /// Receives the outcome of [`GroupRequest::CloseReplica`].
     pub reply: oneshot::Sender<Result<(), ShardError>>,
@@ -132,7 +135,7 @@ impl<C: Consensus> Replica<C> {
             // Evicting first avoids that commands which are found ready are checked a second time.
             if self.may_release() {
                 self.core.release_memory(|| matches!(&self.role, Role::Leader(leader) if leader.has_repeated_fetch()));
-                // A follower may have waited for that.
+                // A follower may have waited for free memory before its next entry.
                 self.apply_as_follower().await;
             }
             self.process_messages().await;
@@ -195,7 +198,8 @@ impl<C: Consensus> Replica<C> {
             self.handle_event(event);
             self.core.share_thread().await;
         }
-        // After the events, which may be heartbeats, and before the messages, which may never end.
+        // The tick follows the events, because a heartbeat among them prevents an election. It precedes the messages,
+        // because they may keep coming.
         self.tick();
         self.process_fetched().await;
         self.process_ready().await;
@@ -315,7 +319,8 @@ impl<C: Consensus> Replica<C> {
         metrics.stalled_ms.store(stalled_ms, Relaxed);
     }
 
-    /// Hands the leadership over if the disk holds the shard up. Other replicas show that they still live.
+    /// Hands the leadership over if the disk holds the shard up. A replica that does not lead and waits for its disk
+    /// shows its group that it is still alive.
     fn watch_disk(&mut self) {
         let sync = self.core.oldest_sync();
         let ReplicaParts { consensus, shard, .. } = &mut self.core.parts;
@@ -542,7 +547,7 @@ impl<C: Consensus> Replica<C> {
             return false;
         }
         if self.closing.is_some() {
-            // Its store will be deleted.
+            // The store of a closing replica will be deleted, so it needs no last flush.
             return self.core.open_fetches == 0 && (self.core.flushes.is_idle() || !self.core.can_flush());
         }
         if self.core.parts.disk_space.get() >= DiskSpace::Full {

@@ -318,13 +318,15 @@ impl<C: Consensus> ReplicaCore<C> {
         self.parts.log.append(records, Some(Box::new(done)));
     }
 
-    /// Returns the hard state if the log lacks its commit index. Nobody can replace the entries of a sole voter.
+    /// Returns the hard state if the log lacks its commit index. A sole voter need not store that index, because no
+    /// other leader can replace its entries.
     fn unstored_commit(&self) -> Option<HardState> {
         let state = self.parts.consensus.hard_state();
         (self.stored_commit.lags(state) && !self.parts.consensus.is_sole_voter()).then_some(state)
     }
 
-    /// Counts a tick, and writes a commit index that no entries have taken along. Nothing waits for its sync.
+    /// Counts a tick, and writes the commit index alone if no entries have come to be written with it. Nothing waits
+    /// for its sync.
     pub(super) fn store_commit_if_due(&mut self) {
         if let Some(state) = self.unstored_commit()
             && self.stored_commit.on_tick(state)

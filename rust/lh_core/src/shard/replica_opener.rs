@@ -50,8 +50,8 @@ pub struct CheckedReplica<C> {
     pub metrics: Arc<ShardMetrics>,
 }
 
-/// The promises of a closed replica, which bind the next one on its server: that one may be the same member of the
-/// group.
+/// The vote and the confirmed entries of a closed replica. They bind the next replica on its server, because the group
+/// may take both for the same member.
 #[derive(Clone, Copy)]
 pub struct FormerReplica {
     pub hard_state: HardState,
@@ -59,7 +59,8 @@ pub struct FormerReplica {
     pub last_entry: EntryId,
 }
 
-/// Returns the record after which the log may drop all entries of a closed replica; the last one is given.
+/// Returns the record after which the log may drop all entries of a closed replica. `index` and `term` are those of its
+/// last entry.
 pub fn end_of_log(shard: u32, index: u64, term: u64) -> LogRecord {
     LogRecord { shard, kind: RecordKind::Compacted, term, index, payload: Vec::new() }
 }

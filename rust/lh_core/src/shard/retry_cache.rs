@@ -19,7 +19,8 @@ struct CachedPins {
 }
 
 impl RetryCache {
-    /// Adds the pins of one command, the last of which are for these values. Returns the pins that exceed the limits.
+    /// Adds the pins of one command. `values` are the records of its latest fetch, whose size counts against the limit.
+    /// Returns the oldest pins if the cache is too large; the caller must unpin them.
     pub fn insert(&mut self, pins: Vec<Vec<u8>>, values: &FetchReply) -> Vec<Vec<u8>> {
         let bytes = values.iter().filter_map(|(_, value)| Some(value.as_ref()?.len())).sum();
         self.bytes += bytes;

@@ -36,8 +36,8 @@ pub enum HostRole<C> {
 }
 
 impl<C: Consensus> ShardHost<C> {
-    /// Creates a shard with its replica. For a shard that this server does not store, `checked` has the records that the
-    /// log still contains.
+    /// Creates a shard with its replica. For a shard that this server does not store, `checked` has the records that
+    /// the log still contains.
     pub fn new(
         opener: &Arc<ReplicaOpener<C>>,
         shard: u32,
@@ -140,7 +140,7 @@ async fn open<C: Consensus>(
         }
     };
     let events = channels.events.0.clone();
-    // The replica handles them once it knows the leader.
+    // The replica handles the waiting requests once it knows the leader.
     for message in waiting {
         // The receiver is part of the channels.
         let _ = events.send(ShardEvent::RequestReturned(message));

@@ -108,7 +108,7 @@ impl TimerWindow {
         }
     }
 
-    /// Has all timers proposed before their time, so that the machine finds those that a wrong clock has set.
+    /// Starts to propose all timers before their time, so that the machine finds the timers that a wrong clock has set.
     pub fn recheck_all(&mut self) {
         self.recheck_start = TABLE_START.to_vec();
     }

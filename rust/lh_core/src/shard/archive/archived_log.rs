@@ -23,8 +23,9 @@ pub struct ArchivedLog {
 pub struct ArchivedLogReader {
     log: ArchivedLog,
     reader: SegmentReader,
-    /// Segments that were not read yet, the last one first, with the first entry of each shard that a later segment
-    /// replaces: a new leader replaces entries that its predecessor could not commit.
+    /// Segments that were not read yet, in reverse order. Each has, by shard, the lowest index that a later segment
+    /// contains. Its own entries from that index on are void: a new leader has replaced them before they were
+    /// committed.
     unread: Vec<(u64, BTreeMap<u32, u64>)>,
 }
 

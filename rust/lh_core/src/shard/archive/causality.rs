@@ -1,4 +1,8 @@
-//! Finds shards that lack what others have received from them, or what others have deleted because they had it.
+//! Finds the shards whose replay must continue, because the states of other shards depend on their later entries.
+//!
+//! For example, if shard 1 has applied message 7 of shard 0, then shard 0 must have sent it. And if shard 0 has deleted
+//! that message after its acknowledgement, then shard 1 must have applied it. Trees that move between shards cause
+//! similar dependencies.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +53,7 @@ fn lagging_in_move<'a>(shard: &AppliedRecord, applied: &dyn Fn(u32) -> Option<&'
     let progress =
         |shard: u32| applied(shard)?.tree_move.as_ref().filter(|progress| progress.number == slot_move.number);
     let (source, target) = (progress(slot_move.source), progress(slot_move.target));
+    // Trees move in the order of their keys, so each of these keys says how far a phase has come.
     let released = source.map_or(&[][..], |source| &source.moved_until);
     let frozen = source.map_or(&[][..], |source| source.frozen_until.as_slice().max(released));
     let imported = target.map_or(&[][..], |target| &target.moved_until);

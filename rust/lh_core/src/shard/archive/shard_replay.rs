@@ -73,7 +73,8 @@ impl ShardReplay {
         Ok(())
     }
 
-    /// Applies the entries up to `end`. Returns whether a later one follows: then there are no others.
+    /// Applies the entries up to `end`. Returns true if an entry beyond `end` follows, so that the shard needs no
+    /// further segments.
     pub fn apply_until(&mut self, end: &ReplayEnd) -> Result<bool, ArchiveError> {
         while let Some(entry) = self.pending.front() {
             let is_later = match end {

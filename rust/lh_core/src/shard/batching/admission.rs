@@ -18,7 +18,8 @@ pub struct PendingCommand {
     pub reply: Option<ReplySender>,
     /// Records that are pinned in memory for it.
     pub pins: Vec<Vec<u8>>,
-    /// Eviction count at which its records were last known to be in memory.
+    /// The replica's count of evictions when the records were last known to be in memory. While that count stays the
+    /// same, they need no second check.
     pub evictions_seen: u64,
     /// Its encoded size.
     pub bytes: usize,
@@ -67,8 +68,8 @@ impl QueueLoad {
         self.bytes -= bytes;
     }
 
-    /// Returns what is admitted if a command of this size is added, where runs may take `memory_bytes`. An overloaded
-    /// shard admits no new runs.
+    /// Returns which commands are admitted if the queue grows by `bytes`. The queue may take a share of `memory_bytes`,
+    /// the memory limit of runs. An overloaded shard admits no new runs.
     pub fn admission_level(&self, bytes: usize, memory_bytes: usize, is_overloaded: bool) -> AdmissionLevel {
         let is_below = |commands: usize, share: usize| {
             self.commands < commands && self.bytes + bytes <= (memory_bytes / share).max(limits::QUEUED_BYTES_MIN)

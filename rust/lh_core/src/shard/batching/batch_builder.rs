@@ -63,18 +63,19 @@ impl Leader {
         }
         draft.replies.resize_with(draft.commands.len(), || None);
         self.pacer.on_batch_closed(now_ns, count, &core.parts.latest_batch_ns);
-        // While the workers set the pace, another entry follows soon, and followers have time to apply this one then.
+        // If the batch has waited for reports, another entry follows soon and announces the commit to the followers.
         core.parts.consensus.skip_commit_broadcast(std::mem::take(&mut self.has_awaited_reports));
         self.propose(core, draft, now_ns);
     }
 
     /// Takes commands from the front of the queue whose records are still in memory.
     fn select_commands<C>(&mut self, core: &mut ReplicaCore<C>, now_ns: u64) -> BatchDraft {
-        // Most reports are followed by a claim.
+        // Most reports are followed by a claim, so the vectors get room for twice as many commands.
         let expected = 2 * self.ready.len().min(limits::BATCH_COMMANDS);
         let (commands, replies) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
         let mut draft = BatchDraft { commands, replies, ..BatchDraft::default() };
-        // Even a short command may enlarge its run by a long value, so the capacity counts commands.
+        // Even a short command may enlarge its run by a long value, so free memory limits the number of commands and
+        // not their bytes.
         let limit =
             core.free_run_capacity().max(limits::COMMANDS_IN_FLIGHT_WHILE_OVERSIZE).min(self.pacer.commands_max());
         let mut bytes = 0;
@@ -166,11 +167,12 @@ impl Leader {
     }
 }
 
-/// Adds to a command what only the leader knows, so that all replicas apply the same.
+/// Adds to a command what only the leader knows, so that all replicas get the same result: its time zone rules, and the
+/// periods in which the shard had no leader.
 fn complete_command<C>(core: &mut ReplicaCore<C>, command: &mut Command) {
     add_leader_zone(&core.parts.state, command);
     if matches!(command.kind, Some(Kind::FireTimer(_))) {
-        // After a pause of the process, a timer may come before the next tick.
+        // After a pause of the process, a timer may come before the next tick, so the outage is noted here too.
         let outages = core.note_leader().to_vec();
         add_outages(&core.parts.state, command, &outages);
     }

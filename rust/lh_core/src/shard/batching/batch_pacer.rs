@@ -49,8 +49,8 @@ impl BatchPacer {
         (self.commands.last_ns + window_ns).saturating_sub(now_ns)
     }
 
-    /// Returns whether to spin until the sync ends: the whole server has few commands, and the batch in flight is
-    /// young. On an idle processor, sleeping and waking up takes longer than the rest of a command's processing.
+    /// Returns whether to spin until the sync ends: the whole server has few commands, and the batch in flight has just
+    /// been closed. On an idle processor, sleeping and waking up takes longer than the rest of a command's processing.
     pub fn should_spin(&self, now_ns: u64) -> bool {
         !self.has_busy_neighbour
             && self.commands.per_ms < limits::SPIN_COMMANDS_PER_MS
@@ -59,6 +59,7 @@ impl BatchPacer {
 
     /// Returns how many commands a batch may have (03/E-1841).
     pub fn commands_max(&self) -> usize {
+        // No duration has been measured, so there is nothing to divide by.
         if self.apply_ns < 1.0 {
             return limits::BATCH_COMMANDS;
         }

@@ -24,14 +24,15 @@ use crate::shard::limits;
 /// Tenant and TaskDef of a task queue.
 pub type QueueKey = (String, String);
 
-/// Number of claims of a queue with priorities or keys after which one takes the oldest task: nothing waits forever,
-/// and urgent tasks lose at most this share.
+/// In a queue that is ordered by priorities or keys, a claim takes the oldest task after this many claims: nothing
+/// waits forever, and urgent tasks lose at most this share.
 const CLAIMS_PER_OLDEST_TASK: usize = 8;
 
-/// Number of the tasks of one command up to which they go to the worker that has their run. More are spread over all.
+/// If a command adds at most this many tasks, they go to the worker that has their run in memory. If it adds more, they
+/// are spread over all workers.
 const KEPT_TASKS_MAX: usize = 3;
 
-/// Claims of a queue that limits order.
+/// Recent claims of an *ordered* queue, whose tasks a limit sorts by priority or key instead of by arrival.
 #[derive(Debug, Default)]
 struct OrderedClaims {
     /// Number of claims since the oldest task was taken.
@@ -46,16 +47,16 @@ pub struct ClaimPlanner {
     shard: u32,
     /// Queues that may have an entry for a waiting poll.
     candidates: BTreeSet<QueueKey>,
-    /// Queues that got fewer polls than they could use. The next poll for them is announced, so they need not be
-    /// checked before.
+    /// Queues that got fewer polls than they could use. The dispatcher announces their next poll, so they need not be
+    /// checked until then.
     short_of_polls: BTreeSet<QueueKey>,
     /// Queues whose next entry is being fetched.
     fetching: BTreeSet<QueueKey>,
-    /// Queues that limits order.
+    /// The ordered queues.
     ordered: BTreeMap<QueueKey, OrderedClaims>,
     /// Whether each workflow has its own queue of built-in steps.
     separates_steps: bool,
-    /// Whether a claim can name its entry.
+    /// Whether the machine version lets a claim name the queue entry that it takes.
     names_entries: bool,
 }
 
@@ -98,7 +99,8 @@ impl ClaimPlanner {
         }
     }
 
-    /// Records that a poll waits for this queue, and so for its side queues.
+    /// Records that a poll waits for this queue, and so for its side queues, which have the tasks that workers
+    /// declined.
     pub fn on_poll_waiting(&mut self, queue: QueueKey) {
         let following = self.short_of_polls.range::<QueueKey, _>((Bound::Excluded(&queue), Bound::Unbounded));
         let related = following.take_while(|(tenant, name)| *tenant == queue.0 && name.starts_with(&queue.1));
@@ -141,7 +143,8 @@ impl ClaimPlanner {
     pub fn plan(&mut self, now_ms: i64, state: &State, source: &dyn ClaimSource, commands: &[Command]) -> ClaimPlan {
         let mut plan = ClaimPlan::default();
         let candidates = std::mem::take(&mut self.candidates);
-        // Side queues come first: their tasks have waited longer, and fewer polls fit them.
+        // The flag in the key sorts side queues first: their tasks have waited longer, and fewer polls fit them. The
+        // value has an item for each expected task, with the worker that has its run.
         let mut demand: BTreeMap<(bool, &str, &str), Vec<Option<&str>>> = candidates
             .iter()
             .map(|(tenant, name)| ((incompatible_tasks::parts_of(name).is_none(), &**tenant, &**name), Vec::new()))
@@ -207,7 +210,8 @@ impl ClaimPlanner {
     }
 
     /// Lets claims deviate from the order of their queue: an activation goes to the worker that has its run, and the
-    /// first claim of an ordered queue takes the oldest task, if it is time.
+    /// first claim of an ordered queue takes the oldest task, if [`CLAIMS_PER_OLDEST_TASK`] claims have passed since a
+    /// claim last did so.
     fn order_claims(
         &mut self,
         now_ms: i64,

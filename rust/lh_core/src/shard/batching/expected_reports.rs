@@ -1,8 +1,8 @@
 //! Lets the batches of a replicated shard grow while its workers have enough to do (decision 079).
 //!
 //! A batch costs a sync on every replica and several messages, however few commands it has. Waiting for more commands
-//! costs no throughput as long as the workers still hold most of their tasks. So a batch stays open until it has a share
-//! of the reports that are about to come. With few tasks under way, or only slow ones, it never waits.
+//! costs no throughput as long as the workers still hold most of their tasks. So a batch stays open until it has a
+//! share of the reports that are about to come. With few tasks under way, or only slow ones, it never waits.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ use crate::shard::limits;
 pub struct ExpectedReports {
     /// Number of the current period of [`limits::REPORT_PERIOD_NS`].
     period: u64,
-    /// The tasks of that period, and those of the period before it. Older ones count as slow.
+    /// The tasks that were claimed in the current period and in the previous period. Older tasks count as slow, and no
+    /// batch waits for them.
     current: BTreeSet<u64>,
     previous: BTreeSet<u64>,
 }
@@ -25,7 +26,8 @@ impl ExpectedReports {
     /// Records a command that was applied, with the tasks that it has claimed.
     pub fn on_applied(&mut self, command: &Command, claimed: &[TaskDispatch]) {
         match &command.kind {
-            // A poll of the contract has no origin. Its stream gets one task per batch, so waiting would slow it down.
+            // A claim without an origin is for a plain `PollTask` stream, which gets one task per batch. Waiting would
+            // slow that worker down, so no reports are expected.
             Some(Kind::ClaimTask(claim)) if claim.origin.is_none() => {
                 self.current.clear();
                 self.previous.clear();

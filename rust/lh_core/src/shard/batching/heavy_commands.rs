@@ -16,8 +16,11 @@ pub struct HeavyCommands {
     split: Option<SplitCommand>,
     /// See [`limits::CHUNK_BYTES`].
     chunk_bytes: usize,
-    /// Timers of runs that compute. A batch has one of them, however many runs compute.
+    /// Commands that execute the next slice of a long computation. A batch has only one such command, however many runs
+    /// compute.
     slices: HeavyQueue,
+    /// Commands for runs of looping WfSpecs. A WfSpec counts as looping if a run was recently stopped in an endless
+    /// loop.
     looping_runs: HeavyQueue,
     /// Looping WfSpecs by tenant and name, with the time at which the entry expires.
     looping_specs: BTreeMap<(String, String), u64>,
@@ -57,8 +60,8 @@ impl HeavyCommands {
         }
     }
 
-    /// Queues a heavy command, and returns any other one. Only slices and commands with a caller are deferred, because
-    /// clients cannot rely on the order of concurrent calls.
+    /// Queues a command if it is heavy, and otherwise returns it. Only slices and commands with a caller are deferred,
+    /// because clients cannot rely on the order of concurrent calls.
     pub fn enqueue(&mut self, pending: PendingCommand, state: &State) -> Option<PendingCommand> {
         if continues_computation(state, &pending.command) {
             self.slices.pending.push_back(pending);
@@ -110,6 +113,7 @@ impl HeavyCommands {
             self.last_other_command_ns = Some(now_ns);
         }
         let is_idle = self.is_otherwise_idle(now_ns);
+        // A capacity of one byte takes exactly one command.
         let mut taken = self.looping_runs.take(now_ns, is_idle, 1);
         taken.extend(self.slices.take(now_ns, is_idle, 1));
         if is_idle && self.split.is_none() {
@@ -140,8 +144,8 @@ impl HeavyCommands {
         self.split.is_some()
     }
 
-    /// Returns the chunk that may join a batch that is closed now. With the last chunk, or one that makes the previous
-    /// ones void, it also returns the command.
+    /// Returns the chunk that may join a batch that is closed now. It also returns the command with its last chunk. If
+    /// the caller has disconnected, it returns the command with a chunk that makes the previous chunks void.
     pub fn next_chunk(&mut self, now_ns: u64) -> Option<(CommandChunk, Option<PendingCommand>)> {
         let is_idle = self.is_otherwise_idle(now_ns);
         if let Some(split) = self.split.take_if(|split| split.pending.is_abandoned()) {

@@ -14,7 +14,8 @@ use crate::shard::{limits, replica_core::ReplicaCore};
 pub struct MissedDefinitions {
     /// Time from which no command waits, in monotonic ns.
     until_ns: u64,
-    /// In the order of their arrival, each with the sequence of the metadata at that time.
+    /// In the order of their arrival, each with the number of the latest change of metadata that this server knew then.
+    /// A command waits until its shard has that change.
     held: VecDeque<(u64, PendingCommand)>,
 }
 
@@ -24,7 +25,7 @@ impl MissedDefinitions {
         Self { until_ns: now_ns + limits::MISSED_DEFINITIONS_WAIT_NS, held: VecDeque::new() }
     }
 
-    /// Returns a command that need not wait, and keeps any other one.
+    /// Keeps a command if it must wait, and otherwise returns it.
     pub fn hold<C>(&mut self, core: &ReplicaCore<C>, pending: PendingCommand) -> Option<PendingCommand> {
         let sequence = core.metadata_sequence();
         if (self.held.is_empty() && !self.waits_for(core, sequence)) || brings_definitions(&pending.command) {
@@ -63,7 +64,7 @@ impl MissedDefinitions {
 fn brings_definitions(command: &Command) -> bool {
     match &command.kind {
         Some(Kind::ApplyDefinitions(_) | Kind::InstallDefinitions(_)) => true,
-        // All messages of a group have the same source.
+        // All messages of a group have the same source, so the first message decides.
         Some(Kind::MessageGroup(group)) => group.messages.first().is_some_and(brings_definitions),
         _ => false,
     }

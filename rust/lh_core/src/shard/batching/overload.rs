@@ -26,7 +26,8 @@ pub struct OverloadDetector {
     claim_rate: Rate,
     /// Number of tasks in the queues from which the latest batch claimed.
     waiting_tasks: f64,
-    /// Number of runs that are admitted despite overload.
+    /// Number of runs that may still start despite the overload. It grows with each claim, so that new work is not
+    /// starved.
     start_allowance: f64,
     /// Time at which the latest batch was closed.
     closed_ns: u64,
@@ -74,7 +75,7 @@ impl OverloadDetector {
         is_admitted
     }
 
-    /// Returns the time until which no run will be admitted if no batch follows; 0 = one may start now.
+    /// Returns the time until which no run will be admitted if no batch follows; 0 = a run may start now.
     pub fn closed_until_ns(&self, now_ns: u64) -> u64 {
         if self.is_overloaded(now_ns) && self.start_allowance < 1.0 { self.valid_until_ns } else { 0 }
     }

@@ -2,8 +2,8 @@
 //!
 //! Asking all servers for every task would make the cost of a task grow with the cluster. A worker keeps its polls at
 //! the same servers, so the leader first asks *suppliers*: servers that have sent polls before. It asks the others only
-//! if tasks still wait a moment later. A request stands until it is served or withdrawn, so a slot that becomes free
-//! later needs no further message.
+//! if tasks still wait a moment later. A request stands until it is served or withdrawn, so a poll that arrives later
+//! needs no further message.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,7 +30,8 @@ pub struct PollSearch {
     scope: SearchScope,
     /// Number of polls that each server has been asked for and has not sent.
     outstanding: BTreeMap<u64, usize>,
-    /// Servers that have served their latest request, the earliest first: its slot is most likely free again.
+    /// Servers that have served their latest request, the earliest first, because its worker has most likely finished
+    /// its task.
     suppliers: VecDeque<u64>,
     /// Ticks since the scope has changed, or since all servers were asked again.
     ticks: u32,
@@ -118,7 +119,7 @@ mod tests {
         search.take_requests(now, &SERVERS)
     }
 
-    /// 04/E-4010: after the first task, a single free slot is found with one request, and without a tick.
+    /// 04/E-4010: after the first task, a single free worker is found with one request, and without a tick.
     #[test]
     fn a_supplier_is_asked_alone_and_at_once() {
         let mut search = PollSearch::default();

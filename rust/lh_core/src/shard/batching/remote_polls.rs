@@ -1,4 +1,4 @@
-//! Requests polls from other servers: a worker may have fewer free slots than there are servers, or be connected to one
+//! Requests polls from other servers: a worker may have fewer open polls than there are servers, or be connected to one
 //! server only, and must get the tasks of all shards (decision 091).
 //!
 //! ```text
@@ -19,7 +19,8 @@ use super::{
 use crate::ports::{ShardMessage, TaskBacklog};
 use crate::shard::{replica_core::ReplicaCore, replication::consensus::Consensus};
 
-/// Number of ticks for which a claim of a local worker shows that its queue moves: at least one whole tick.
+/// Number of ticks for which a claim of a local worker shows that local workers serve its queue: at least one whole
+/// tick.
 const LOCAL_CLAIM_TICKS: u32 = 2;
 
 /// Polls that this leader has requested from other servers.
@@ -119,7 +120,8 @@ impl RemotePolls {
         let mut messages: BTreeMap<u64, Vec<TaskBacklog>> = BTreeMap::new();
         for ((tenant, task_def), queue) in &mut self.queues {
             for (server, tasks) in queue.search.take_requests(now, &self.servers) {
-                // The age of a queue that moves is outdated at once. It would draw polls from servers that need them.
+                // If local workers serve the queue, its age is outdated at once, and would draw polls from servers that
+                // need them. `i64::MAX` asks only for polls that no other task needs.
                 let shows_age = tasks > 0 && queue.local_ticks == 0;
                 let since_ms = state.queued_since_ms(tenant, task_def).filter(|_| shows_age).unwrap_or(i64::MAX);
                 let backlog = TaskBacklog { tenant: tenant.clone(), task_def: task_def.clone(), tasks, since_ms };

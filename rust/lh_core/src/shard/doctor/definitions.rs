@@ -6,7 +6,7 @@ use lh_machine::verify;
 
 use super::{ExaminedShard, Finding};
 
-/// Compares the run shards (all but the last) with the metadata group (the last).
+/// Compares the run shards with the metadata group, which is the last item of `examined`.
 pub fn compare(examined: &[ExaminedShard]) -> Vec<Finding> {
     let Some((meta, shards)) = examined.split_last() else { return Vec::new() };
     let published = meta.state.applied().outbox_sequence;

@@ -1,5 +1,7 @@
-//! Checks the entries of one shard's log: each can be decoded, terms never decrease, and times only if a clock was
-//! corrected (I11, I19).
+//! Checks the entries of one shard's log.
+//!
+//! Each entry must be decodable, terms must never decrease, and stamps may go back only if a clock was corrected
+//! (I11, I19).
 
 use super::Finding;
 use crate::shard::{batching::chunks::ChunkAssembler, limits, log::RecoveredShard};
@@ -23,6 +25,7 @@ pub fn check(part: &str, log: &RecoveredShard) -> Vec<Finding> {
                 // The first entry of a leader has no stamp.
                 let Some(stamp_ms) = batch.stamp.map(|stamp| stamp.now_ms) else { continue };
                 let set_back_ms = now_ms.saturating_sub(stamp_ms);
+                // A leader follows its clock back only by a large step, so a small step is a fault.
                 if (1..=limits::CLOCK_SET_BACK_MIN_MS).contains(&set_back_ms) {
                     let text = format!(
                         "log entry {} has a stamp {set_back_ms} ms before that of the previous entry",

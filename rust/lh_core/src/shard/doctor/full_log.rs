@@ -74,6 +74,7 @@ fn replay_on_fresh_machine(machine: FreshMachine, entries: &[LogEntry]) -> Resul
     let scratch = Arc::new(ScratchStore::default());
     let store: Arc<dyn Store> = scratch.clone();
     let mut state = State::new(machine.config.clone());
+    // Shards were added later, so the replay must begin with the slots of the original shards.
     if machine.created_shards != machine.config.run_shards {
         let table = internal::SlotTable { shards: machine.created_shards, ..Default::default() };
         let applied = internal::AppliedRecord { counts_runs: true, slot_table: Some(table), ..Default::default() };

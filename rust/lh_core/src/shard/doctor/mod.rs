@@ -68,7 +68,7 @@ pub struct ExaminationInput {
     pub log_end: Option<LastWrite>,
     /// Number of run shards.
     pub run_shards: u32,
-    /// Number of those with which the data directory was created.
+    /// Number of run shards with which the data directory was created.
     pub created_shards: u32,
     /// Stores of the run shards by number, then that of the metadata group; `None` if a store could not be opened.
     pub stores: Vec<Option<Arc<dyn Store>>>,

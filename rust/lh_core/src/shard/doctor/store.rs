@@ -52,6 +52,7 @@ pub fn verify(
     let unmatched = first.unmatched();
     let counts = first.counts();
     let mut problems = first.into_problems();
+    // A second pass over the store finds out which records cause the mismatches.
     if !unmatched.is_empty() {
         let mut second = StoreVerifier::second_pass(state, owns, unmatched);
         match stream(store, writes, &mut |key, value| second.entry(key, &whole_entry(store, writes, key, value))) {
@@ -62,8 +63,8 @@ pub fn verify(
     VerificationReport { counts, problems }
 }
 
-/// Returns an entry with its large values, which have records of their own. If one of them cannot be read, the entry cannot be
-/// decoded.
+/// Returns an entry with its large values, which have records of their own. If one of them cannot be read, the entry
+/// cannot be decoded.
 pub fn whole_entry<'a>(store: &Arc<dyn Store>, writes: &Writes, key: &[u8], value: &'a [u8]) -> Cow<'a, [u8]> {
     let get = |key: &Vec<u8>| match writes.get(key) {
         Some(pending) => pending.clone(),

@@ -67,7 +67,7 @@ impl LogHandle {
         }
     }
 
-    /// Returns whether this shard must compact all its present entries, because they have expired.
+    /// Returns whether this shard must compact all its present entries, because they have expired, see [`Log::expire`].
     pub fn has_expired_entries(&self, shard: u32) -> bool {
         self.lagging.lock().unwrap_or_else(PoisonError::into_inner).expired.contains(&shard)
     }
@@ -117,7 +117,8 @@ impl BackgroundJob for LogWriteJob {
         }
         let expiry_callers = std::mem::take(&mut self.log.segment_pins().lock().expiry_callers);
         let has_work = !(records.is_empty() && callbacks.is_empty() && expiry_callers.is_empty());
-        // Expired segments that the archive had lacked are deleted without another write.
+        // An expired segment stays until the archive has it. It must be deleted then, even if there is nothing to
+        // write.
         if !has_work && !self.log.has_expired_segments() {
             return if ended { NextRun::Never } else { NextRun::OnWake };
         }

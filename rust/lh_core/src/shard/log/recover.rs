@@ -116,7 +116,7 @@ pub fn sequences(disk: &dyn Disk) -> Result<Vec<u64>, LogError> {
 }
 
 /// Frees the entries that are known to be compacted: another shard may have kept many of their segments (03/E-1933).
-/// The last of them stays, so that the next entry is checked against it.
+/// The last compacted entry stays, so that the next entry is checked against it.
 fn drop_compacted(shards: &mut RecoveredShards) {
     for shard in shards.values_mut() {
         shard.entries.retain(|entry| entry.index >= shard.compacted_to.0);

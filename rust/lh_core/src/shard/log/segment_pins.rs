@@ -1,6 +1,8 @@
-//! Controls from outside how long the segments of a log stay: pinned ones are neither recycled nor deleted while a backup
-//! reads them, nor are those that the archive lacks, and expired ones are deleted as soon as all shards have compacted
-//! them.
+//! Lets other components control how long the segments of a log stay.
+//!
+//! A segment is neither recycled nor deleted while a backup has *pinned* it, or while the archive lacks it. Segments
+//! are made to *expire* when deleted values must leave the disk. They are then deleted as soon as all shards have
+//! compacted them, because a recycled file would keep its old content.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 

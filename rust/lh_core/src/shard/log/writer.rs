@@ -26,7 +26,9 @@ pub struct Log {
     current: Option<OpenSegment>,
     /// State that every segment repeats at its start, so that older segments can be deleted.
     marks: BTreeMap<u32, ShardMarks>,
+    /// Checksum of the last record, which the next record repeats.
     chain: u32,
+    /// Number of the last write.
     write: u64,
     next_sequence: u64,
     /// Last segment that is deleted instead of recycled, see [`Self::expire`].
@@ -356,8 +358,9 @@ fn reopen(
     let mut file = disk.open(&name, config.segment_bytes).map_err(LogError::io(&name))?;
     let mut write = |offset, bytes: &[u8]| file.write_at(offset, bytes).and_then(|()| file.sync());
     if let Some(length) = torn_until {
-        // The zeros follow the beginning of a write that never ends: if they cannot be synced, the next start detects
-        // the incomplete write and overwrites it again. Afterwards `rewrite` covers this beginning.
+        // The zeros are preceded by a marker: the first record of a write that has no last record. If the zeros cannot
+        // be synced, the next start finds that incomplete write, and overwrites it again. Once they are synced,
+        // `rewrite` overwrites the marker.
         let mut overwritten = Vec::new();
         let mark = LogRecord { shard: 0, kind: RecordKind::Compacted, term: 0, index: 0, payload: Vec::new() };
         let link = ChainLink { previous: end.chain, write: end.write + 1, last_of_write: false };

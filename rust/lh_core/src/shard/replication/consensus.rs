@@ -82,7 +82,7 @@ pub struct Ready {
     pub hard_state: Option<HardState>,
     /// 2. New entries, to be synced together with the hard state.
     pub entries: Vec<LogEntry>,
-    /// 3. Messages that may be sent only after 2 is synced, and that of all earlier `Ready` values.
+    /// 3. Messages that may be sent only after step 2 of this and all earlier `Ready` values is synced.
     pub persisted_messages: Vec<RaftMessage>,
     /// 4. Committed entries to apply.
     pub committed_entries: Vec<CommittedEntry>,

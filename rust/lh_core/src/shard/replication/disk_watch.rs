@@ -1,11 +1,12 @@
 //! Notices that the disk of a replica hangs or is very slow (03/E-1335). Heartbeats need no disk, so Raft alone would
 //! keep such a leader for ever.
 //!
-//! Time is counted in ticks, so a paused process counts none. A leader hands over only while the others could commit
-//! without it, and have stored its entries several times as fast, so it stays if all disks are slow (03/E-1955).
+//! Time is counted in ticks, so a pause of the process does not count. A leader hands over only while the other
+//! replicas could commit without it, and have stored its entries several times as fast, so it stays if all disks are
+//! slow (03/E-1955).
 //!
-//! Votes and the replies of followers wait for syncs. Lest a group take slow disks for dead servers, such a replica
-//! shows that it lives, and gives an election more time (03/E-1930, E-1931).
+//! Votes and the replies of followers wait for syncs. So that a group does not take a slow disk for a dead server, a
+//! replica with a slow sync shows that it is alive, and gives an election more time (03/E-1930, E-1931).
 
 use std::mem;
 
@@ -17,7 +18,7 @@ use crate::shard::limits;
 pub struct DiskWatch {
     /// The oldest sync in progress at the latest tick.
     sync: Option<u64>,
-    /// Ticks for which it has been the oldest one.
+    /// Ticks for which that sync has been the oldest.
     waited_ticks: u32,
     /// End of the log at the latest tick of a sync.
     last_index: u64,
@@ -26,9 +27,9 @@ pub struct DiskWatch {
     /// Ticks in which the oldest sync, being slow, has held up entries that a majority had. They count as lost only
     /// once the others prove to be clearly faster.
     held_ticks: u32,
-    /// Ticks that were lost in this way.
+    /// Ticks that this leader's slow syncs have cost the shard. At [`limits::HANDOVER_TICKS`], it hands over.
     lost_ticks: u32,
-    /// Ticks since the latest of them.
+    /// Ticks since `lost_ticks` has last grown.
     quiet_ticks: u32,
     /// End of the log at the first tick of the oldest sync.
     first_index: u64,
@@ -63,8 +64,9 @@ impl DiskWatch {
         successor
     }
 
-    /// Counts the tick if the others still store entries. The count continues for entries that were appended behind
-    /// unapplied ones, because the others began with them before their sync became the oldest one here.
+    /// Counts the tick if a majority of the other replicas still lacks the latest entries. The count is not reset for
+    /// entries that were appended behind unapplied entries, because the other replicas began to store them before their
+    /// sync became the oldest here.
     fn time_others(&mut self, status: &GroupStatus) {
         if status.progress.is_empty() || status.applied_index >= self.last_index {
             self.others_ticks = 0;
@@ -77,7 +79,8 @@ impl DiskWatch {
         }
     }
 
-    /// Notes whether several entries have arrived during one slow sync. A leader commits each batch before the next.
+    /// Notes whether several entries have arrived during one slow sync. A leader commits each batch before it sends the
+    /// next, so a majority has then synced several times meanwhile.
     fn count_entries(&mut self) {
         if self.waited_ticks == 0 {
             self.first_index = self.last_index;

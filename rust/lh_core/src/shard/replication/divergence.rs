@@ -1,5 +1,6 @@
 //! Detects that a group has lost committed entries which this peer still has: a majority with an older disk has elected
-//! a leader without them. The library takes committed entries for equal, and would confirm the leader's unseen.
+//! a leader without them. raft-rs assumes that committed entries are equal on all peers, and would confirm the leader's
+//! entries without comparing them.
 //!
 //! Such a majority may even use a term a second time, so entries with the same index and term are compared as well.
 
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::ports::{FailureKind, ServerFailure};
 
-/// Low bits of a term, which elections count up. `lh cluster recover-shards` raises the others (decision 049).
+/// Low bits of a term, which elections count up. `lh cluster recover-shards` raises the high bits (decision 049).
 const ELECTION_BITS: u32 = 21;
 
 /// Bytes at the start of a batch that include its stamp, which has a time and a random number.
@@ -31,7 +32,8 @@ pub struct Conflict {
     pub is_committed: bool,
 }
 
-/// Adds the fingerprint of the preceding entry to an append. The library and earlier releases ignore that field.
+/// Adds the fingerprint of the preceding entry to an append. It goes into the field `context`, which raft-rs and
+/// earlier releases ignore in an append.
 pub fn with_fingerprint(storage: &RaftStorage, mut message: Message) -> Message {
     if message.msg_type == MessageType::MsgAppend as i32
         && let Some(payload) = storage.payload(EntryId { index: message.index, term: message.log_term })
@@ -80,7 +82,8 @@ pub fn find_conflict(log: &RaftLog<RaftStorage>, message: &Message) -> Option<Co
         MessageType::MsgReadIndexResp => (EntryId { index: message.index, term: message.term }, &[][..], message.index),
         _ => return None,
     };
-    // The recovery of a shard drops entries on purpose, and replaces all its replicas.
+    // The recovery of a shard drops entries on purpose, and replaces all its replicas. So terms of different recoveries
+    // are not compared.
     if message.term >> ELECTION_BITS != log.term(log.committed).ok()? >> ELECTION_BITS {
         return None;
     }

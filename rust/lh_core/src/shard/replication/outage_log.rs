@@ -1,7 +1,8 @@
 //! Notes the periods in which a shard had no working leader, as far as this replica can tell (04/E-2800).
 //!
-//! A replica cannot tell its own absence from that of the leader, and after a restart it knows only the time of the
-//! last batch. In both cases it notes too much, so that a timeout may be late but is not early.
+//! The leader adds these *outages* to its timer commands, so that the machine can postpone timeouts by them. A replica
+//! cannot tell its own absence from that of the leader, and after a restart it knows only the time of the last batch.
+//! In both cases it notes too much, so that a timeout may be late but is not early.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use tokio::time::Instant;
 /// Shortest period that is noted. Anything shorter is an election or a busy machine.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
-/// Number of the outages that are kept. The next timer of a run applies them for good.
+/// Number of the outages that are kept. Older outages can go, because the next timer of a run applies the outages to
+/// its stored deadlines.
 const OUTAGES_MAX: usize = 16;
 
 /// The latest outages of one shard.
@@ -30,7 +32,7 @@ impl OutageLog {
             Some(gap) if gap >= OUTAGE_MIN => wall_ms - gap.as_millis() as i64,
             Some(_) => wall_ms,
         };
-        // The clock may have been set back.
+        // If the clock has been set back, outages that lie in the future are dropped.
         self.outages.retain(|outage| outage.to_ms <= wall_ms);
         if from_ms < wall_ms {
             if self.outages.len() == OUTAGES_MAX {

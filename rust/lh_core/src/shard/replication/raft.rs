@@ -1,5 +1,9 @@
 //! Implements [`Consensus`] with TiKV's raft-rs. Only this file, its storage, [`super::raft_storage`], and
 //! [`super::divergence`] use its types.
+//!
+//! raft-rs is called "the library" below. A *pre-vote* asks the other peers whether they would vote, before a peer
+//! raises its term. The library's snapshots carry no data here: they tell a peer that it needs a *data copy*, the files
+//! of another server.
 
 use std::{
     cmp::Ordering,
@@ -85,7 +89,7 @@ pub struct Raft {
     last_active: BTreeMap<u64, usize>,
     /// Tick at which a leader last reported that it has compacted entries which this peer needs.
     data_copy_needed_tick: Option<usize>,
-    /// The group has another member on this server, which needs a new copy of the store.
+    /// The group has replaced this replica by a new member on the same server, which needs a new copy of the store.
     is_superseded: bool,
 }
 
@@ -192,7 +196,8 @@ impl Raft {
         }
     }
 
-    /// Returns whether this peer is a candidate, and the message is the sign of life of one that still syncs its vote.
+    /// Returns whether this peer is a candidate, and the message is the sign of life of a voter that still syncs its
+    /// vote.
     fn announces_vote(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         raft.state == StateRole::Candidate
@@ -279,7 +284,7 @@ impl Consensus for Raft {
         let log = &self.node.raft.raft_log;
         match find_conflict(log, &message) {
             Some(Conflict { is_committed: true }) => return Err(lost_writes(log, message.from)),
-            // Nothing is confirmed, so the leader repeats it.
+            // The conflict is not committed yet. The message is ignored, so the leader repeats it.
             Some(_) => return Ok(()),
             None if self.is_leader() && confirms_unknown_entries(log, self.term(), &message) => return Ok(()),
             None => {}

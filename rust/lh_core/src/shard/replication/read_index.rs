@@ -22,9 +22,10 @@ pub struct ReadIndexQueue {
     token: u64,
     /// Requests that arrived before it was sent, each with the time from which its timeout counts.
     waiting: Vec<(Instant, ShardMessage)>,
-    /// Requests that arrived after it was sent. They need another one.
+    /// Requests that arrived after it was sent. They need the next read-index request.
     next_round: Vec<(Instant, ShardMessage)>,
-    /// The confirmed read index: `waiting` requests may be served once this index is applied.
+    /// The confirmed read index: `waiting` requests may be served once this index is applied. 0 lets them be served at
+    /// once.
     confirmed_index: Option<u64>,
     /// The applied index at the latest tick.
     applied_index: u64,
@@ -74,7 +75,8 @@ impl ReadIndexQueue {
         ready.into_iter().map(|(_, message)| message).collect()
     }
 
-    /// Call this on progress: a replica that is only busy rejects nothing.
+    /// Restarts the timeouts of all requests. It is called on progress, so that a replica that is only busy rejects
+    /// nothing.
     fn restart_timeouts(&mut self) {
         let now = Instant::now();
         for (since, _) in self.waiting.iter_mut().chain(&mut self.next_round) {

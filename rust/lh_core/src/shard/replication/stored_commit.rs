@@ -29,9 +29,9 @@ impl StoredCommit {
         self.waited_ticks >= WAIT_TICKS
     }
 
-    /// Returns the records to append. A crash may leave any prefix of them, so the term precedes its entries, a change
-    /// of members follows the commit of earlier ones, and a commit index follows its entries: it would otherwise cover
-    /// those that they replace.
+    /// Returns the records to append. A crash may leave any prefix of the records, so their order matters. A term
+    /// precedes its entries. A change of members follows the commit index of earlier changes. A commit index follows
+    /// its entries, because it would otherwise cover the old entries that they replace.
     pub fn records(&mut self, shard: u32, state: Option<HardState>, entries: Vec<LogEntry>) -> Vec<LogRecord> {
         let mut records = Vec::with_capacity(entries.len() + 2);
         for entry in entries {

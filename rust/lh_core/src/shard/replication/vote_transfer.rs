@@ -10,8 +10,8 @@ use crate::shard::{
 
 /// Writes terms and votes from the log in `own` to the log in `copy`, a data copy that another member has made for this
 /// server. Returns false if the copy lacks entries that this server has confirmed. Then it must not be used, but a
-/// later one may have them. Shards that the copy omits keep their whole log, so the server must keep their stores, too.
-/// No process may be using either directory.
+/// later copy may have those entries. Shards that the copy omits keep their whole log, so the server must keep their
+/// stores, too. No process may be using either directory.
 ///
 /// # Errors
 /// One of the logs is damaged, or a disk operation failed.

@@ -1,4 +1,4 @@
-//! When a leader with a slow disk hands over.
+//! Tests when a leader with a slow disk hands its leadership over.
 
 use super::DiskWatch;
 use crate::ports::{GroupStatus, PeerProgress};
@@ -32,7 +32,7 @@ fn a_leader_hands_over_to_fast_disks_after_three_lost_seconds() {
     assert_eq!(handover(&[(15, &[0_u32, 1][..]); 9]), Some(44));
 }
 
-/// 03/E-1955: each of its entries waits for the sync of another shard, and none of the followers' does.
+/// 03/E-1955: on the leader, each entry first waits for the sync of another shard; on the followers, it does not.
 #[test]
 fn a_leader_stays_if_equal_disks_are_out_of_phase() {
     for sync in [3, 8, 12, 30, 50] {
@@ -72,7 +72,7 @@ fn disks_that_were_slow_before_delay_no_handover() {
     assert_eq!(handover(&[(60, &[30, 30]), (HANGS, &[0, 0])]), Some(60 + 34));
 }
 
-/// 03/E-1330: a follower with syncs of two seconds, during each of which the others commit so many entries.
+/// 03/E-1330: a follower with syncs of two seconds, during each of which the other replicas commit `entries` entries.
 #[test]
 fn callers_leave_only_a_follower_that_the_others_outpace() {
     for (entries, is_left) in [(1, false), (2, false), (3, false), (10, true)] {

@@ -1,4 +1,4 @@
-//! Tests groups of three replicas without clock, disk and network. The simulator tests the same with all of them.
+//! Tests groups of three replicas without clock, disk and network. The simulator tests groups with all three.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -33,7 +33,7 @@ async fn commands_wait_for_the_definitions_in_order() {
     assert_eq!(server.wf_run("a").await.wf_spec_id.unwrap().name, "late");
 }
 
-/// The metadata group may have lost its majority before it sent them.
+/// The metadata group may have lost its majority before it sent the definitions.
 #[tokio::test]
 async fn a_shard_continues_if_the_definitions_do_not_arrive() {
     let (server, start) = waiting_start().await;

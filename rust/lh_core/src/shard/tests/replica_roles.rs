@@ -99,7 +99,7 @@ async fn an_uncommitted_replica_does_not_run() {
     server.stop().await;
 }
 
-/// A leader has clients, and perhaps entries that no other replica has.
+/// A leader must stay open, because it has clients, and perhaps entries that no other replica has.
 #[tokio::test]
 async fn a_leader_is_not_closed() {
     let server = Setup::new(1).start();

@@ -14,10 +14,11 @@ const PASSED_MAX: usize = 64;
 /// gone.
 const OVERTAKING_MS_MAX: i64 = 100;
 
-/// Names the entries that claims take out of order. `queued` are the first entries of their queue, oldest first.
+/// Sets the `sequence` of each claim that takes an entry out of order. `queued` are the first entries of their queue,
+/// oldest first.
 ///
-/// A claim stays without a name only if the preceding claims take exactly the entries before its own. The records that
-/// it needs are found by its position.
+/// A claim gets no `sequence` only if the preceding claims take exactly the entries before its own, because the records
+/// that such a claim needs are found by its position in the batch.
 pub fn prefer_held_runs<'a>(claims: &mut [ClaimTask], queued: impl Iterator<Item = QueuedActivation<'a>>) {
     let mut queued = queued.fuse();
     // The activations that were read from the queue and have no claim yet.

@@ -1,6 +1,7 @@
 //! Plans the claims of built-in steps, of which each workflow has its own queue (04/TW-79, TW-80).
 //!
-//! A queue first takes the polls that name its workflow. The polls that name none go to the remaining tasks of all
+//! Built-in steps are the tasks of `python-step` ([`COMPUTING_TASK`]), a TaskDef that all Python workflows share. A
+//! queue first takes the polls that name its workflow. The polls that name none go to the remaining tasks of all
 //! queues, the oldest queue first.
 
 use std::collections::BTreeMap;
@@ -20,7 +21,8 @@ struct StepQueue {
 }
 
 impl ClaimPlanner {
-    /// Returns whether this queue has steps that must move to the queues of their workflows.
+    /// Returns whether this is the shared queue, and has steps from before the cluster supported a queue for each
+    /// workflow. Claims move such steps to the queues of their workflows.
     pub(super) fn has_steps_to_move(&self, state: &State, tenant: &str, queue: &str) -> bool {
         self.separates_steps && queue == COMPUTING_TASK && state.entry_count(tenant, queue) > 0
     }
