@@ -11,8 +11,8 @@ const MAX_HOST_BYTES: usize = 253;
 pub enum AdvertisedAddress {
     /// The same address for every client.
     Fixed(pb::LhHostInfo),
-    /// The address that the client has called, because the server listens on all addresses and knows none of its names;
-    /// this one if the request does not contain it.
+    /// The address that the client has called, because the server listens on all addresses and knows none of its names.
+    /// The value is the fallback for a request that names no host and port.
     FromRequest(pb::LhHostInfo),
 }
 

@@ -62,8 +62,8 @@ impl CallMemory {
         Ok(MemoryReservation { memory: self.clone(), call: limits::CALL_BYTES, large: 0 })
     }
 
-    /// Reserves memory for a message that waits to be sent. Errors: `Exhausted`, except for a response that
-    /// `must_send`.
+    /// Reserves memory for a message that waits to be sent. Errors: `Exhausted`. With `must_send`, the reservation
+    /// succeeds even above the limit.
     pub fn reserve_message(self: &Arc<Self>, bytes: usize, must_send: bool) -> Result<MemoryReservation, ShardError> {
         if must_send {
             self.large.add(bytes);

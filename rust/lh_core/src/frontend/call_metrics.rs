@@ -21,7 +21,7 @@ const STATUS_CODES: usize = 17;
 /// Number of first calls of an RPC that are all timed.
 const ALWAYS_TIMED_CALLS: u64 = 1 << 10;
 
-/// One of so many later calls is timed.
+/// After the first calls, one call in this many is timed.
 const TIMING_SAMPLE_RATE: u64 = 16;
 
 /// Metrics of the calls and connections of a frontend.

@@ -31,7 +31,7 @@ pub async fn handle(
     call(&frontend, route, caller, profile, request).await
 }
 
-/// Does the same for a request that has been read.
+/// Passes a request that has been read to its Python handler, and waits for the response.
 pub async fn call(
     frontend: &Frontend,
     route: &'static Route,

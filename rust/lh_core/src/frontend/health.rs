@@ -16,7 +16,8 @@ use crate::{
 };
 
 /// Names in the health service: the whole server and the contract (08/H-2), each with the disk state from which on it
-/// is reported as not serving. A server that refuses new runs still has others to finish, so its callers must reach it.
+/// is reported as not serving. A server that refuses new runs still has open runs to finish, so its callers must reach
+/// it.
 const HEALTH_SERVICES: [(&str, DiskSpace); 2] = [("", DiskSpace::Full), ("littlehorse.LittleHorse", DiskSpace::Low)];
 
 /// Name in the health service that is serving while this server can do work in every shard. Clients that know several
@@ -81,8 +82,8 @@ impl ServerHealth {
         }
     }
 
-    /// Returns once the interpreter and each thread have had a turn. One that a disk has stopped holds up calls, and
-    /// cannot report that (03/E-1962).
+    /// Returns once the interpreter and each thread have had a turn. A thread that is blocked by a hanging disk holds
+    /// up calls, and cannot report that (03/E-1962).
     async fn wait_for_all_threads(&self) {
         // Errors mean that the server stops, which the status then says.
         if let Some(mut turn) = self.frontend.parts.cold_handler.ping() {

@@ -31,7 +31,7 @@ pub fn generate_wf_run_id(clock: &dyn Clock, entropy: &dyn Entropy) -> String {
     format!("{uuid:032x}")
 }
 
-/// Returns the first generated id whose tree always has the shard of the tree `root`.
+/// Generates ids until one has the hash slot of `root`, so that both trees are always in the same shard.
 pub fn id_in_slot_of(tenant: &str, root: &str, generate: impl FnMut() -> String) -> Result<String, Status> {
     let id = std::iter::repeat_with(generate).take(GENERATED_IDS_MAX).find(|id| have_same_slot(tenant, root, id));
     id.ok_or_else(|| Status::unavailable("No id for the new WfRun was found; repeat the call"))

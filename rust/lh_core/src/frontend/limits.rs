@@ -102,7 +102,7 @@ pub const CALL_BYTES: usize = 4 * 1024;
 /// Buffer space that is reserved for a message before it arrives: the length that a client announces reserves no more.
 pub const RECEIVE_BUFFER_BYTES: usize = 256 * 1024;
 
-/// The same as a multiple of the received bytes: these are copied each time that the buffer grows.
+/// Space that may be reserved as a multiple of the bytes received so far, which are copied whenever the buffer grows.
 pub const RECEIVE_BUFFER_GROWTH: usize = 4;
 
 /// Tasks for a worker are sent in chunks of about this size, which an HTTP/2 frame can hold.
@@ -167,8 +167,8 @@ pub const HEARTBEAT_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=86_400_0
 /// no retry goes to the same silent worker. If it was only slow, it polls again.
 pub const SESSION_SILENCE: Duration = Duration::from_millis(1_500);
 
-/// Time without a ping after which they are withdrawn too, because the worker's event loop is blocked. It sends one per
-/// second.
+/// Time without a ping after which the polls of a session are withdrawn too, because the worker's event loop is
+/// blocked. That loop sends a ping every second.
 pub const SESSION_PING_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Silence after which the end of a session says nothing about its worker: the server or a proxy may have closed the
@@ -181,14 +181,14 @@ pub const HEARTBEATS_PER_TIMEOUT: u32 = 5;
 /// How long a heartbeat waits for its shard before a later one replaces it.
 pub const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Maximum time that a call which watches a run or an attempt waits before it returns: less than [`RPC_DEADLINE_S`], and
-/// than the minute after which proxies often close a silent request.
+/// Maximum time that a call which watches a run or an attempt waits before it returns: less than [`RPC_DEADLINE_S`],
+/// and than the minute after which proxies often close a silent request.
 pub const MAX_WATCH_TIME: Duration = Duration::from_secs(50);
 
 /// How long progress waits for a shard without a leader before its worker repeats it.
 pub const PROGRESS_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Maximum size of a progress message: a new follower gets as much recent progress.
+/// Maximum size of a progress message: a client that begins to follow a run gets as much recent progress.
 pub const MAX_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// Attempts whose TaskDef is cached because they report progress, of some 300 bytes each.
@@ -217,14 +217,15 @@ pub const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval at which the free disk space and the state of the shards are reported to health checks.
 pub const HEALTH_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Interval at which a call waits for an event of a run that only other servers store. Such calls are few, and people or
-/// other services wait for them.
+/// Interval at which a waiting call looks again for an event of a run that only other servers store. Such calls are
+/// few, and people or other services wait for them.
 pub const REMOTE_EVENT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Number of claims that one request reconciles, each with a command.
 pub const MAX_CLAIM_SETTLEMENTS: usize = 1_000;
 
-/// Time in which a shard must list the claims of a worker. One without a leader must not delay those of the others.
+/// Time in which a shard must list the claims of a worker. A shard without a leader must not delay the lists of the
+/// other shards.
 pub const CLAIM_LIST_DEADLINE: Duration = Duration::from_millis(1_500);
 
 /// Time between the end of a session and the marking of its worker's claims. Most attempts of a worker that is alive

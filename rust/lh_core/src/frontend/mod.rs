@@ -203,8 +203,8 @@ impl Frontend {
         self.parts.run_shards.get_or_first(self.parts.slots.owner_of_task_def(tenant, name))
     }
 
-    /// Returns the shards that may have runs. A new shard has none before it has a leader, and callers must not wait for
-    /// its election. The slot table alone is not sufficient, because this server may have an outdated one.
+    /// Returns the shards that may have runs. A new shard has none before it has a leader, and callers must not wait
+    /// for its election. The slot table alone is not sufficient, because this server may have an outdated one.
     fn shards_with_runs(&self) -> impl Iterator<Item = &ShardHandle> {
         let in_table = self.parts.slots.shards();
         self.parts.run_shards.iter().filter(move |shard| shard.shard < in_table || shard.leader.get().is_some())
@@ -229,7 +229,8 @@ impl Frontend {
         }
     }
 
-    /// Checks whether the caller may refer to TaskRuns of this TaskDef. Errors: it may not, or there is no such TaskRun.
+    /// Checks whether the caller's rights cover the TaskDef of this TaskRun. Errors: it may not, or there is no such
+    /// TaskRun.
     async fn check_task_def_of(
         &self,
         shard: &ShardHandle,

@@ -1,5 +1,5 @@
 //! Counts tasks that workers have received and not reported yet. A shutdown waits a moment for their reports, because
-//! not every client repeats a report later, and so does a test clock.
+//! not every client repeats a report later. A test clock also waits for them before it moves.
 
 use std::{
     collections::HashMap,

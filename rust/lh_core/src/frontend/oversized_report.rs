@@ -1,6 +1,6 @@
 //! Shortens reports that exceed the size limit of messages. Only long fields are left out, and a note says so. An
-//! attempt whose result cannot be stored then fails at once, and a long text changes nothing, whatever a worker sends
-//! (04/TW-49).
+//! attempt whose result cannot be stored then fails at once, and a long log or error message is truncated without
+//! changing the outcome (04/TW-49).
 //!
 //! Fields are processed as they arrive, so that a report of any length takes no more memory than a normal one.
 
@@ -27,7 +27,7 @@ const FIELD_BYTES_MAX: usize = 256 * 1024;
 /// Length to which a longer text is truncated.
 const TEXT_BYTES: usize = 16 * 1024;
 
-/// Maximum length of a key and a length.
+/// Maximum size of a field's header: two varints, for its key and its length.
 const HEADER_BYTES_MAX: usize = 20;
 
 /// Numbers of fields in `ReportTaskRun`, `VariableValue`, `LHTaskError` and `LHTaskException`.
@@ -44,7 +44,7 @@ const CONTENT: u32 = 3;
 pub struct ReportTruncator {
     /// Complete short fields, still serialized.
     short_fields: BytesMut,
-    /// Long fields. Of the last one, `missing` bytes have not arrived yet.
+    /// Long fields. `missing` bytes of the last field have not arrived yet.
     long_fields: Vec<LongField>,
     missing: usize,
     /// The beginning of the next field.

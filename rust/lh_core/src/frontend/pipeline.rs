@@ -1,4 +1,7 @@
-//! Checks requests in the order of 08 section 1, and dispatches them to their handlers.
+//! Checks requests, and dispatches them to their handlers.
+//!
+//! The first check that fails decides the error, so the order is specified (08 section 1): shutdown, authentication,
+//! tenant, permissions, quota and overload. The message is read only after these checks.
 
 use std::{
     convert::Infallible,
@@ -97,7 +100,8 @@ impl Pipeline {
         let Some(route) = route.map(|route| &ROUTES[route]).or_else(|| routes::find_admin(path)) else {
             return self.reject(status::unknown_method(path), request);
         };
-        // Published workers try a report three times within a moment, and then drop the result of the task.
+        // Published workers try a report three times within a moment, and then drop the result of the task. So reports
+        // are accepted even during a shutdown.
         if self.frontend.is_stopping() && !route.is_task_report() {
             return self.reject(status::shutting_down(), request);
         }
@@ -363,8 +367,9 @@ async fn call_health(mut health: HealthServer<ServerHealth>, request: Request<In
 }
 
 impl Frontend {
-    /// Performs steps 3 to 6 and 8 of 08 section 1. Overload is checked before step 7, because an overloaded server
-    /// should not spend time on decoding the request.
+    /// Checks tenant, permissions, quota and overload (steps 3 to 6 and 8 of 08 section 1). Overload is checked before
+    /// the handler validates the request (step 7), because an overloaded server should not spend time on decoding the
+    /// request.
     fn authorize(
         &self,
         route: &'static Route,

@@ -202,8 +202,9 @@ const READ: RouteClass = RouteClass::Read;
 const DATA_WRITE: RouteClass = RouteClass::DataWrite;
 const NO_GRANT: Option<(AclResource, AclAction)> = None;
 
-/// All RPCs, sorted by name. Grants that contradict a name are intended: clients' roles are built on them (08/A-8). The
-/// two counts follow the better rule of 08/A-9.
+/// All RPCs, sorted by name. Some grants do not match the name of their RPC, such as a workflow grant for
+/// `SearchTaskDef`. That is intended, because existing roles rely on them (08/A-8). `CountNodeRun` and `CountTaskRun`
+/// need only the right to read what they count (08/A-9).
 pub const ROUTES: [Route; 108] = [
     row("ApplyWorkflowMigrationPlan", ADMIN_WRITE, Hot(ApplyWorkflowMigrationPlan), grant(AclWorkflow, Run)),
     row("AssignUserTaskRun", ADMIN_WRITE, Hot(AssignUserTaskRun), grant(AclUserTask, WriteMetadata)),
@@ -318,7 +319,7 @@ pub const ROUTES: [Route; 108] = [
     row("Whoami", READ, Hot(Whoami), NO_GRANT),
 ];
 
-/// The RPCs at [`ADMIN_PATH`]. Long-running ones access files of the server, or decide which servers get them, so they
+/// The RPCs at [`ADMIN_PATH`]. Long-running RPCs access files of the server, or decide which servers get them, so they
 /// need all rights.
 pub const ADMIN_ROUTES: [Route; 89] = [
     row("AcknowledgeCause", ADMIN_WRITE, Cold, grant(AclWorkflow, Run)),

@@ -45,8 +45,8 @@ pub struct TestClock {
     queues: Mutex<QueueProgress>,
 }
 
-/// Task queues with workers, by shard, tenant and TaskDef: length, age of the first task in ms, and the time since when
-/// both are unchanged.
+/// Task queues with workers, by shard, tenant and TaskDef: length, time at which the first task was scheduled, and the
+/// time since when both are unchanged.
 type QueueProgress = HashMap<(usize, String, String), ((usize, i64), Instant)>;
 
 /// The methods of the service.
@@ -135,8 +135,8 @@ impl TestClock {
             let awaits_workers = frontend.outstanding_tasks.any_started_within(worker_timeout)
                 || self.is_being_worked_on(frontend, &shards, queues, worker_timeout);
             let applied: Vec<u64> = shards.iter().map(|shard| shard.applied_index).collect();
-            // Work that was in progress before the second check, and is finished now, has changed a shard since the
-            // first one: shards and connections may have threads of their own.
+            // One idle check is not enough, because shards and connections may have threads of their own. Work that
+            // slips past the first check has changed a shard by the second check, or is still in progress then.
             let is_idle = !is_busy && !awaits_workers;
             let is_stable = is_idle && was_idle;
             was_idle = is_idle;

@@ -1,4 +1,7 @@
 //! Resolves the ACLs that name an application instead of a definition (08/E-4220, E-4221).
+//!
+//! An ACL with the name `application/shop` stands for every definition that the application `shop` owns. For each call,
+//! it is expanded into ordinary ACLs for those names, which the usual checks of names then use.
 
 use std::sync::Arc;
 
@@ -91,7 +94,7 @@ impl DefinitionOwners {
         Some(&key.1)
     }
 
-    /// Returns whether an application owns a TaskDef, or the workflow whose code that executes.
+    /// Returns whether an application owns a TaskDef, or the workflow whose activations are tasks of that TaskDef.
     pub(super) fn owns_task(&self, tenant: &str, application: &str, task_def: &str) -> bool {
         let Some(owned) = self.by_application.get(&(tenant.to_owned(), application.to_owned())) else { return false };
         let has = |kind: &str, name: &str| owned.contains(&(kind.to_owned(), name.to_owned()));
@@ -99,7 +102,8 @@ impl DefinitionOwners {
         has("task", task_def) || workflow.is_some_and(|name| has("workflow", name))
     }
 
-    /// Returns the workflows of an application, including those for the jobs of its tasks.
+    /// Returns the workflows of an application, including the one-task workflows by which clients run its tasks as
+    /// jobs.
     pub(super) fn workflows(&self, tenant: &str, application: &str) -> Vec<String> {
         let owned = self.by_application.get(&(tenant.to_owned(), application.to_owned())).into_iter().flatten();
         let names = owned.filter(|(kind, _)| kind != "schedule").flat_map(|(kind, name)| covered_names(kind, name));
@@ -134,7 +138,8 @@ impl DefinitionOwners {
     }
 }
 
-/// Returns the names that go with a definition: a task has a workflow for its jobs, and a workflow a task for its code.
+/// Returns the names that go with a definition. A task has the workflow `task-NAME`, which runs it alone as a job. A
+/// workflow has the TaskDef `NAME-python-step`, which executes its activations.
 fn covered_names(kind: &str, name: &str) -> Vec<(AclResource, String)> {
     let (task, workflow) = match kind {
         "task" => (name.to_owned(), format!("task-{name}")),

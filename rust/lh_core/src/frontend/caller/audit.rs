@@ -170,7 +170,8 @@ impl CallAudit {
 
     /// Stores the request; only the first one counts.
     pub fn set_request(&self, request: &Bytes) {
-        // The results of a form precede its user, for whom they could leave no space.
+        // The results of a form are omitted. They precede the user's id in the request, and could leave no space for
+        // it.
         let has_results = matches!(self.route.name, "CompleteUserTaskRun" | "SaveUserTaskRunProgress");
         self.request.get_or_init(|| without_large_fields(request, has_results.then_some(RESULTS_FIELD)));
     }

@@ -166,13 +166,15 @@ pub struct Caller {
     pub claims: Option<Arc<TokenClaims>>,
     /// The resolved Principal (08/P-3).
     pub principal: Arc<pb::Principal>,
-    /// Ids of the principals of groups whose rights `principal` unites; empty if it is a stored one (08/P-12).
+    /// If the caller has no stored principal of its own, `principal` unites the rights of its groups, and these are the
+    /// ids of the groups' principals. Otherwise empty (08/P-12).
     pub group_principals: Box<[String]>,
     /// Place in a trace of the run that the call starts, if that run is traced.
     pub trace: Option<Box<lh_machine::internal::TraceContext>>,
     /// The sender's id of the correlated event that the call puts (05/E-86).
     pub event_id: Option<Box<[u8]>>,
-    /// The sender of an event has found its run by a key (03/E-1810).
+    /// Whether the sender of an event has addressed the run by a key that the user chose, and not by its id
+    /// (03/E-1810).
     pub is_by_key: bool,
     /// Trace context of a call that starts a run which is not traced.
     pub unsampled_trace: Option<Box<lh_machine::internal::TraceContext>>,
@@ -182,7 +184,8 @@ pub struct Caller {
     pub authenticated_user: Option<AuthenticatedUser>,
     /// Limits the TaskDefs whose TaskRuns requests may refer to by id; `None` = all are allowed.
     pub task_run_filter: Option<Box<NameFilter>>,
-    /// Identifies the code keys of a worker; only for the RPCs with which it registers and polls.
+    /// Digests that identify the code keys of a worker, the secrets with which it proves to belong to an application;
+    /// only for the RPCs with which it registers and polls.
     pub key_digests: Box<[Vec<u8>]>,
 }
 
@@ -241,13 +244,14 @@ pub struct IdentitySnapshot {
     pub quotas: Quotas,
     /// The definitions of applications, which ACLs may refer to.
     pub owners: DefinitionOwners,
-    /// The applications that have a key or are closed, by tenant and name.
+    /// The applications that have a code key, or are closed to workers without a key or grant; by tenant and name.
     pub applications: OrdMap<(String, String), Application>,
 }
 
 impl IdentitySnapshot {
-    /// Returns the Principal of an identity, or else one with the rights of its groups together with the ids of their
-    /// principals, or else [`ANONYMOUS`] (08/P-3, P-12). Errors: none of them is stored yet.
+    /// Returns the stored Principal of an identity. If it has none, returns a Principal that unites the rights of its
+    /// groups, with the ids of the groups' principals. The last resort is [`ANONYMOUS`] (08/P-3, P-12). Errors: that
+    /// Principal is not stored yet either.
     pub(super) fn principal(
         &self,
         identity: Option<&AuthenticatedIdentity>,

@@ -72,7 +72,7 @@ fn scope_of(rpc: HotRpc) -> Option<RequestScope> {
     })
 }
 
-/// Returns whether [`handle`] decides on a call, for which the caller's other rights have this outcome.
+/// Returns whether [`handle`] decides on a call. `authorized` is the result of checking the caller's other rights.
 pub fn applies(route: &Route, caller: &Caller, authorized: &Result<Option<NameFilter>, Status>) -> bool {
     if authorized.as_ref().is_ok_and(|filter| filter.as_ref().is_none_or(NameFilter::needs_task_def)) {
         return false;
@@ -93,6 +93,7 @@ pub async fn handle(
     reader: FrameReader<Incoming>,
 ) -> Result<EncodedFrames, Status> {
     let (request, reservation) = reader.read_unary().await?;
+    // A call is confined if only the role can allow it: it may then reach only the runs of the caller's applications.
     let is_confined = other_rights.is_none_or(|filter| filter.check(&request).is_err());
     if is_confined && frontend.parts.machine_version.get().is_before(CONFINED_RESCUES) {
         return Err(Status::permission_denied("Missing permissions: the on-call role needs all servers upgraded"));
@@ -128,6 +129,7 @@ async fn confine(
     if rpc != HotRpc::RescueThreadRun {
         return Ok(request);
     }
+    // A rescue may also change other runs of the tree, so the machine gets the workflows that are allowed.
     let rescue = pb::RescueThreadRunRequest { own_workflows: workflows.join(" "), ..decode(name, request)? };
     Ok(rescue.encode_to_vec().into())
 }

@@ -41,7 +41,7 @@ pub struct QuotaReporter {
     identities: Arc<Identities>,
     clock: Arc<dyn Clock>,
     peer_hosts: Arc<dyn PeerHosts>,
-    /// The run shards by number, and the one of each hash slot.
+    /// The run shards by number, and the table that assigns hash slots to them.
     shards: (RunShards, SharedSlotTable),
     is_reporting: AtomicBool,
 }
@@ -119,6 +119,7 @@ impl QuotaReporter {
                 let command = Box::new(Command { tenant: tenant.clone(), kind });
                 let (reply_sender, reply) = oneshot::channel();
                 let (run_shards, slots) = &self.shards;
+                // All servers report a tenant's usage to the same shard: the owner of the empty root id.
                 let shard = run_shards.get_or_first(slots.owner(tenant, ""));
                 // A shard that has stopped drops the message, which closes the reply channel.
                 let _ = shard.inbox.send(ShardMessage::Propose { command, reply: Some(reply_sender.into()) });

@@ -2,6 +2,10 @@
 //!
 //! A quota applies to the whole cluster. Each server grants a share of it, which follows the demand:
 //! `quota_reporter.rs` exchanges the usage between the servers once a second.
+//!
+//! Each change takes a *permit*, and a server gets new permits for every *window* of half a second. A refused call adds
+//! to the *debt*, which only lengthens the retry delay that refusals name. The report of a task is never refused.
+//! Without a permit, it adds to the *overdraft*, which later windows repay, and which pauses the polls of the caller.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -18,11 +22,12 @@ const WINDOW: Duration = Duration::from_millis(500);
 /// same limit applies to the overdraft.
 const DEBT_WINDOWS: u64 = 60;
 
-/// Divisor of the permits that repay an overdraft. The others remain for new requests, so that a tenant with a long
-/// queue of tasks can still stop its runs.
+/// At most 1 / this of a window's permits repay an overdraft. The rest remains for new requests, so that a tenant with
+/// a long queue of tasks can still stop its runs.
 const REPAID_SHARE: u64 = 2;
 
-/// One permit, which a change needs. One of several servers may get less than a permit per window, and accumulates it.
+/// One permit, in the units in which permits are counted. In a cluster, a server may get only a fraction of a permit
+/// per window, and accumulates these fractions.
 const PERMIT: u64 = 1_000;
 
 /// This share of a quota is divided evenly between the servers, whatever the demand: a server without recent demand
@@ -85,8 +90,8 @@ struct QuotaDemand {
 }
 
 impl Quotas {
-    /// Adds a quota with this rate in changes per second. If it exists, it keeps its usage, so that a change of its rate
-    /// grants no new permits.
+    /// Adds a quota with this rate in changes per second. If it exists, it keeps its usage, so that a change of its
+    /// rate grants no new permits.
     pub fn put(&mut self, id: QuotaKey, rate: i32) {
         let usage = self.by_id.get(&id).map(|quota| quota.usage.clone()).unwrap_or_default();
         self.by_id.insert(id, Quota { per_second: u64::try_from(rate).unwrap_or(0), usage });
@@ -183,6 +188,7 @@ impl Quota {
         let windows =
             usage.window_start.map_or(1, |start| (now.saturating_sub(start).as_millis() / WINDOW.as_millis()) as u64);
         if windows > 0 {
+            // A window is half a second long, so it gets half of the rate.
             let permits = usage.demand.local_share(self.per_second.max(1).div_ceil(2) * PERMIT, servers());
             usage.start_window(now, windows, permits);
         }
@@ -190,7 +196,7 @@ impl Quota {
 }
 
 impl QuotaUsage {
-    /// Starts a window, so many `windows` after the last one.
+    /// Starts a window with `permits`. `windows` is the number of windows that have passed since the previous start.
     fn start_window(&mut self, now: Duration, windows: u64, permits: u64) {
         let new = permits.saturating_mul(windows);
         let repaid = self.overdraft.min(new / REPAID_SHARE);

@@ -25,8 +25,8 @@ pub enum RequestedName {
 /// Extracts the name from a serialized request.
 pub type NameExtractor = fn(Bytes) -> Result<RequestedName, DecodeError>;
 
-/// Returns the extractor for requests of an RPC. `None`: they name no definition of the kind that the grant is for (08
-/// section 4), but a run, for example. Then ACLs for certain names do not allow the RPC.
+/// Returns the extractor for requests of an RPC. `None` means that its requests name no definition of the kind that the
+/// grant is for (08 section 4); they may name a run, for example. Then ACLs for certain names do not allow the RPC.
 pub fn name_extractor(rpc: &str) -> Option<NameExtractor> {
     let extractor = EXACT_NAME_RPCS.iter().find(|(name, ..)| *name == rpc).map(|(.., extractor)| *extractor);
     extractor.or_else(|| search_extractor(rpc)).or_else(|| schedule_extractor(rpc))
@@ -132,7 +132,7 @@ fn search_extractor(rpc: &str) -> Option<NameExtractor> {
             Ok(RequestedName::Exact(request.wf_spec_id.unwrap_or_default().name))
         },
         "GetTaskDefSchema" | "ListWfSpecCode" | "PutTaskDefWithSchema" | "PutWfSpecWithCode" => |request| {
-            // These requests begin with the name.
+            // The name is the first field of all these requests, so one message type decodes them all.
             Ok(RequestedName::Exact(nesting::decode::<lh_machine::admin::ListWfSpecCodeRequest>(request)?.name))
         },
         // Workers have the right to run the TaskDef of the workflow's activations (03/E-1124).

@@ -1,5 +1,8 @@
 //! Recognises stray workers, which have neither a key of the application that they serve nor a grant for it (08/E-5411,
 //! E-5412).
+//!
+//! A *code key* is a secret of an application, which its workers get as `LHC_CODE_KEY`. An *open* application serves
+//! stray workers, and lists them in a worker group if it has a key. A *closed* application refuses them.
 
 use http::HeaderMap;
 use lh_machine::{admin::Application, pb::Principal};

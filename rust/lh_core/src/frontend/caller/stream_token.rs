@@ -19,7 +19,7 @@ use crate::frontend::{
 
 /// The token that a stream was opened with.
 ///
-/// A token that is revoked ends the stream. One that expires is succeeded by any newer token that the same principal
+/// A token that is revoked ends the stream. A token that expires is replaced by any newer token that the same principal
 /// uses at the same address, with the same groups: published workers get a new token for their next call, but reconnect
 /// only after a minute.
 pub struct StreamToken {

@@ -1,7 +1,8 @@
 //! Caches the owners of tokens, which the identity provider is asked for (08/N-4 to N-6).
 //!
-//! Frequent callers never wait for the provider: their tokens are introspected again before the cached owner expires.
-//! While the provider does not answer, cached owners stay valid for a few minutes.
+//! To *introspect* a token is to ask the provider whether it is valid, and whose it is. Frequent callers never wait for
+//! the provider: their tokens are introspected again before the cached owner expires. While the provider does not
+//! answer, cached owners stay valid for a few minutes.
 
 use std::{
     collections::HashMap,

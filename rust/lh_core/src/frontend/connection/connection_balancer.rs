@@ -28,8 +28,8 @@ impl ConnectionBalancer {
         ))
     }
 
-    /// Assigns a connection to the thread with the fewest. Among equals, the last one is chosen, because the first has
-    /// other work, too.
+    /// Assigns a connection to the thread with the fewest connections. Among equals, the last thread is chosen, because
+    /// the first thread has other work, too.
     pub fn assign(self: &Arc<Self>) -> ThreadAssignment {
         let fewest = (0..self.0.len()).rev().min_by_key(|number| self.0[*number].connections.load(Relaxed));
         let thread = fewest.unwrap_or_default();

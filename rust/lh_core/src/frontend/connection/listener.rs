@@ -170,8 +170,8 @@ pub async fn accept(
         } else if listener.certificates.is_none()
             && let Ok(permit) = shared.refusal_permits.clone().try_acquire_owned()
         {
-            // A client that does not complete the handshake increases its delay between attempts, so TLS needs no
-            // response.
+            // A client that does not complete the handshake increases its delay between attempts, so a TLS connection
+            // is simply closed. Only plain connections get the error.
             connections.spawn(async move {
                 refuse_connection(stream).await;
                 drop(permit);

@@ -72,9 +72,9 @@ pub struct Certificates {
 /// Connections that a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CertificateUse {
-    /// Those of clients.
+    /// Connections of clients.
     Clients,
-    /// Those between servers, which are clients of each other.
+    /// Connections between servers, which are clients of each other.
     Peers,
 }
 
@@ -286,7 +286,7 @@ fn check_peer_use(content: &[u8], path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns whether a certificate may be that of a server. One without the extension for its use may be.
+/// Returns whether a certificate may be that of a server. That includes a certificate without an extended key usage.
 pub fn may_identify_server(certificate: &CertificateDer<'_>) -> bool {
     let Ok(certificate) = Certificate::from_der(certificate) else { return false };
     match certificate.tbs_certificate.get::<ExtendedKeyUsage>() {

@@ -35,7 +35,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         }
         let published = tokio::select! {
             published = &mut event => published,
-            // Only servers that store the shard learn of its events.
+            // Only servers that store the shard learn of its events, so other servers repeat the read.
             () = sleep(limits::REMOTE_EVENT_INTERVAL), if shard.is_remote() => continue,
         };
         return match published {

@@ -1,5 +1,6 @@
-//! Handles `GetPermitWait` and `ListLimitUse` of `proto/admin/admin.proto`: what waits for limits, and how their permits
-//! are used. Permits are in other shards than the runs that need them.
+//! Handles `GetPermitWait` and `ListLimitUse`: what waits for limits, and how their permits are used.
+//!
+//! Permits are in other shards than the runs that need them, so these RPCs read several shards.
 
 use bytes::Bytes;
 use lh_machine::{
@@ -15,7 +16,7 @@ use crate::frontend::{
     Caller, Frontend, connection::frames::EncodedFrames, hot::decode, ids::required_wf_run_id, placement, status,
 };
 
-/// Number of entries of a response if the request has none, and the maximum.
+/// Number of entries of a response if the request names no count, and the maximum.
 const USES_DEFAULT: i64 = 100;
 const USES_MAX: i64 = 1000;
 

@@ -187,7 +187,7 @@ impl PollBody {
                 }
             }
         }
-        // Called last, so that a check whether the server is idle finds each task in one of the two counts.
+        // Called after `on_delivered`, so that the test clock always finds a task either unread or outstanding.
         self.polls.on_tasks_read(self.stream, tasks);
         self.metrics.polls.sent.fetch_add(tasks as u64, Relaxed);
         self.response_sender.send(responses.into_frames(), true)
@@ -222,7 +222,8 @@ impl PollBody {
                         return Err(status::invalid(format!("A poll has {} bytes at most", limits::MAX_POLL_BYTES)));
                     }
                     self.metrics.polls.received.fetch_add(1, Relaxed);
-                    // Only a session checks the right to a preview.
+                    // A preview contains the state of the run. Only a session checks the right to it, so this stream
+                    // gets none.
                     let request = pb::PollTaskRequest { takes_preview: false, ..decode("PollTask", message)? };
                     // A poll for an unknown TaskDef waits like any other (TW-34e); one with an empty name could never
                     // be served.

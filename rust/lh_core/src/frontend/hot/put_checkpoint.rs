@@ -1,5 +1,7 @@
-//! Handles `PutCheckpoint`: stores an intermediate result of a running attempt (04 section 12). `StageRows` and
-//! `ReadRows` do the like for the rows of an activation (03/E-1120, E-1121), and `CompleteTaskInputs` for inputs.
+//! Handles `PutCheckpoint`, which stores an intermediate result of a running attempt (04 section 12).
+//!
+//! Other calls of a running attempt are here too. `StageRows` and `ReadRows` write and read the rows of an activation
+//! (03/E-1120, E-1121). `CompleteTaskInputs` stores the defaults that a worker has generated for the task's inputs.
 
 use bytes::Bytes;
 use lh_machine::{Read, Reply, admin, internal::command, pb};
@@ -27,7 +29,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     }
 }
 
-/// Handles `CompleteTaskInputs` once they are durable (03/E-1762).
+/// Handles `CompleteTaskInputs` once the inputs are durable (03/E-1762).
 pub async fn complete_inputs(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let request: admin::CompleteTaskInputsRequest = decode("CompleteTaskInputs", request)?;
     let shard = shard_of_task(frontend, caller, request.task_run_id.as_ref()).await?;

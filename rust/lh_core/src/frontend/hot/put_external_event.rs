@@ -31,7 +31,8 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     } else if caller.is_by_key {
         let put = PutEventByKey { request: Some(request.clone()) };
         match Box::pin(frontend.propose(&shard, caller, command::Kind::PutEventByKey(put))).await {
-            // A cluster before machine version 15 does not know the command. An invalid event is refused again.
+            // A cluster before machine version 15 rejects the command as invalid, so the plain command follows. If the
+            // event itself is invalid, that command is rejected too.
             Err(status) if status.code() == Code::InvalidArgument => {}
             outcome => return encoded(outcome?),
         }

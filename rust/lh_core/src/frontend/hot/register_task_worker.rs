@@ -30,7 +30,7 @@ pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     let of_workflow = (task_def == COMPUTING_TASK).then(|| step_queues::of_workflow(&request.workflow));
     for name in std::iter::once(task_def.to_owned()).chain(of_workflow).chain(stray_group) {
         let shard = frontend.shard_of_task_def(&caller.tenant, &name).clone();
-        // Servers of earlier releases do not know the field `workflow`.
+        // Servers of earlier releases do not know the field `workflow`, so the name of the group replaces it.
         let task_def_id = Some(pb::TaskDefId { name });
         let request = pb::RegisterTaskWorkerRequest { task_def_id, workflow: String::new(), ..request.clone() };
         let command = RegisterTaskWorker { request: Some(request), hosts: hosts.clone() };

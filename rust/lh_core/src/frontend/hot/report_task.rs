@@ -56,7 +56,7 @@ pub(super) async fn propose(
         let claim = Some(UnclaimTask { task_run_id: task_run_id.cloned(), attempt_number: report.attempt_number });
         let decline = command::Kind::DeclineTask(DeclineTask { claim, misfit, worker });
         let outcome = frontend.propose(&shard, caller, decline).await;
-        // If the command is rejected, the report hands the attempt back (04/TW-55a).
+        // If the machine rejects `DeclineTask`, the report is proposed instead, and hands the attempt back (04/TW-55a).
         declined = Some(outcome).filter(|it| !it.as_ref().is_err_and(|status| status.code() == Code::InvalidArgument));
     }
     let outcome = match declined {
@@ -69,7 +69,8 @@ pub(super) async fn propose(
     Ok(())
 }
 
-/// Returns whether the caller may also report the activation in its report, and charges its quota for that (03/E-1181).
+/// Returns whether the caller may send the early activation that its report contains, and charges its quota for that
+/// (03/E-1181).
 fn admits_early_activation(frontend: &Frontend, caller: &Caller, report: &pb::ReportTaskRun) -> bool {
     let is_allowed = caller.task_run_filter.as_ref().is_none_or(|filter| {
         early::of_report(report).is_some_and(|early| filter.check_task_def(early.task_def_name).is_ok())
@@ -82,7 +83,7 @@ fn extension(report: &pb::ReportTaskRun, request: Bytes) -> ReportExtension {
     if !matches!(report.status(), TaskStatus::TaskFailed | TaskStatus::TaskException) {
         return ReportExtension::default();
     }
-    // Another client may use the numbers of the fields for something else.
+    // Another client may use the numbers of the fields for something else, so a decoding error is ignored.
     decode("ReportTask", request).unwrap_or_default()
 }
 

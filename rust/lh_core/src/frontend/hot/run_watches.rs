@@ -57,7 +57,7 @@ impl ReportingAttempts {
 }
 
 /// Handles `ReportProgress`. A message that is refused does not affect those of other tasks. Errors: `INVALID_ARGUMENT`
-/// for a missing id or a fraction that is none; `NOT_FOUND` for an unknown attempt; `PERMISSION_DENIED`.
+/// for a missing id or a fraction outside 0 to 1; `NOT_FOUND` for an unknown attempt; `PERMISSION_DENIED`.
 pub async fn report_progress(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let request: ReportProgressRequest = decode("ReportProgress", request)?;
     let mut batches: Vec<(pb::WfRunId, Vec<Vec<u8>>)> = Vec::new();
@@ -87,7 +87,7 @@ pub async fn report_progress(frontend: &Frontend, caller: &Caller, request: Byte
     }
 }
 
-/// Checks a message; returns the run that it belongs to and its form for followers.
+/// Checks a message; returns the run that it belongs to and the serialized message for the clients that follow the run.
 async fn accept_progress(
     frontend: &Frontend,
     caller: &Caller,
@@ -246,8 +246,9 @@ fn wait_deadline(wait_ms: i64) -> Instant {
     Instant::now() + Duration::from_millis(wait_ms.max(0).unsigned_abs()).min(limits::MAX_WATCH_TIME)
 }
 
-/// Sends a request to the leader of a run's shard, and returns the response. It is `None`, or empty if another server has
-/// waited, if there is none before the deadline. The request is sent before the future is returned.
+/// Sends a request to the leader of a run's shard, and returns the response. If the deadline passes first, the result
+/// is `None`, or an empty response if it has passed on the leader's server. The request is sent before the future is
+/// returned.
 fn watch(
     frontend: &Frontend,
     caller: &Caller,

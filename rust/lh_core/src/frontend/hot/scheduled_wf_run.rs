@@ -51,7 +51,7 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
     require_id_length(request.declared_by(), "declared_by")?;
     require_owner(frontend, caller, &request)?;
     if request.first_date() != 0 || request.last_date() != 0 {
-        // A replica of an earlier release would execute the command without the dates.
+        // A replica of an earlier release would execute the command without the dates, so all servers must know them.
         require_dates(frontend.parts.machine_version.get()).map_err(|rejection| status::from_rejection(&rejection))?;
     }
     let zone = Some(zone_named(frontend, request.time_zone())?);

@@ -1,4 +1,7 @@
 //! Tracks the attempts for which the heartbeats of a session count, so that a heartbeat need not list them.
+//!
+//! A heartbeat of the session counts for every attempt that the session *holds*. To save work, only a few heartbeats
+//! per timeout are passed to the shard of each attempt.
 
 use std::time::Duration;
 
@@ -66,7 +69,7 @@ impl HeldAttempts {
             .filter_map(move |(key, held)| held.next_heartbeat.take_if(|at| *at <= now).map(|_| key.clone()))
     }
 
-    /// Sets the time of the next heartbeat that counts. With a timeout of 0, it is the next one that arrives.
+    /// Sets the time of the next heartbeat that counts. With a timeout of 0, the very next heartbeat is passed on.
     pub fn schedule(&mut self, attempt: &AttemptKey, timeout_ms: u32) {
         if let Some(held) = self.0.get_mut(attempt) {
             held.next_heartbeat = Some(next_heartbeat(timeout_ms));

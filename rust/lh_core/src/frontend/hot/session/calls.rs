@@ -170,6 +170,8 @@ fn add_result(
         }
         Ok(CallSuccess::Watched(attempt, state)) => {
             if let Some(attempt) = attempt.filter(|_| state.heartbeat_timeout_ms > 0) {
+                // No stream of this session is known to have delivered the attempt, and its next heartbeat is due at
+                // once.
                 attempts.hold(attempt, 0, 0);
             }
             response.results.push(SessionCallResult { number, response: state.encode_to_vec(), error: None });
@@ -186,6 +188,7 @@ fn receipt(
     attempts: &mut HeldAttempts,
 ) -> Option<HeartbeatReceipt> {
     match state.map(|state| state.heartbeat_timeout_ms) {
+        // The attempt has ended, or needs no heartbeats.
         Some(0) => attempts.release(attempt),
         timeout_ms => attempts.schedule(attempt, timeout_ms.unwrap_or(0)),
     }

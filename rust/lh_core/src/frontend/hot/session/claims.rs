@@ -1,4 +1,7 @@
 //! Handles `SettleClaims`, and marks the claims of a worker whose session has broken (04/E-2300, E-2301, E-2310).
+//!
+//! A *settlement* is what a worker says about one of its claims when it reconciles them, for example that the attempt
+//! has never arrived.
 
 use std::sync::Arc;
 

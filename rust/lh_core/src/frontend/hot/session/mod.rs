@@ -127,7 +127,7 @@ pub struct SessionBody {
     held_request: Option<WorkerSessionRequest>,
     /// Ends when the worker has stopped sending heartbeats. A dead process may leave its connection open.
     silence: Option<Pin<Box<Sleep>>>,
-    /// Ends when it has stopped sending pings. Heartbeats continue while its event loop is blocked.
+    /// Ends when the worker has stopped sending pings. Unlike heartbeats, pings stop while its event loop is blocked.
     ping_timeout: Option<Pin<Box<Sleep>>>,
     owes_pong: bool,
     streams: SessionStreams,
@@ -161,6 +161,7 @@ impl SessionBody {
     /// After an error, the worker repeats its unanswered reports, which is harmless (04/TW-39).
     fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
         let mut response = WorkerSessionResponse::default();
+        // The first response is empty and is sent at once. It shows the worker that the session is open.
         if std::mem::replace(&mut self.is_greeted, true) {
             if self.shutdown.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Err(status::shutting_down()));
@@ -191,7 +192,7 @@ impl SessionBody {
         self.token.as_mut().map_or(Poll::Ready(Ok(())), |token| token.poll_valid(context))
     }
 
-    /// Ends the session if its principal has changed in any way (08/G-2). The next one gets the new rights.
+    /// Ends the session if its principal has changed in any way (08/G-2). The next session gets the new rights.
     fn recheck_permissions(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         let SessionOrigin { frontend, caller, .. } = &*self.origin;
         while self.identity_change.as_mut().poll(context).is_ready() {

@@ -1,4 +1,7 @@
 //! Serves the poll streams of a session. To the dispatcher, each is like a call of `PollTask`, with a poll per credit.
+//!
+//! A worker sends the request of a poll once, when it opens a stream. Afterwards it sends only *credits*, each of which
+//! asks for one more task.
 
 use std::{
     collections::BTreeMap,
@@ -37,13 +40,15 @@ pub struct SessionStreams {
     origin: Arc<SessionOrigin>,
     /// By the numbers that the worker has chosen.
     streams: BTreeMap<u64, SessionStream>,
-    /// The stream that has filled the last response. The next one begins behind it, so that no stream starves.
+    /// The stream that has filled the last response. The next response begins with the following stream, so that no
+    /// stream starves.
     last_served: u64,
     /// No credits become polls before it ends, because task reports have overdrawn a quota.
     quota_pause: Option<Pin<Box<Sleep>>>,
-    /// Whether it has opened a stream for activations, so that its tasks get previews (03/E-1180).
+    /// Whether the session has opened a stream for activations. Its tasks then get previews for early activations
+    /// (03/E-1180).
     serves_workflows: bool,
-    /// The number of its worker, if that reconciles claims.
+    /// The random number that identifies the worker, if the worker reconciles claims.
     worker: Option<u64>,
     /// When its heartbeats were found to have stopped.
     silent_since: Option<Instant>,
@@ -135,7 +140,7 @@ impl SessionStreams {
         self.streams.values_mut().for_each(SessionStream::half_close);
     }
 
-    /// Does the same for a worker whose heartbeats have stopped, and marks its claims (04/E-2310).
+    /// Withdraws the polls of a worker whose heartbeats have stopped, and marks its claims as disconnected (04/E-2310).
     pub fn on_silence(&mut self) {
         self.silent_since = Some(Instant::now());
         self.half_close_all();
@@ -208,6 +213,7 @@ impl SessionStreams {
 
 impl Drop for SessionStreams {
     fn drop(&mut self) {
+        // After a long silence, the server or a proxy may have closed the connection, which proves nothing.
         if self.silent_since.is_none_or(|since| since.elapsed() < limits::SESSION_EVIDENCE_SILENCE_MAX) {
             self.mark_claims(Evidence::ClosedConnection);
         }
@@ -267,7 +273,8 @@ impl SessionStream {
                     remove_forbidden_preview(&self.origin, &mut task);
                     let (id, outstanding) = (task.task_run_id.as_ref(), &frontend.outstanding_tasks);
                     outstanding.on_delivered(outstanding.attempt_id(id, task.attempt_number));
-                    // A worker may defer an attempt that is quarantined. It watches the attempt when it begins.
+                    // A worker may defer an attempt that is quarantined. So heartbeats count for such an attempt only
+                    // once the worker begins it and watches it.
                     if self.heartbeat_timeout_ms > 0 && task.apart_claim.is_empty() {
                         attempts.hold(AttemptKey::new(id, task.attempt_number), number, self.heartbeat_timeout_ms);
                     }
@@ -279,7 +286,7 @@ impl SessionStream {
                 None => break,
             }
         }
-        // Called last, so that a check whether the server is idle finds each task in one of the two counts.
+        // Called after `on_delivered`, so that the test clock always finds a task either unread or outstanding.
         frontend.parts.polls.on_tasks_read(self.dispatcher_stream, responses.len());
         frontend.metrics.polls.sent.fetch_add(responses.len() as u64, Relaxed);
         let end = end.map(|outcome| {
