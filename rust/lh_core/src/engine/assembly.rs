@@ -138,7 +138,7 @@ async fn open(parts: StartupParts, threads: &EngineThreads) -> io::Result<(Runni
     peers.set_call_handler(cold_pool.clone());
     let cluster_peers = Arc::new(ClusterPeers::new(cluster, server, peers.clone(), machine_version.clone()));
     let identities = Arc::<Identities>::default();
-    // As long as the metadata have no table, no slot has moved.
+    // Until the metadata have a slot table, no slot has moved, so the original number of shards applies.
     let slots = SharedSlotTable::modulo(directory.identity.created_shards);
     let (shared_identities, shared_peers, shared_slots) = (identities.clone(), cluster_peers.clone(), slots.clone());
     effects.set_metadata_listener(move |metadata| {
@@ -235,8 +235,8 @@ struct SharedParts<'a> {
     machine_version: ClusterMachineVersion,
 }
 
-/// Waits until the shards have recovered, then listens. One of several servers cannot recover without the others, so it
-/// listens at once, and its callers wait in the shards.
+/// Waits until the shards have recovered, then listens. A member of a cluster cannot recover without the other servers,
+/// so it listens at once, and its callers wait in the shards.
 async fn serve(
     settings: &EngineSettings,
     certificates: ListenerCertificates,

@@ -29,8 +29,9 @@ const IDENTITY_BYTES_MAX: usize = 512;
 /// Keys of the lines in an identity.
 const IDENTITY_KEYS: [&str; 6] = ["cluster", "server", "created_ms", "run_shards", "copy_of", "log_end"];
 
-/// Start of the first line of an identity, which has the checksum of the others. Earlier releases write none. They
-/// refuse unknown keys but use the last line of each key, so they can read this one.
+/// Start of the first line of an identity, which has the checksum of the other lines. Earlier releases write no
+/// checksum, and refuse unknown keys. The line therefore reuses the key `cluster`: those releases use the last line of
+/// each key, so they ignore it.
 const CHECKSUM_PREFIX: &str = "cluster crc32c=";
 
 /// Number of a server whose identity contains none.
@@ -56,7 +57,7 @@ pub struct Identity {
     pub created_ms: i64,
     /// Number of run shards; runs are spread over them by hash.
     pub run_shards: u32,
-    /// Number of those with which the directory was created.
+    /// Number of run shards with which the directory was created.
     pub created_shards: u32,
     /// Identity of the original if this is a copy: a backup, or a directory that was restored from one.
     pub copy_of: Option<[u8; 16]>,
@@ -141,7 +142,8 @@ impl DataDirectory {
     /// original.
     pub fn copy_number(&self) -> u32 {
         match copied_ms(&self.path) {
-            // Each copy of the same files belongs to another server.
+            // Copies of the same files share an identity, so the time of copying distinguishes them. 0 is the
+            // original's.
             Some(copied_ms) => self.identity.copy().wrapping_add(copied_ms as u32).max(1),
             None => self.identity.copy(),
         }

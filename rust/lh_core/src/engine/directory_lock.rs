@@ -44,6 +44,7 @@ impl DataDirectoryLock {
         lock.lock_identity()?;
         lock.write_content(&format!("{HOLDER_PREFIX}{} {HOLDER_NOTE}", std::process::id()))
             .map_err(|error| with_path(&error, &lock_path))?;
+        // A start that fails restores the previous text, so that the evidence of an unclean stop is kept.
         lock.content_on_release = Some(previous);
         Ok(lock)
     }

@@ -3,7 +3,7 @@
 //!
 //! A backup consists of stores, each in the state of some moment, and of the log after them up to one later moment: a
 //! crash at that moment would have left the same. Every copy has an identity of its own, which its log contains in each
-//! record; only a copy for another server of the same cluster has the cluster's.
+//! record; only a copy for another server of the same cluster keeps the identity of the cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

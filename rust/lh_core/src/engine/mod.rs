@@ -144,7 +144,8 @@ struct StartedEngine {
 
 impl Engine {
     /// Creates an engine with these stores (run shards in order, then metadata; `None` = other servers store the shard)
-    /// and cold threads, without starting it. `lock` is that of the data directory; if it is missing, `start` acquires it.
+    /// and cold threads, without starting it. `lock` is that of the data directory; if it is missing, `start` acquires
+    /// it.
     pub fn new(
         settings: EngineSettings,
         stores: Vec<Option<Arc<dyn Store>>>,
@@ -303,7 +304,8 @@ impl Engine {
         let running = running.as_ref().ok_or(EngineError::NotRunning)?;
         let unknown = || ShardError::Unavailable(format!("this server has no shard {shard}"));
         let handle = running.effects.shards.get(shard).ok_or_else(unknown)?;
-        // The group may have removed this server while it was down. The replica hears nothing then.
+        // If the group has removed this server while it was down, its replica learns of no leader. The reports of the
+        // other servers are the fallback.
         Ok(handle.leader.get().filter(|_| !handle.is_remote()).or_else(|| running.peers.statuses.leaders.get(shard)))
     }
 
@@ -418,7 +420,8 @@ impl Engine {
         self.await_delivery(MachineConfig::META_SHARD, timeout)
     }
 
-    /// Waits until other shards have applied all messages that this one has sent by now, except parked ones.
+    /// Waits until other shards have applied all messages that this one has sent by now, except those that are parked
+    /// in the outbox while their target tree moves.
     pub fn await_delivery(&self, shard: u32, timeout: Duration) -> Result<(), EngineError> {
         self.send_to_shard_within(timeout, shard, |reply| ShardMessage::AwaitDelivery { reply }).map(|_| ())
     }

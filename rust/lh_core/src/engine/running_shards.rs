@@ -41,8 +41,8 @@ pub(super) struct ShardAddition {
 }
 
 impl RunningShards {
-    /// Opens log and stores, starts the shards, and connects the effects with them. The log keeps its segments from the
-    /// given one on for the archive.
+    /// Opens log and stores, starts the shards, and connects the effects with them. The log keeps the segment
+    /// `log_retained_from` and all later segments for the archive.
     pub fn open(
         environment: &Environment,
         stores: Vec<Option<Arc<dyn Store>>>,

@@ -1,4 +1,4 @@
-//! Shortens the waits for replies while the server stops. Without a majority, each of them takes up to a minute.
+//! Shortens the waits for replies while the server stops. Without a majority, each wait takes up to a minute.
 
 use std::time::Duration;
 
