@@ -1,5 +1,9 @@
 //! Provides the time of the cluster: a server whose clock differs from most others uses theirs. Otherwise, time would
 //! go back, or far ahead, whenever such a server becomes a leader.
+//!
+//! For example, if two other servers agree on 12:00 and the local clock shows 12:05, this clock returns 12:00. A
+//! difference of up to a second is not corrected. Neither is a difference from a single other server, because either
+//! clock could be wrong.
 
 use std::{
     collections::BTreeMap,
@@ -18,8 +22,8 @@ use crate::ports::Clock;
 pub struct ClusterClock {
     local: Arc<dyn Clock>,
     samples: Mutex<BTreeMap<u64, ClockSample>>,
-    /// Range of most clocks, relative to the monotonic one of this server, in µs; and until when it is valid, in ns of
-    /// that clock.
+    /// The result of [`majority_range`], as offsets from the monotonic clock of this server, in µs. It is valid until
+    /// `valid_until_ns` on that clock, which is 0 if there is no range.
     earliest_us: AtomicI64,
     latest_us: AtomicI64,
     valid_until_ns: AtomicU64,
@@ -54,7 +58,7 @@ impl ClusterClock {
     pub fn record_sample(&self, server: u64, requested_ns: u64, wall_us: i64) {
         let now_ns = self.local.monotonic_ns();
         let round_trip_ns = now_ns.saturating_sub(requested_ns);
-        // The other clock was read at some moment in between.
+        // The other clock was read at some moment of the round trip. The middle is assumed, so a long trip is useless.
         if round_trip_ns <= limits::CLOCK_SAMPLE_ROUND_TRIP_MAX_NS {
             let offset_us = wall_us.saturating_sub(us(requested_ns + round_trip_ns / 2));
             self.update_samples(|samples| {

@@ -117,7 +117,7 @@ pub fn decode_request(request: &[u8], sender: u64) -> Option<(ShardMessage, Pend
         }
         Kind::ForwardPoll(internal::ForwardPoll { tenant, poll, heartbeat_timeout_ms, origin }) => {
             let (result_sender, results) = unbounded_channel();
-            // The server that forwards the poll knows its shard and number.
+            // Shard and number are 0 here, because only the server that has forwarded the poll needs them.
             let mut forwarded_poll = ForwardedPoll::new(0, 0, result_sender);
             forwarded_poll.heartbeat_timeout_ms = heartbeat_timeout_ms;
             forwarded_poll.origin = origin;
@@ -156,7 +156,7 @@ pub fn decode_server_reply(response: &[u8]) -> Result<Vec<u8>, ShardError> {
     }
 }
 
-/// Returns the leader that a server names because it does not lead itself.
+/// Returns the leader that a server names in its response when it is not the leader.
 pub fn leader_hint(response: &[u8]) -> Option<internal::ShardLeader> {
     match internal::PeerReply::decode(response).ok()?.outcome? {
         Outcome::Error(error) => error.leader,
@@ -171,7 +171,7 @@ impl PendingResponse {
         let no_response = || ShardError::Unavailable(OUTCOME_UNKNOWN.to_owned());
         let outcome = match self {
             Self::Command(receiver) => receiver.await.unwrap_or_else(|_| Err(no_response())).map(from_reply),
-            // A replica that has failed drops its reads. Their servers repeat them.
+            // A replica that has failed drops its reads. `NotLeader` makes the calling servers repeat them.
             Self::Read(receiver) => receiver.await.unwrap_or(Err(ShardError::NotLeader)).map(Outcome::Read),
             Self::Watch(receiver, limit) => match timeout(limit, receiver).await {
                 Ok(reply) => reply.unwrap_or_else(|_| Err(no_response())).map(Outcome::Read),

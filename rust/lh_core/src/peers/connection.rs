@@ -1,5 +1,7 @@
-//! Maintains the connection to one other server: two streams, which are opened again whenever they break, as long as
-//! the connection is in use.
+//! Maintains the connection to one other server.
+//!
+//! A connection has a stream for Raft messages and a stream for requests. Both are opened again whenever they break,
+//! as long as the connection is in use.
 
 use std::{
     io,
@@ -163,7 +165,7 @@ pub struct PeerConnector {
     is_wanted: watch::Receiver<bool>,
     /// Reason of the last refusal. Each reason is logged once, not on every reconnect.
     last_refusal: String,
-    /// Refusals as a duplicate since the stream was last accepted.
+    /// Refusals because another process uses this server's number, since the stream was last accepted.
     duplicate_refusals: u32,
 }
 

@@ -34,8 +34,9 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(1_100);
 /// network of 130 Mbit/s.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Refusals as a duplicate after which a server gives up. With [`RECONNECT_DELAY`] they take twice as long as
-/// [`IDLE_TIMEOUT`], after which the streams of a former process have ended.
+/// Number of refusals after which a server gives up because another process is connected under its number. With
+/// [`RECONNECT_DELAY`] they take twice as long as [`IDLE_TIMEOUT`], after which the streams of a former process have
+/// ended.
 pub const DUPLICATE_REFUSALS_MAX: u32 = 80;
 
 /// Minimum interval between log lines about refused connections: a refused server retries ten times a second.
@@ -56,8 +57,9 @@ pub const NEIGHBOURS: usize = 6;
 /// in this time.
 pub const UNUSED_ROUNDS_MAX: u32 = 20;
 
-/// Time in ns without a summary after which a server connects to all others: longer than the election of another leader
-/// of the metadata group, which would otherwise open every connection of the cluster.
+/// Time in ns without a summary of all servers' statuses (see `on_demand.rs`) after which a server connects to all
+/// others: longer than the election of another leader of the metadata group, which would otherwise open every
+/// connection of the cluster.
 pub const SUMMARY_TTL_NS: u64 = 5_000_000_000;
 
 /// Time in ns within which a server must have responded to be available. It is shorter than the election of another

@@ -1,8 +1,9 @@
 //! Decides which connections stay open, so that their number does not grow with the cluster (decision 052).
 //!
-//! A connection opens when something is sent, and closes when it has been unused for a while. Those to the leader of
-//! the metadata group and to some neighbours never close. That leader is connected to all servers, and its status
-//! has a summary of theirs. Without a recent summary, a server connects to all others.
+//! A connection opens when something is sent, and closes when it has been unused for a while. The connections to the
+//! leader of the metadata group and to some *neighbours*, the servers with the next numbers, never close. That leader
+//! is connected to all servers, and its status includes a *summary* of their statuses. Without a recent summary, a
+//! server connects to all others.
 
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ impl Peers {
             if needs_all || leader == Some(*server) || neighbours.contains(server) {
                 connection.keep_open();
             } else if connection.close_if_unused() {
-                // Its clock may be corrected unnoticed from now on.
+                // The clock of that server may be set unnoticed from now on, so its sample must not count.
                 self.statuses.clock.forget(*server);
             }
         }

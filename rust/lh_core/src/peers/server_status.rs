@@ -1,4 +1,8 @@
 //! Exchanges the status of the servers periodically, independently of their shards.
+//!
+//! A status has the time of a server, the state of its disk, and the leaders of the shards that it stores. Not all
+//! servers are connected to each other, so the leader of the metadata group adds a *summary* of what it knows about all
+//! servers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

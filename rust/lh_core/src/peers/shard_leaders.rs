@@ -12,7 +12,7 @@ use lh_machine::internal::ShardLeader;
 pub struct ShardLeaders(Mutex<BTreeMap<u32, ShardLeader>>);
 
 impl ShardLeaders {
-    /// Records a leader, unless one of a later term is known.
+    /// Records a leader, unless a leader of a later term is known.
     pub fn record(&self, leader: ShardLeader) {
         let mut leaders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = leaders.entry(leader.shard).or_default();
