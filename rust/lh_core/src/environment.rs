@@ -72,7 +72,8 @@ impl Clock for SystemClock {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Each thread has its own runtime. Unlike processor time, its count includes the wait for a processor.
+    /// Asks the runtime, because each thread has its own. Unlike processor time, the result includes the time in which
+    /// the thread has waited for a processor.
     fn thread_busy_ns(&self) -> u64 {
         let busy = tokio::runtime::Handle::current().metrics().worker_total_busy_duration(0);
         u64::try_from(busy.as_nanos()).unwrap_or(u64::MAX)

@@ -1,6 +1,7 @@
 //! Writes the engine's lines to the server's log: standard error, in the format of the lines from Python.
 //!
-//! Its disk may hang, or nobody may read its pipe. So in a server, only one thread waits for it (03/E-1901).
+//! A write to standard error can block, because its disk hangs or nobody reads its pipe. So a server queues its lines,
+//! and only one dedicated thread writes them (03/E-1901).
 
 use std::{
     fmt::Arguments,

@@ -35,15 +35,17 @@ struct ParentSpan {
 }
 
 impl Sampler {
-    /// Creates a sampler for a ratio from 0 to 1. With `follows_parent`, it applies to calls without a context only.
+    /// Creates a sampler for a ratio from 0 to 1. With `follows_parent`, the ratio applies to calls without a context
+    /// only.
     pub fn new(ratio: f64, follows_parent: bool, entropy: &dyn Entropy) -> Self {
         let threshold = ((1.0 - ratio) * (1_u64 << RANDOM_BITS) as f64) as u64;
         Self { threshold, follows_parent, seed: entropy.next_u64(), generated_ids: AtomicU64::new(0) }
     }
 
-    /// Returns the context of the run that a call starts if it is traced, and otherwise the caller's context, which its
-    /// tasks get. An invalid `traceparent` is ignored, as W3C requires. Of several, the last one counts, because an
-    /// interceptor appends that of its own span.
+    /// Decides on the run that a call starts. The first result is the context of a traced run. If the run is not
+    /// traced, the second result is the caller's context, which the run passes to its tasks. An invalid `traceparent`
+    /// is ignored, as W3C requires. Of several, the last one counts, because an interceptor appends that of its own
+    /// span.
     pub fn sample(&self, headers: &HeaderMap) -> (Option<Box<TraceContext>>, Option<Box<TraceContext>>) {
         let header = headers.get_all("traceparent").iter().next_back();
         let Some(parent) = header.and_then(|value| parse_traceparent(value.to_str().ok()?)) else {

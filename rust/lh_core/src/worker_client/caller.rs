@@ -27,7 +27,8 @@ use super::{
 
 const TENANT_HEADER: &str = "tenantid";
 
-/// Part of the refusal of a server without a leader. It is not repeated here, because the caller may know other servers.
+/// Part of the refusal of a server without a leader. A call with this refusal is not repeated here, because the caller
+/// may know other servers.
 const NO_LEADER: &str = "has no leader at the moment; nothing was done";
 
 /// Without this limit, the system tries to reach a dead host for two minutes, and resolves no other address meanwhile.
@@ -101,8 +102,8 @@ pub(super) struct RpcCaller {
     waits_when_exhausted: bool,
 }
 
-/// Returns the runtime of the thread that all clients of a process share: a task costs that thread less time than
-/// Python.
+/// Returns the runtime of the thread that all clients of a process share: one thread is enough, because a task takes
+/// less time there than in Python.
 ///
 /// A forked process does not inherit threads, so it gets one of its own.
 pub(super) fn runtime() -> io::Result<Handle> {
@@ -199,7 +200,8 @@ impl RpcCaller {
         };
         match tokio::time::timeout(call.timeout, attempt).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            // The channel has a timer of its own for the deadline, whose status is `CANCELLED`.
+            // The channel has a timer of its own for the deadline, whose status is `CANCELLED`. A local error after the
+            // deadline therefore becomes `DEADLINE_EXCEEDED`.
             Ok(Err(status)) if status.source().is_none() || start.elapsed() < call.timeout => Err(status),
             _ => Err(Status::deadline_exceeded("no answer in time")),
         }

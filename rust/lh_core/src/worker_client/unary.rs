@@ -35,7 +35,7 @@ pub struct AwaitedCalls {
 }
 
 impl UnaryClient {
-    /// Creates a client. Errors: as for [`super::WorkerClient::new`].
+    /// Creates a client. Errors: as for [`super::SessionClient::new`].
     pub fn new(settings: ConnectionSettings) -> io::Result<Self> {
         let (caller, inbox) = (Arc::new(RpcCaller::new(settings)?), Arc::new(ReceiveBuffer::new()?));
         Ok(Self { caller, runtime: runtime()?, inbox, started: Mutex::default() })
@@ -53,7 +53,8 @@ impl UnaryClient {
 
     /// Starts calls whose outcomes arrive in the inbox, with their numbers.
     ///
-    /// They are passed to the other thread at once: waking it takes longer than a call, and they share a write.
+    /// All calls are passed to the connection's thread together, because waking that thread takes longer than a call,
+    /// and because the calls can then share one write to the socket.
     pub fn start(&self, calls: Vec<(u64, UnaryCall)>) {
         let mut started = lock(&self.started);
         let prepare = |(number, call): (u64, UnaryCall)| {
