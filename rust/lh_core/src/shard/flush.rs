@@ -71,7 +71,7 @@ impl BackgroundJob for FlushJob {
         {
             let event = match self.write(&mut request) {
                 // A full disk is not fatal: the set stays readable in memory, the log retains its entries, and new work
-                // is refused (fault 7).
+                // is refused.
                 Err(error) if is_disk_full(&error) && !self.events.is_closed() => {
                     self.disk_space.set(DiskSpace::Failed);
                     self.blocked_request = Some(request);

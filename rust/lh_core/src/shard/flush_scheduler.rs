@@ -81,8 +81,7 @@ impl FlushScheduler {
         self.is_disk_full = false;
     }
 
-    /// Fails all waiting callers because the disk is full. Waiting until an operator frees space would take too long
-    /// (fault 7).
+    /// Fails all waiting callers because the disk is full. Waiting until an operator frees space would take too long.
     pub fn fail_waiters(&mut self) {
         self.is_disk_full = true;
         let waiters = self.flushing.iter_mut().flat_map(|flushing| std::mem::take(&mut flushing.waiters));

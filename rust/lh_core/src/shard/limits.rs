@@ -10,7 +10,7 @@ pub const SEGMENT_BYTES: u64 = 16 << 20;
 pub const TIGHT_BYTES: u64 = 2 * RESERVE_BYTES;
 
 /// Free space in bytes below which work that grows the data (new runs, new definitions) is refused, so that existing
-/// runs can still finish (fault 7). The space that the stores need for a compaction is added to this and the limit
+/// runs can still finish. The space that the stores need for a compaction is added to this and the limit
 /// above.
 pub const RESERVE_BYTES: u64 = 64 << 20;
 

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! An append is acknowledged only after its sync. A write or sync that failed is never retried: the failure hook is
-//! called and nothing is acknowledged after it, because the content of the disk is unknown (fault 8). The next start
+//! called and nothing is acknowledged after it, because the content of the disk is unknown. The next start
 //! repeats the last write before it uses what it has read.
 //!
 //! Codes such as I1 name the invariants of docs/contributing/simulator.md.

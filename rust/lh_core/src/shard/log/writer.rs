@@ -123,7 +123,7 @@ impl Log {
     }
 
     /// Writes and syncs these records. After `Ok` they survive a crash. After an error their state is unknown, and the
-    /// log must not be used any more (fault 8).
+    /// log must not be used any more.
     pub fn append(&mut self, records: &[LogRecord]) -> Result<(), LogError> {
         let mut remaining = records;
         while let Some(first) = remaining.first() {
