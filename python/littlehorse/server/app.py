@@ -116,7 +116,7 @@ def _is_lost(data_dir: Path) -> bool:
 
 
 def _run_once(config: ServerConfig, log: Log, resync: Resync) -> tuple[ServerFailure | None, bool]:
-    """Runs one server. Returns the reason of a failure, and whether another one must follow with a new data copy.
+    """Runs one server. Returns the reason of a failure, and whether to start again with a new data copy.
 
     Raises StartError.
     """
@@ -208,7 +208,8 @@ def _on_damage(
         report_failure(data_dir, sentence := damage.with_advice(data_dir, failure))
         log.write_exit_reason(f"{program}: {sentence}.")
         return EXIT_CONFIG
-    # An operator has put an older copy there, perhaps to restore all servers, and decides whether it is discarded.
+    # OLDER_COPY gets no automatic restart: an operator has put that copy there, perhaps to restore all servers, and
+    # decides whether it is discarded.
     if not is_stopping and failure.kind is not FailureKind.OLDER_COPY:
         if failure.kind is FailureKind.LOST_WRITES:
             logger.error("%s. After the restart, %s", cause, damage.last_copy(data_dir / damage.SET_ASIDE))

@@ -48,7 +48,7 @@ class StoppedShardFinder(Protocol):
 
 
 class ViewSetOpener(Protocol):
-    """Opens views of many run shards at once, after a flush if wanted. It leaves out those that would delay the others.
+    """Opens views of many run shards at once, after a flush if wanted. It leaves out slow or unavailable shards.
 
     Reads after `until` (s of `time.monotonic`) raise TimeoutError.
     """
@@ -60,7 +60,7 @@ class ViewSetOpener(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class DataServices:
-    """Access to the stored data. `stores` are those of the run shards, in order."""
+    """Access to the stored data. `stores` has the store of each run shard, in order."""
 
     engine: EnginePort
     keys: KeyLayout

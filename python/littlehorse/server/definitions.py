@@ -211,7 +211,7 @@ class Definitions:
         raise RpcError(Code.UNAVAILABLE, "Other clients keep changing this definition; try again.")
 
     def change_unread(self, evaluate: Callable[[], MetadataChange[Response]]) -> Response:
-        """Like `change`, for entries that no run shard reads: a stopped one only delays it briefly.
+        """Like `change`, for entries that no run shard reads: a stopped shard delays it only briefly.
 
         Two callers that write the same values may both succeed.
         """
@@ -243,13 +243,14 @@ class Definitions:
                     if timeout_ms > WRITE_TIMEOUT_MS:
                         raise
                     continue
-                # An earlier attempt may have taken effect meanwhile. The expected versions prevent a second one.
+                # An earlier attempt may have taken effect meanwhile. The expected versions prevent a second write.
                 if is_written or not may_be_stored or not self._is_stored(change):
                     return is_written
                 break
             self._await_delivery(is_delivered)
         except RpcError as error:
-            # Clients repeat a call that is refused with this status, as it has had no effect.
+            # RESOURCE_EXHAUSTED tells clients that a call has had no effect and can be repeated. That may be untrue
+            # here, so the status is replaced.
             if may_be_stored and error.code == Code.RESOURCE_EXHAUSTED:
                 raise RpcError(
                     Code.UNAVAILABLE, "This server cannot confirm the change; it may still take effect."

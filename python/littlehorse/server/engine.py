@@ -90,7 +90,7 @@ class ArchivedLog:
     end: int
     """Archived bytes of the last segment."""
     stores: Sequence[Store | None]
-    """Those of the run shards in order, then metadata; None = the shard is restored from another server's log."""
+    """The stores of the run shards in order, then metadata; None = the shard is restored from another server's log."""
 
 
 def restore_until(logs: Sequence[ArchivedLog], target: str, *, cluster: bytes, until_ms: int) -> None:

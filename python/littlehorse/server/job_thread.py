@@ -14,7 +14,7 @@ logger = logging.getLogger(__name__)
 # Delay after a failed step (full disk, engine stopping), and interval of the search for jobs without a wake-up.
 RETRY_SECONDS = 5.0
 IDLE_SECONDS = 10.0
-# The same interval for an urgent job, and how often a follower checks whether it must take over such a job.
+# The idle interval of an urgent job, and how often a follower checks whether it must take over such a job.
 URGENT_IDLE_SECONDS = 2.0
 TAKEOVER_SECONDS = 0.25
 # Maximum delay of a job that keeps failing; the delay doubles with each failure.
@@ -25,7 +25,7 @@ class JobThread:
     """Calls `step` repeatedly: it advances the jobs a little and returns the seconds to pause.
 
     It returns None if there is no job. The thread then waits for `wake_event`, which is set when a job is created. In a
-    cluster, only the server works for which `is_leader` returns True.
+    cluster, `step` is called only on the server for which `is_leader` returns True.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class JobRetries:
 
     def run(self, job: str, step: Callable[[], None]) -> bool:
         """Runs a step of the job with this name; returns False if it fails or is delayed. Raises EngineStopped."""
-        until, delay = self._delays.get(job, (0.0, RETRY_SECONDS / 2))
+        until, delay = self._delays.get(job, (0.0, RETRY_SECONDS / 2))  # the first failure doubles this delay
         if time.monotonic() < until:
             return False
         try:

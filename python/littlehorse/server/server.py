@@ -85,8 +85,8 @@ logger = logging.getLogger(__name__)
 PERMANENT_ERRORS = (errno.EINVAL, errno.EACCES, errno.EPERM, errno.EROFS)
 # How often the waiting threads check whether the server is stopping; a failure itself is reported at once.
 MONITOR_INTERVAL_MS = 200
-# How long a server with a new directory may be a member of another cluster that has lost its disk. The other members
-# find it within seconds if they work, and after a power cut within minutes.
+# A server with a new directory may really be a member of another cluster that has lost its disk. For this long, it
+# stops if that cluster claims it. The members find it within seconds, and after a power cut within minutes.
 NEW_SECONDS = 600.0
 
 
@@ -174,15 +174,15 @@ class Server:
         default_shards = max(1, min(threads, open_files.shards_max()))
         directory = resolve_data_dir(config.data_dir, config.shards, stored_shards, default_shards)
         wanted = config.shards or (default_shards if config.split else 1)
-        # Before shards are added, which cannot be undone.
+        # The limit of open files is checked before shards are added, which cannot be undone.
         files = open_files.divide(config.max_connections, max(directory.run_shards, wanted))
-        # Before the stores are opened: opening changes files, which another server may be using.
+        # The lock is taken before the stores are opened: opening changes files, which another server may be using.
         killed = unclean_holder(config.data_dir)
         self._lock = engine.lock(str(config.data_dir))
         if killed is not None and not has_restarted_itself():
             logger.warning("the previous process %s was killed or crashed", killed)
         atomic_replace.recover(config.data_dir)
-        # That may have installed another number, with which the next start succeeds.
+        # Skip the check if `recover` has installed another number of shards: the next start succeeds with that number.
         if directory.run_shards == engine.stored_run_shards(str(config.data_dir)):
             require_shard_count(directory)
         orphan_tables.require_no_loss(directory)
@@ -202,7 +202,7 @@ class Server:
         try:
             replace_if_damaged(self._config, self._listeners, self.lifecycle.sources)
             if has_configured_servers:
-                self._peers.listen_address("")
+                self._peers.listen_address("")  # raises for unusable peer settings before the server joins
                 find_or_begin_cluster(self._config, self._listeners, self.lifecycle.sources)
         except OSError as error:
             raise StartError(
@@ -269,7 +269,7 @@ class Server:
             # The caught error may only be a consequence of an engine failure.
             failure = self._engine_failure(0)
             if failure is not None:
-                # A damaged table fails again at the next compaction that reads it.
+                # A restart does not help with a damaged table, which fails again at the next compaction that reads it.
                 is_damaged = any(store.damage for store in self._open_stores)
                 advice = "" if is_damaged else " and must be restarted"
                 lead = f"The server failed during its start{advice}: "
@@ -475,7 +475,7 @@ class Server:
         drain_seconds = self._config.drain_seconds
         if self._stores is not None and self._cluster.is_alone():  # otherwise, the other servers take the reports
             drain_seconds = drain_attempts(self._engine, self._stores.directory.run_shards, drain_seconds)
-        # Without a majority, each step of a job waits long. No job may begin one while the stop waits for another.
+        # Without a majority, each step of a job waits long. So all jobs are told to stop before any is awaited.
         self._engine.prepare_stop(int(drain_seconds * 1000))
         for job in self._jobs:
             job.request_stop()

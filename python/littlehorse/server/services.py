@@ -24,7 +24,7 @@ class Services(DataServices):
     """Dependencies of the cold handlers and jobs; created once by the composition root.
 
     `back_up` writes a backup to a new directory and returns its bytes; it raises CopyError. `backup_list` has the
-    finished ones. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
+    finished backups. `cluster` is this server's membership of its cluster, `archive` the continuous archive of its log.
     `upload_backup` writes a backup to a bucket, to be kept until a time. `wake_jobs` is called after a durable job has
     been created. `dashboard_url` gives the address for links, if any. `metadata_store` is this server's store of the
     metadata group.

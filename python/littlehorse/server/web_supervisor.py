@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 COMMAND = (sys.executable, "-P", "-m", "littlehorse.web")
 # A child that writes nothing for this long hangs. A start on a busy machine is far shorter.
 SILENCE_SECONDS_MAX = 60.0
-# Limits the load that a child causes which fails again and again.
+# Pause before the next child starts. It limits the load if children fail again and again.
 RESTART_SECONDS = 1.0
 # Time for the child to finish its responses. Docker kills the server 10 seconds after SIGTERM.
 STOP_SECONDS = 3.0

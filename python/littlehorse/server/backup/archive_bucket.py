@@ -1,5 +1,7 @@
 """Stores an archive in a bucket. Objects cannot grow, so the log is stored in pieces.
 
+A part is the log of one server without gaps, together with copies of its stores (see `archive_files.py`).
+
 ```text
 PART/
     archive.json                   how far the part is; written after everything that it names
@@ -61,6 +63,7 @@ class BucketArchive:
     def parts(self) -> list[Part]:
         """See `Archive`."""
         parts = [self.read(name) for name in self._bucket.folders() if name.startswith("server-")]
+        # If there are no folders of parts, the address may be that of a single part.
         return [part for part in parts or [_read_part(self._bucket)] if part is not None]
 
     def read(self, name: str) -> Part | None:
@@ -102,10 +105,11 @@ class BucketPart(Part):
             self._size, self._is_measured = sum(self._bucket.sizes("").values()), True
 
     def append_log(self, segment: Path, start: int, end: int | None) -> None:
-        """Pieces never change. After a failure, a longer one may overlap an earlier one."""
+        """Uploads a range as new pieces. After a failure, a longer piece may overlap an earlier piece."""
         with segment.open("rb") as file:
             limit = os.fstat(file.fileno()).st_size if end is None else end
             file.seek(start)
+            # A complete segment without new bytes still needs an empty piece, which carries the mark `-last`.
             starts = range(start, limit, CHUNK_BYTES) or ([start] if end is None else [])
             for first in starts:
                 last = min(first + CHUNK_BYTES, limit)
@@ -165,7 +169,7 @@ class BucketPart(Part):
         return content
 
     def copy_target(self, copy: StoresCopy) -> CopyTarget:
-        """Copies of one part share their chunks."""
+        """Returns a function that uploads the copy. The copies of one part share their chunks."""
 
         def upload(directory: Path) -> None:
             created_ms = round(datetime.fromisoformat(_moment_of(copy)).timestamp() * 1000)
@@ -223,7 +227,7 @@ class BucketPart(Part):
         self._is_measured = False
 
     def _delete_unused_chunks(self) -> None:
-        """A failure is logged, and the next copy continues the cleanup."""
+        """Deletes the chunks that no copy needs. A failure is logged, and the next copy continues the cleanup."""
         listed = {self._backup_name(copy) for copy in list(self.manifest.copies) if copy.empty_shard is None}
         try:
             self._repository.delete_unused_chunks(self._owner, listed | self._uploaded)
@@ -237,7 +241,11 @@ class BucketPart(Part):
                 self._bucket.delete(f"log/{name}")
 
     def delete(self) -> None:
-        """The manifest first loses its moments and goes last, so that an interrupted deletion is continued."""
+        """Deletes all objects of the part.
+
+        The manifest first loses its list of copies, so that no restore chooses the part. It is deleted last, so that
+        an interrupted deletion is noticed and continued.
+        """
         self._bucket.put(MANIFEST, seal(asdict(replace(self.manifest, copies=[]))))
         for name in sorted(self._bucket.sizes(""), key=MANIFEST.__eq__):
             self._bucket.delete(name)

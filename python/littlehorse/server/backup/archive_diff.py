@@ -30,7 +30,7 @@ class RunState:
 
     wf_run: WfRun
     variables: dict[str, Variable]
-    """Those of the first thread."""
+    """The variables of the first thread."""
     nodes: list[NodeRun]
     """The current node of each thread."""
 
@@ -61,7 +61,11 @@ def changes_between(archive: Path | str, first_ms: int, last_ms: int) -> Iterato
 
 
 def _compare(before: list[View], after: list[View]) -> Iterator[DefinitionChange | RunChange]:
-    """Yields the runs whose records differ, and new and deleted schedules. Both may have moved to another shard."""
+    """Yields the runs whose records differ, and new and deleted schedules.
+
+    A record may have moved to another shard, so the records of all shards are merged by key. Side 0 is the earlier
+    moment, and side 1 is the later moment.
+    """
     entries = heapq.merge(
         *(_records(side, view) for side, views in enumerate((before, after)) for view in views), key=itemgetter(0)
     )

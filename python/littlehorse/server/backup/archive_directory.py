@@ -56,7 +56,7 @@ class DirectoryArchive:
         return ArchivePart.create(self._path, manifest, now_ms)
 
     def has_lost(self, part: Part) -> bool:
-        """A missing archive may be a disk that is not mounted, on which the part continues later."""
+        """Returns whether a part was deleted. If the whole archive is missing, its disk may only be unmounted."""
         return self._path.is_dir() and not (self._path / part.name).exists()
 
 
@@ -162,7 +162,10 @@ class ArchivePart(Part):
 
 
 def parts_of(archive: Path) -> list[ArchivePart]:
-    """Returns the parts of an archive, or the one that `archive` is, oldest first. Raises OSError and ValueError."""
+    """Returns the parts of an archive, oldest first. Raises OSError and ValueError.
+
+    `archive` may also be the directory of a single part.
+    """
     if (archive / MANIFEST).exists():
         return [ArchivePart.read(archive)]
     parts = []
@@ -176,7 +179,7 @@ def parts_of(archive: Path) -> list[ArchivePart]:
 
 
 def _copy_bytes(source: Path, target: Path, start: int, end: int | None) -> None:
-    """Copies a range of a file durably; `end` None = the end of the file. Unused parts get no disk space."""
+    """Copies a range of a file durably; `end` None = the end of the file. Runs of zeros get no disk space."""
     with source.open("rb", buffering=0) as original, open(target, "r+b" if start else "wb", buffering=0) as copy:
         original.seek(start)
         copy.seek(start)

@@ -6,7 +6,7 @@ ARCHIVE/
         archive.json               how far the part is
         log/log-….seg              copies of the segments
         stores-20261224T130001Z/   backups to which the log is applied
-        shards-20261224T150000Z/   the same, of only the replicas that the server has got since
+        shards-20261224T150000Z/   a backup of only the replicas that the server has got since
 ```
 
 A shard that a split adds needs no copy at first: `archive.json` names it as empty, and the log has all its entries.
@@ -26,10 +26,11 @@ from pathlib import Path
 from typing import Any, Protocol
 
 MANIFEST = "archive.json"
-# Names of copies begin with these: one of all stores of a server, and one of its new replicas and the metadata.
+# Prefixes of the names of copies. A full copy has all stores of a server, and a partial copy has only its new replicas
+# and the metadata.
 FULL_COPY = "stores"
 PARTIAL_COPY = "shards"
-# The same for a new shard, whose number follows. It has no files.
+# Prefix of a copy without files, which stands for the empty store of a new shard. The shard's number follows.
 EMPTY_COPY = "empty"
 
 # Where a backup goes: a new directory, or a function that uploads the finished one.
@@ -74,7 +75,7 @@ class Manifest:
     last_ms: int = 0
     """Everything that was acknowledged until then is archived."""
     shards_ms: list[int] = field(default_factory=list)
-    """The same for each shard, by position in `DataDir.stores`, also for those that this server has no more."""
+    """Such a time for each shard, by position in `DataDir.stores`, also for shards that have left this server."""
     copies: list[StoresCopy] = field(default_factory=list)
 
     @classmethod
@@ -109,7 +110,7 @@ class Part(ABC):
         return min([copy.ends.get(str(shard), sys.maxsize), *self.manifest.shards_ms[shard : shard + 1]])
 
     def shards_of(self, copy: StoresCopy) -> set[int]:
-        """Returns the shards that begin with a copy."""
+        """Returns the shards whose restore can begin with this copy."""
         return self.stored_shards(copy) if copy.empty_shard is None else {copy.empty_shard}
 
     def write(self) -> None:

@@ -19,6 +19,7 @@ def last_moment_ms(archive: Path | str) -> int:
     latest = max(manifests, key=lambda manifest: manifest.last_ms)
     owner = latest.cluster, latest.run_shards
     times = [[min(ms, it.last_ms) for ms in it.shards_ms] for it in manifests if (it.cluster, it.run_shards) == owner]
+    # Each shard reaches as far as its most advanced part, and the archive only as far as its least advanced shard.
     return min(max(part[shard] for part in times) for shard in range(len(latest.shards_ms)))
 
 
@@ -76,7 +77,8 @@ def copies_at(archive: Path | str, until_ms: int) -> list[tuple[Part, StoresCopy
 def _require_one_history(archive: Path | str, parts: list[Part], until_ms: int) -> None:
     """Raises CopyError if the parts that have a moment may disagree about it.
 
-    The parts of one server follow each other, so two of them have the same moment only if one is that of a copy.
+    The parts of one server follow each other, so two of them have the same moment only if a copy of the server's data
+    directory was started and has written its own part.
     """
     owners = {part.address: (part.manifest.cluster, part.manifest.server) for part in parts}
     if len({cluster for cluster, _ in owners.values()}) > 1 or len(set(owners.values())) < len(owners):

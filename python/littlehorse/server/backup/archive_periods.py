@@ -1,4 +1,8 @@
-"""Finds the periods for which an archive has every shard. In a cluster, each part has only some of them."""
+"""Finds the periods for which an archive has every shard. In a cluster, each part has only some of them.
+
+A copy of a store covers its shard from the time of the copy to the end of the log that continues it. A moment can be
+restored if the metadata and every run shard that existed then are covered.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,7 @@ def _periods_of_cluster(copies: Sequence[tuple[Part, StoresCopy]]) -> list[Perio
         else:
             seen_ms = dict.fromkeys(range(part.copied_run_shards(copy)), copy.first_ms) | seen_ms
     periods = _union(covered[METADATA_SHARD])
+    # A shard is needed from its creation on or, if that is unknown, from the first copy made while it existed.
     for shard, needed_from_ms in (seen_ms | created_ms).items():
         periods = _intersection(periods, _union([(0, needed_from_ms - 1), *covered[shard]]))
     return periods

@@ -1,4 +1,7 @@
-"""Archives the logs of all servers: stores where, runs the archiver of this server, collects how far each one is."""
+"""Stores the settings of the cluster's archive, runs this server's archiver, and collects the progress of all servers.
+
+Each server writes its own parts of the archive. A part is a stretch of its log without gaps (see `archive_files.py`).
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,7 @@ class ArchiveService:
         cluster: Membership,
         backups: BackupRunner,
     ) -> None:
-        """The engine must run."""
+        """The engine must already be running."""
         identity = server_engine.stored_identity(str(data_dir))
         assert identity is not None, "the engine has made one"
         self._data_dir = data_dir
@@ -108,7 +111,10 @@ class ArchiveService:
         return settings if settings is not None and settings.cluster == self._cluster.this.cluster.hex() else None
 
     def change(self, settings: ArchiveSettings | None) -> None:
-        """Has all servers archive their logs, or end that. Raises CopyError if this server cannot write there."""
+        """Makes all servers archive their logs, or stop if `settings` is None.
+
+        Raises CopyError if this server cannot write to the archive.
+        """
         if settings is not None:
             require_support(settings.directory, self._cluster.known_servers(), self._cluster.this.number)
             try:
@@ -130,17 +136,17 @@ class ArchiveService:
         self.job.wake_event.set()
 
     def current_part(self) -> ArchiveStatus:
-        """Returns how far the part is that this server writes."""
+        """Returns the progress of the part that this server is writing."""
         return self._status([self._archiver.status()])
 
     def status(self, *, only_this: bool = False) -> ArchiveStatus:
-        """Returns a row for each part, also for those that have ended. A silent member has only a problem."""
+        """Returns a row for each part, ended or not. The row of a member that does not answer has only a problem."""
         this, entries = self._cluster.this.number, self._cluster.known_servers()
         others = {server for server, entry in entries.items() if entry.state not in LEAVING_STATES} - {this}
         archives = [*(it for it in self._archiver.other_parts if it.server not in others), self._archiver.status()]
         if not only_this:
             replies = responses_of(self._engine, others, GetArchiveRequest(only_this=True), ArchiveStatus)
-            # Servers that share the archive all know the parts of those that have left.
+            # Servers that share the archive all report the parts of former members, so duplicates are dropped.
             for archive in (archive for reply in replies.values() for archive in reply.servers):
                 if archive not in archives:
                     archives.append(archive)
@@ -161,7 +167,10 @@ class ArchiveService:
             yield
 
     def _began_here(self, shard: int) -> bool:
-        """Returns whether this server was among the first members of a shard: later ones have other ids."""
+        """Returns whether this server was among the first members of a shard.
+
+        Only a first member has its server number as its Raft id, so the ids of the voters tell.
+        """
         with self._replicas.own_stores() as stores:
             store = stores[shard]
             return store is not None and self._cluster.this.number in voter_ids(load_applied(store).conf_state)

@@ -1,4 +1,4 @@
-"""Lists the backups of a data directory: they still contain what is deleted from it.
+"""Lists the backups of a data directory, because they still contain the data that is later deleted from the directory.
 
 The list is a file in the data directory. It lacks backups that were moved, and copies that another program made.
 """

@@ -9,7 +9,8 @@ The server keeps serving meanwhile. A start from the backup finds the state that
 moment when the log was copied: everything acknowledged before the backup began, and nothing twice.
 
 In a cluster, one replica of a server may lag behind another one, so the end of its log may have a message between two
-shards as received but not as sent. There, the log is applied to the checkpoints up to entries that fit each other.
+shards as received but not as sent. A backup of a cluster therefore applies the log to the checkpoints, and ends each
+shard at an entry at which every received message has also been sent.
 """
 
 from __future__ import annotations
@@ -60,7 +61,8 @@ POLL_SECONDS = 0.2
 UPLOAD_GRACE_SECONDS = 5.0
 # Memory for the checkpoints while the log is applied to them.
 REPLAY_BYTES = 32 << 20
-# Ends the error of a backup that a move or a split has overtaken. Errors pass between servers as text.
+# The end of the error message of a backup during which a shard has moved or was added. Errors pass between servers as
+# text, so `shard_backup.py` recognises by this ending that it can begin again.
 REPEAT = "repeat the backup."
 
 
@@ -78,9 +80,12 @@ class BackupRunner:
         shards_in_use: Callable[[], int],
         replicas: Iterable[Store] = (),
     ) -> None:
-        """`stores` provides those of all shards in the order of `directory.stores`; it gets a function that raises if
-        the server stops. `shards_in_use` returns the number of run shards in the slot table. `replicas` are the stores
-        of this server. Deletes the leftover checkpoint of a killed server."""
+        """Deletes the leftover checkpoint of a killed server.
+
+        `stores` provides the stores of all shards in the order of `directory.stores`; it gets a function that raises
+        if the server stops. `shards_in_use` returns the number of run shards in the slot table. `replicas` are the
+        stores of this server.
+        """
         self._directory = directory
         self._engine = engine
         self._stores = stores
@@ -98,7 +103,7 @@ class BackupRunner:
 
     def create(self, target: CopyTarget, stores: StoresForBackup | None = None) -> int:
         """Writes a backup to a new directory or uploads it; returns its bytes. Raises CopyError, and leaves no files
-        then. `stores` replaces those of all shards, for an archive, which has the later entries, too."""
+        then. An archive passes `stores` to choose which stores are copied; it has the later log entries itself."""
         is_moved = not isinstance(target, Path)
         return self._create(
             target, lambda it: self._write(it, stores, is_moved=is_moved), is_for_archive=stores is not None
@@ -112,8 +117,11 @@ class BackupRunner:
         await_end: Callable[[], None],
         check_cancelled: Callable[[], None],
     ) -> int:
-        """Does the same for some shards. Their log is copied when `await_end` returns, which is called after the
-        checkpoints. It keeps the identity of the cluster, so that it can be replayed with those of other servers."""
+        """Like `create`, but writes only some shards: this server's piece of a backup of the whole cluster.
+
+        `await_end` is called after the checkpoints, and the log is copied when it returns. The piece keeps the identity
+        of the cluster, so that it can be replayed together with the pieces of other servers.
+        """
 
         def write(unfinished: Path) -> None:
             with ExitStack() as stack:
@@ -163,7 +171,7 @@ class BackupRunner:
     def upload(self, address: str, kept_until_ms: int) -> bucket_copy.UploadedBackup:
         """Writes a backup to a bucket. Raises CopyError."""
         repository = Repository(Bucket(address, self.check_upload_cancelled))
-        # Fails before the long check if the bucket cannot be used.
+        # The listing fails before the long check if the bucket cannot be used.
         repository.names()
         original, created_ms = self._directory.path, self._engine.wall_ms()
         results = []
@@ -240,7 +248,7 @@ class BackupRunner:
         write_member_identity(
             str(target), cluster=own.cluster, copy_of=own.copy_of, server=own.server, run_shards=checkpoint.run_shards
         )
-        # No server starts on an identity with this name.
+        # The file is renamed so that no server can be started on the piece.
         (target / "IDENTITY").rename(target / "BACKUP")
         return checkpoint
 
@@ -264,8 +272,8 @@ class BackupRunner:
             log = self._engine.pin_log()
             stack.callback(log.release)
             checkpoint_stores(self._engine, stores, checkpoint, log_target=None)
-            # The first wait brings every entry that the checkpoints depend on, and the second one those that the
-            # entries up to these indexes depend on.
+            # The first wait brings every entry that the checkpoints depend on, and the second wait brings every
+            # entry that the entries up to `indexes` depend on.
             self._wait_for_commits()
             indexes = {group.shard: group.applied_index for group in self._groups()}
             self._wait_for_commits()
@@ -290,7 +298,7 @@ class BackupRunner:
             for group in self._groups():
                 if group.is_stored and group.shard != METADATA_SHARD:
                     self._engine.flush(group.shard)
-            self._engine.meta_get(b"")
+            self._engine.meta_get(b"")  # any read of the metadata waits until this replica is up to date
         except RpcError as error:
             raise CopyError(f"The server cannot find out whether it has all data: {error.message}") from error
 
@@ -300,7 +308,7 @@ class BackupRunner:
             raise CopyError("The server is shutting down.")
 
     def check(self, copy: Path) -> None:
-        """Runs the check in another process, because it needs memory and the GIL."""
+        """Checks a copy for damage. The check runs in another process, because it needs memory and the GIL."""
         command = [sys.executable, "-m", "littlehorse.server.storage.doctor_command", str(copy)]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as doctor:
             os.setpriority(os.PRIO_PROCESS, doctor.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)

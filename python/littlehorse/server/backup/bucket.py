@@ -59,7 +59,10 @@ def _model_loader() -> object:
 
 
 class _Client:
-    """Sends the requests for one bucket. The library reads a credentials file only once, although keys are rotated."""
+    """Sends the requests for one bucket.
+
+    botocore reads a credentials file only once per client, so a new client is made when keys may have been rotated.
+    """
 
     def __init__(self, bucket: str, check_cancelled: Callable[[], None]) -> None:
         self._bucket = bucket
@@ -114,7 +117,7 @@ class Bucket:
         name, path = parse_address(address)
         self._prefix = f"{path}/" if path else ""
         self.address = f"{SCHEME}{name}/{path}".rstrip("/")
-        # The library logs signed headers, and the output of programs that provide credentials.
+        # botocore is silenced because it logs signed headers, and the output of programs that provide credentials.
         logging.getLogger("botocore").setLevel(logging.CRITICAL)
         try:
             with self._as_copy_errors("opened"):
@@ -170,7 +173,7 @@ class Bucket:
             return {name: size for name, size in list_all(self._request, prefix).items() if size is not None}
 
     def delete(self, key: str) -> None:
-        """Deletes one object. Servers disagree about the checksum of a request that deletes several."""
+        """Deletes one object. There is no bulk deletion, because S3 servers disagree about its checksum."""
         with self._as_copy_errors("cleaned up"):
             self._request("delete_object", Key=self._prefix + key)
 

@@ -33,9 +33,9 @@ def upload(backup: Path, original: Path, repository: Repository, created_ms: int
 
 
 def back_up(data_dir: Path, address: str, created_ms: int, kept_until_ms: int) -> UploadedBackup:
-    """Uploads a backup of a stopped server's directory, by way of a temporary one. Raises CopyError."""
+    """Uploads a backup of a stopped server's directory, by way of a temporary directory. Raises CopyError."""
     repository = Repository(Bucket(address))
-    # Fails before the long copy if the bucket cannot be used.
+    # The listing fails before the long copy if the bucket cannot be used.
     repository.names()
     with data_copy.as_copy_errors(), TemporaryDirectory(prefix="lh-backup-") as folder:
         backup = Path(folder, "backup")
@@ -69,7 +69,7 @@ def restore(address: str, data_dir: Path) -> tuple[str, int]:
 
 
 def move_stores(source: DataDir, target: DataDir) -> None:
-    """Moves the stores, and the markers of those on other servers, to another directory of the same disk."""
+    """Moves the stores, and the marker files of remote stores, to another directory of the same disk."""
     for name in ("shards", "meta", "meta.remote"):
         if (source.path / name).exists():
             (source.path / name).rename(target.path / name)

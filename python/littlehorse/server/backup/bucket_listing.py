@@ -33,7 +33,7 @@ def list_all(request: Request, prefix: str, **options: object) -> dict[str, int 
             lambda **at: request("list_objects_v2", Prefix=prefix, **options, **at), prefix, "ContinuationToken", _token
         )
     except _NoToken:
-        # A server that only knows the first version of the request answers as if it had got that one.
+        # A server that knows only `list_objects` answers `list_objects_v2` in the old format, which has no token.
         return _follow(lambda **at: request("list_objects", Prefix=prefix, **options, **at), prefix, "Marker", _marker)
 
 

@@ -1,7 +1,8 @@
 """Runs procedures on other servers that take long and have several steps, such as writing a piece of a backup.
 
-A procedure has a thread of its own, and the caller polls it, so no call between servers waits. It ends when its caller
-does. Messages are compressed JSON.
+A conversation is a series of steps: the caller sends a message, and the procedure answers it. The procedure has a
+thread of its own, and the caller polls for the answer, so no call between servers waits. A procedure ends when its
+caller leaves or falls silent. Messages are compressed JSON.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ SILENCE_SECONDS = 120.0
 
 
 class Caller:
-    """The other side, as a procedure sees it."""
+    """The calling server, as a procedure sees it."""
 
     def __init__(self) -> None:
         self.answers: list[dict[str, Any]] = []
@@ -61,13 +62,13 @@ class Caller:
 
 
 Procedure = Callable[[Any, Caller], Any]
-"""Gets the first message, and returns the answer to the last one."""
+"""Gets the first message, and returns the answer to the last message."""
 Ask = Callable[[Mapping[int, Any]], dict[int, Any]]
 """Sends a message to each of some servers, and waits for all answers. Raises CopyError."""
 
 
 class Conversations:
-    """The procedures that this server offers, and its calls of those of all servers."""
+    """The procedures that this server offers, and its calls of the procedures of any server."""
 
     def __init__(self, engine: CallingEngine, calls: ServerCalls, this: int, check_stopping: Callable[[], None]):
         """`check_stopping` raises CopyError if this server stops."""
@@ -97,7 +98,7 @@ class Conversations:
     def is_available(self, server: int) -> bool:
         """Returns whether a server responds, and has a release with conversations."""
         try:
-            self._call(server, {"id": ""})
+            self._call(server, {"id": ""})  # a request without a step begins nothing
         except RpcError:
             return False
         return True
@@ -116,6 +117,7 @@ class Conversations:
                 for server, step in steps.items():
                     self._check_stopping()
                     is_awaited = server in messages and server not in answers
+                    # Step 0 asks for nothing, and only tells the procedure that its caller is still there.
                     request = {"id": id, "procedure": procedure, "step": step if is_awaited else 0}
                     try:
                         reply = self._call(server, request | ({"message": unsent[server]} if server in unsent else {}))
@@ -153,12 +155,13 @@ class Conversations:
 
     def _call(self, server: int, request: dict[str, Any]) -> dict[str, Any]:
         if server == self._this:
+            # A local call goes through JSON too, so that both sides get the same types as in a remote call.
             return _unpack(_pack(self._handle(_unpack(_pack(request)))))
         reply = self._engine.call_server(server, RPC, _pack(request).SerializeToString(), CALL_TIMEOUT_MS)
         return _unpack(BytesValue.FromString(reply))
 
     def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Passes a new message to a procedure; returns its answer to that step if it has one. Repeating is harmless."""
+        """Passes a new message to a procedure; returns its answer to that step if it has one. Can be repeated."""
         id, step = request["id"], request.get("step", 0)
         with self._lock:
             for other, (caller, thread) in list(self._running.items()):

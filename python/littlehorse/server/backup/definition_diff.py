@@ -17,8 +17,8 @@ from littlehorse.shard.scan import FORMAT, View
 
 # First byte of the keys of metadata (`TABLE_META` in rust/lh_machine/src/key.rs).
 METADATA = b"M"
-# Name and message of the kinds that clients define. Those without a message also store their progress and secrets, so
-# only their creation and deletion count.
+# Name and message of the kinds that clients define. A kind has no message here if its entries also store progress
+# and secrets, so that only their creation and deletion count.
 KINDS: dict[Kind, tuple[str, type[Message] | None]] = {
     Kind.WF_SPEC: ("WfSpec", model.WfSpec),
     Kind.TASK_DEF: ("TaskDef", model.TaskDef),
@@ -46,7 +46,7 @@ class DefinitionChange:
     """A definition that differs between two moments."""
 
     tenant: str
-    """Empty for those that belong to the cluster."""
+    """Empty for definitions that belong to the cluster."""
     kind: str
     name: str
     """With its version, if the kind has versions."""

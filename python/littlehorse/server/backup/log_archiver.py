@@ -7,8 +7,11 @@ a new replica:     back up its store
 a new shard:       note that it began empty, so that the moments before its copy can be restored
 ```
 
+A part of the archive is a stretch of this server's log without gaps, together with copies of the stores to which that
+log can be applied (see `archive_files.py`).
+
 The engine retains all segments that the archive lacks, also during a restart: a file in the data directory names the
-first one. When the disk gets short of space, they are deleted nevertheless, and a new part of the archive begins.
+first of them. When the disk gets short of space, they are deleted nevertheless, and a new part begins.
 """
 
 from __future__ import annotations
@@ -72,7 +75,7 @@ class ArchiveSettings:
     kept_seconds: int = 0
     """0 = for ever."""
     cluster: str = ""
-    """Identity of the cluster. The metadata of a restored server have those of the original, which it must ignore."""
+    """Identity of the cluster. The metadata of a restored server have the original's settings, which are ignored."""
 
     @property
     def copy_interval_ms(self) -> int:
@@ -82,7 +85,7 @@ class ArchiveSettings:
 
 @dataclass(frozen=True, slots=True)
 class _RunningCopy:
-    """A copy of stores that is being written. `moment_ms` results in a moment after which it has nothing."""
+    """A copy of stores that is being written. The result of `moment_ms` is a time after all its entries."""
 
     part: Part
     copy: StoresCopy
@@ -147,12 +150,17 @@ class LogArchiver:
         began_here: Callable[[int], bool] = lambda _shard: False,
         expire_log: Callable[[int], int] = lambda _last: 0,
     ) -> None:
-        """`settings` returns those of the cluster. `back_up` copies the stores of some run shards and the metadata,
-        and returns a moment after which the copy has nothing. `has_everything` returns for each shard whether this
-        server gets all acknowledged entries. `replicas` returns the shards to archive. Shards are positions in
-        `DataDir.stores`. `check_cancelled` may raise CopyError before a request to a bucket. `copied_ms` is when
-        `data_dir` was copied to its place, if it was. `began_here` returns whether the log has had a shard since its
-        creation. `expire_log` has the engine delete the segments up to one, and returns the first that is left."""
+        """Shards are given as positions in `DataDir.stores`.
+
+        * `settings` returns the archive settings of the cluster.
+        * `back_up` copies the stores of some run shards and the metadata, and returns a time after all copied entries.
+        * `has_everything` returns for each shard whether this server gets all acknowledged entries.
+        * `replicas` returns the shards to archive.
+        * `check_cancelled` may raise CopyError before a request to a bucket.
+        * `copied_ms` is when `data_dir` was copied to its place, if it was.
+        * `began_here` returns whether the log has had a shard since that shard's creation.
+        * `expire_log` makes the engine delete the segments up to a number, and returns the first segment that is left.
+        """
         self._began_here = began_here
         self._expire_log = expire_log
         self._log_from = 0
@@ -233,6 +241,7 @@ class LogArchiver:
             if text != self._problem:
                 logger.warning("the log is not archived: %s", text)
             self._problem = text
+            # The disk is short of space, so the log must not be retained for an archive that fails.
             if MetricSamples(self._engine.metrics()).total("lh_disk_space") > 0:
                 self._end()
             return RETRY_SECONDS
@@ -279,7 +288,7 @@ class LogArchiver:
             copies = list(manifest.copies)
             if copying is not None and copying.part is part:
                 copies.append(copying.copy)
-                # The metadata had this position.
+                # When the copy began, this position stood for the metadata, which come after the run shards.
                 copying.shards.discard(shard)
             if manifest.shards_ms:
                 manifest.shards_ms.insert(shard, manifest.last_ms)
@@ -289,7 +298,7 @@ class LogArchiver:
             manifest.run_shards = shard + 1
 
     def _continued_part(self, archive: Archive) -> Part | None:
-        """Returns the part that this server wrote before its restart, if its log continues that one.
+        """Returns the part that this server wrote before its restart, if the server's log continues the part.
 
         A copy of the data directory leaves the part to the original, which may still be in use.
         """
@@ -378,7 +387,7 @@ class LogArchiver:
         unfinished.rename(self._data_dir / STATE_FILE)
 
     def _copy_stores(self, part: Part, settings: ArchiveSettings) -> None:
-        """Starts a copy of all stores if the latest one is old, or else of new replicas; adds one that is complete."""
+        """Starts a full copy if the latest is old, or else a copy of new replicas. Lists a copy that has finished."""
         if self._copying is None:
             replicas, now_ms, interval_ms = self._replicas(), self._clock_ms(), settings.copy_interval_ms
             if not any(copy.is_full and now_ms - copy.first_ms <= interval_ms for copy in part.manifest.copies):
@@ -390,7 +399,7 @@ class LogArchiver:
             copy = finished.copy
             copy.first_ms = finished.moment_ms.result() + CLOCK_MARGIN_MS
             if finished.part.address != part.address:
-                # The copy may have more shards than that part.
+                # A new part has begun meanwhile. The copy may have more shards than the old part, so it is dropped.
                 finished.part.delete_copy(copy)
             elif part.has_copy(copy):
                 part.manifest.copies.append(copy)
@@ -416,7 +425,7 @@ class LogArchiver:
         return {shard for shard in part.shards_of(copy) if str(shard) not in copy.ends}
 
     def _continued_shards(self, part: Part, *, with_empty: bool = True) -> set[int]:
-        """Returns the same of all copies since the last full one, which replaces the earlier ones."""
+        """Returns the shards that the log still continues, from the last full copy and all later copies."""
         shards: set[int] = set()
         for copy in reversed(part.manifest.copies):
             if with_empty or copy.empty_shard is None:
@@ -455,7 +464,7 @@ class LogArchiver:
             is_old = other.manifest.last_ms < (before_ms or 0) and (is_own or other.manifest.last_ms > 0)
             if other.manifest.cluster == part.manifest.cluster:
                 other.delete() if is_old else kept.append(other)
-        # Their sizes would need a listing of all their files.
+        # The sizes are given as 0, because they would need a listing of all files of these parts.
         self.other_parts = [it for other in kept if (it := _describe(other.written, 0)).first_ms]
 
     def _end(self) -> None:

@@ -63,7 +63,7 @@ class BackupManifest:
         return sum(self.sizes.values())
 
     def below(self, folder: str) -> BackupManifest:
-        """Returns the part with the files of a folder that has no folders itself."""
+        """Returns a manifest with only the files in `folder`, which must have no subfolders."""
         names = {name.removeprefix(f"{folder}/"): name for name in self.files if name.startswith(f"{folder}/")}
         files = {inner: self.files[name] for inner, name in names.items()}
         sizes = {inner: self.sizes[name] for inner, name in names.items()}

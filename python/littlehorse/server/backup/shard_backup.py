@@ -5,6 +5,8 @@ all:          pin the log, checkpoint the stores ──┐      ┌─► wait f
 this server:                    a moment after all of them                                       write the index ◄┘
 ```
 
+What one server writes is its piece of the backup, and the index lists all pieces and the chosen moment.
+
 A restore applies the logs up to that moment, and further where one shard depends on another, as for an archive.
 """
 
@@ -91,7 +93,7 @@ class ShardBackups:
 
     def _upload(self, address: str, kept_until_ms: int, writers: dict[int, list[int]]) -> bucket_copy.UploadedBackup:
         repository = Repository(Bucket(address, self._runner.check_upload_cancelled))
-        repository.names()
+        repository.names()  # fails before the long copy if the bucket cannot be used
         created_ms, data_dir = self._engine.wall_ms(), self._stores.directory.path
         target = f"{repository.address}/{backup_pieces.BUCKET_FOLDER}"
         index = None
@@ -124,7 +126,11 @@ class ShardBackups:
         return None not in self._stores.in_order()[:-1][: self._cluster.slot_table().shards]
 
     def _choose_writers(self, probe: Path | None) -> dict[int, list[int]]:
-        """Returns the shards that each server writes. Raises _NoWriter."""
+        """Returns the shards that each server writes. Raises _NoWriter.
+
+        `probe` is a file in the target directory, by which a server finds out whether it shares that directory. It is
+        None for a bucket.
+        """
         this, run_shards = self._cluster.this.number, self._cluster.slot_table().shards
         servers = filter(self._calls.is_available, self._cluster.responding_servers() | {this})
         with self._calls.open(SHARDS) as ask:
@@ -144,7 +150,7 @@ class ShardBackups:
         clocks = ask({server: request | {"shards": shards} for server, shards in writers.items()})
         until_ms = max(clocks.values()) + CLOCK_MARGIN_MS
         answers = ask(dict.fromkeys(writers, until_ms)).values()
-        run_shards = sum(map(len, writers.values())) - 1
+        run_shards = sum(map(len, writers.values())) - 1  # without the metadata
         if any(answer["in_use"] > run_shards for answer in answers):
             raise CopyError(f"The cluster gained a shard during the backup: {REPEAT}")
         pieces = [Piece(**answer["piece"]) for answer in answers]
@@ -215,9 +221,9 @@ class _NoWriter(Exception):
 
 
 def choose_writers(offers: Mapping[int, Collection[int]], run_shards: int) -> dict[int, list[int]] | None:
-    """Returns the run shards of each server; None if one is not offered.
+    """Returns the run shards of each server; None if no server offers some shard.
 
-    A shard keeps its writer as long as that one offers it, so that backups in a bucket share their chunks.
+    A shard keeps its writer as long as that server offers it, so that backups in a bucket share their chunks.
     """
     writers: dict[int, list[int]] = {}
     for shard in range(run_shards):

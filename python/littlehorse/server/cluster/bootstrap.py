@@ -61,8 +61,8 @@ def find_or_begin_cluster(
 ) -> None:
     """Joins a cluster with a server that has no data, or returns if it begins one. Does nothing if it has data.
 
-    `sources` gets a function that returns why the server waits. `former` is the number of a member that it replaces.
-    Raises StartError.
+    While the server waits, the list `sources` has a function that returns why. `former` is the number of the member
+    that this server replaces, if any. Raises StartError.
     """
     if not is_new(config.data_dir):
         return
@@ -123,7 +123,7 @@ class ClusterSearch:
         timeout = ANSWER_TIMEOUT
         with WaitingListener(self._listeners) as own:
             while True:
-                # Servers that need help most are slow to answer.
+                # An overloaded cluster needs a new server most, and is slow to answer, so the timeout grows.
                 timeout = min(2 * timeout, ANSWER_TIMEOUT_MAX)
                 answers = ask_all(self._addresses, timeout)
                 if (member := self._member(answers)) is not None:
@@ -137,7 +137,7 @@ class ClusterSearch:
                 threading.Event().wait(ASK_SECONDS * random.uniform(0.5, 1.5))
 
     def _member(self, answers: Mapping[str, Answer]) -> str | None:
-        """Returns the first server that has data, a sound one if possible, unless several clusters answer."""
+        """Returns the first server that has data, undamaged if possible, unless several clusters answer."""
         members = {address: answer for address, answer in answers.items() if isinstance(answer, Member)}
         clusters = {answer.cluster for answer in members.values() if answer.cluster}
         return min(members, key=lambda it: members[it].is_damaged, default=None) if len(clusters) <= 1 else None

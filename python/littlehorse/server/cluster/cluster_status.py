@@ -26,10 +26,10 @@ def cluster_status(cluster: Membership, *, with_others: bool) -> ClusterStatusRe
     `with_others` adds the status of the other servers. Each of them describes its shards itself then.
     """
     status = server_status(cluster, cluster.groups() if with_others else cluster.replicas.all_groups())
-    # The stored message has the same fields.
+    # The stored message has the same fields as ClusterServer, so its bytes convert it.
     status.servers.extend(ClusterServer.FromString(it.SerializeToString()) for it in cluster.described_servers())
     if with_others:
-        # A call to a server that does not respond would take seconds.
+        # Only responding servers are asked, because a call to a silent server would take seconds.
         responding = cluster.responding_servers()
         found = cluster.replicas.statuses_of(responding)
         # A server that is busy, or has an older release, has no status, but is not silent.
@@ -62,7 +62,7 @@ def server_status(cluster: Membership, groups: Iterable[GroupStatus]) -> Cluster
     )
     if cluster.is_damaged():
         status.is_damaged = True
-    # A former leader of the metadata group still has the state of its last step.
+    # Only the current leader reports moves: a former leader still has the outdated state of its last step.
     if leads_metadata := cluster.leads_metadata():
         status.MergeFrom(ClusterStatusResponse(run_move=cluster.run_move(), wanted_shards=cluster.wanted_shards()))
         status.replica_problems.extend(cluster.slot_problems())

@@ -20,7 +20,7 @@ logger = logging.getLogger(__name__)
 REPORT_SECONDS = 4.0
 """How long a report may delay the end of the process. The others may first have to elect a leader of the metadata."""
 ASKED_MAX = 3
-"""Members that get the report at the same time: any of them may be sick as well."""
+"""Members that get the report at the same time: several, because any of them may be failing as well."""
 
 
 def report_failure(data_dir: Path, failure: str) -> None:
@@ -43,7 +43,7 @@ def report_failure(data_dir: Path, failure: str) -> None:
                     raise StartError(f"{address} belongs to another cluster")
                 member.call("DrainServer", request)
             errors.put(None)
-        except (StartError, OSError, ValueError) as error:  # the last two come from invalid LHC_ settings
+        except (StartError, OSError, ValueError) as error:  # OSError and ValueError: from invalid LHC_ settings
             errors.put(str(error))
 
     asked, deadline = random.sample(members, min(len(members), ASKED_MAX)), time.monotonic() + REPORT_SECONDS

@@ -71,7 +71,7 @@ FAILURE_SECONDS = 60.0
 
 
 class Membership:
-    """Runs this server as a member of its cluster. Without peers it is passive until the first one joins."""
+    """Runs this server as a member of its cluster. Without peers it is passive until another server joins."""
 
     def __init__(
         self,
@@ -120,7 +120,7 @@ class Membership:
         self.is_damaged: Callable[[], bool] = lambda: False
         """Returns whether this server has found damage in its data."""
         self.new_until = -math.inf
-        """Time (s of `time.monotonic`) until which this server counts as one that has just begun without data."""
+        """Time (s of `time.monotonic`) until which this server counts as having just begun without data."""
         self._claim = -math.inf, ""
         self._unstored_failures: dict[int, tuple[float, str]] = {}
         self._stored_members: list[str] | None = None
@@ -164,7 +164,8 @@ class Membership:
             return
         entries = self._await_known_servers()
         peers = [entry.peer_address for entry in entries if entry.number != self.this.number]
-        # The identity of an earlier release has no checksum.
+        # The IDENTITY file of an earlier release has no checksum. It is damaged if the cluster does not know its server
+        # number, but knows this server's address under another number.
         if before and before in peers and len(peers) == len(entries):
             file = self._peers.file.with_name("IDENTITY")
             text = f"{file} is damaged, because the cluster has no server {self.this.number}: {damage.REJOIN}."
@@ -202,7 +203,7 @@ class Membership:
         return parse_groups(self._engine.group_statuses())
 
     def samples(self) -> MetricSamples:
-        """Returns the metrics of this server as a member; those of its shards are not among them."""
+        """Returns the metrics of this server as a member, without the metrics of its shards."""
         return MetricSamples(self._engine.member_metrics())
 
     def plan(self) -> dict[int, PlannedReplicas]:
@@ -218,7 +219,7 @@ class Membership:
         return self.members.of_this_cluster(map(ServerEntry.FromString, self._engine.known_metadata(self._prefix)))
 
     def described_servers(self) -> list[ServerEntry]:
-        """Returns the known servers like `known_servers`, but this one with its present addresses."""
+        """Returns the known servers like `known_servers`, but with this server's present addresses."""
         entries = self.known_servers()
         if own := entries.get(self.this.number):
             self.this.write_to(own)
@@ -240,7 +241,7 @@ class Membership:
         return shard_limit.servers_below(self.described_servers(), run_shards)
 
     def responding_servers(self) -> set[int]:
-        """Returns the other servers that respond to this one."""
+        """Returns the other servers that respond to this server."""
         return {int(labels["server"]) for labels, responds in self.samples().by_name("lh_other_responds") if responds}
 
     def slot_table(self) -> SlotTable:
@@ -249,14 +250,17 @@ class Membership:
         return SlotTable.FromString(stored[0]) if stored else SlotTable(shards=len(self.replicas.run_stores))
 
     def _groups_in_use(self) -> list[GroupStatus]:
-        """Returns the groups except those of new shards, which all servers open at once and no call needs yet, and
-        those in which this server has a spare replica."""
+        """Returns the groups on which this server's readiness depends.
+
+        It leaves out new shards, which all servers open at once and no call needs yet, and shards of which this server
+        has only a spare replica (see `is_spare`).
+        """
         shards, plan = self.slot_table().shards, self.plan()
         groups = (group for group in self.groups() if not is_spare(self.this.number, group, plan))
         return [group for group in groups if group.shard < shards or group.shard == METADATA_SHARD]
 
     def slots(self) -> Counter[int]:
-        """Returns the number of hash slots of each run shard in that table."""
+        """Returns the number of hash slots of each run shard in `slot_table`."""
         return Counter(owners_of(self.slot_table()))
 
     def _silent_servers(self) -> dict[int, ServerEntry]:
@@ -287,7 +291,7 @@ class Membership:
         """Handles the claim of a working cluster that this address is that of its member `server`.
 
         `cluster` is its identity in hexadecimal digits. A server that has just begun without data is that member after
-        the loss of its disk, and stops. Any other one has data of its own, and only reports the claim.
+        the loss of its disk, and stops. Any other server has data of its own, and only reports the claim.
         """
         if cluster == self.this.cluster.hex():
             return
@@ -349,8 +353,11 @@ class Membership:
         return number
 
     def _former_selves(self, addresses: Sequence[str]) -> list[int]:
-        """Returns the silent members with one of these addresses. One that several members have is that of a load
-        balancer, which says nothing about a server. Waits for members that may just have been killed."""
+        """Returns the silent members that a new server replaces, because they have one of its addresses.
+
+        An address that several members share belongs to a load balancer, and is ignored. If such a member still counts
+        as responding, this method waits a moment, because the member may just have been killed.
+        """
         entries = [entry for entry in self.members.all().values() if entry.state not in LEAVING_STATES]
         uses = Counter(address for entry in entries for address in set(entry.addresses))
         own = {address for address in addresses if uses[address] == 1}
@@ -425,10 +432,10 @@ class Membership:
         self.members.register(self.this)
 
     def remove(self, server: int) -> None:
-        """Removes a server from the cluster permanently. Raises RpcError if there is none, or no other one.
+        """Removes a server from the cluster permanently. Raises RpcError if it is unknown or the only member.
 
-        It first transfers its leaderships, then leaves its groups, and is disconnected last. So pending requests are
-        answered, and no group has to detect the loss of its leader.
+        The server first transfers its leaderships, then leaves its groups, and is disconnected last. So pending
+        requests are answered, and no group has to detect the loss of its leader.
         """
         entries = self.members.all()
         staying = [number for number in member_states(entries) if number != server]
@@ -448,7 +455,8 @@ class Membership:
         if leaving and self.leads_metadata():
             members = self._members_by_shard()
             in_run_groups = {server for shard, found in members.items() if shard != METADATA_SHARD for server in found}
-            # Also a silent one: if it returns, it needs the metadata to serve calls and to delete its replicas.
+            # A leaving server stays in the metadata group while it has run shards, even if it is silent: if it returns,
+            # it needs the metadata to serve calls and to delete its replicas.
             self._needed = leaving & in_run_groups
             for server in leaving - in_run_groups - members[METADATA_SHARD]:
                 self.members.set_state(server, SERVER_REMOVED)
@@ -463,6 +471,7 @@ class Membership:
         groups = [(it.term, it.shard, it.members) for it in self.groups() if it.shard == METADATA_SHARD]
         led = (group for report in self.replicas.reports().values() for group in report.groups)
         groups += [(it.term, it.shard, frozenset(it.voters[:] + it.learners[:])) for it in led]
+        # If two servers report that they lead a shard, the report with the higher term wins.
         return members | {shard: found for _, shard, found in sorted(groups, key=lambda group: group[0])}
 
     def full_servers(self) -> set[int]:
@@ -473,7 +482,7 @@ class Membership:
         return {server for server, space in spaces.items() if space >= LOW_DISK_SPACE}
 
     def _unfit_leaders(self) -> set[int]:
-        """Returns the full servers, and this one while its disk hangs, which an idle shard does not notice."""
+        """Returns the full servers, and this server while its disk hangs, which an idle shard does not notice."""
         return self.full_servers() | ({self.this.number} if hanging_disk(self.samples()) else set())
 
     def drain(self, server: int, *, ends: bool) -> None:

@@ -6,7 +6,9 @@ the engine fails, or cannot start ───────────────�
 a sound majority ──► move the data to set-aside.unfinished ──► remove the old number, join ──► rename to set-aside
 ```
 
-The new member has a new number, so nothing that the old one has promised or forgotten concerns it.
+A server is sound if it has found no damage in its data. A damaged member gives up its data only once each of its shards
+has a sound majority without it. The new member has a new number, so nothing that the old member has promised or
+forgotten concerns it.
 """
 
 from __future__ import annotations
@@ -50,8 +52,9 @@ ANSWER_TIMEOUT = 5.0
 ASKED_MAX = 4
 """Addresses that are tried in one round, beside those that refuse this server."""
 WAIT_SECONDS = 20.0
-"""How long a start waits for a sound majority. The others may need this server's log for theirs, so it then starts with
-what it has, unless it has lost entries or has just failed to start. It then repeats its report at this interval."""
+"""How long a start waits for a sound majority. Afterwards the server starts with the data that it has, because the
+other servers may need it to form a majority. A server that has lost entries or has just failed to start keeps waiting
+instead, and repeats its report at this interval."""
 START_FAILED = "LITTLEHORSE_START_FAILED"
 """Environment variable by which a process tells its successor that the data cannot be opened. An operator's start tries
 again, since the files may have been repaired. It is empty after any other restart for a replacement."""
@@ -66,7 +69,7 @@ def has_restarted_itself() -> bool:
 
 
 def majority_obstacle(cluster: ClusterView, this: int) -> str | None:
-    """Returns why the cluster may need the data of server `this`; None if all shards have a sound majority without."""
+    """Returns why the cluster may need the data of server `this`; None if all shards have a sound majority anyway."""
     sound = {server for server, report in cluster.reports.items() if report.shards and not report.is_damaged} - {this}
     stored = set(cluster.stored(this))
     for shard in cluster.shards:
@@ -102,14 +105,14 @@ class ClusterSurvey:
                 break
             try:
                 return address, self._ask_at(address)
-            except (StartError, OSError, ValueError) as error:  # the last two come from invalid LHC_ settings
+            except (StartError, OSError, ValueError) as error:  # OSError and ValueError: from invalid LHC_ settings
                 if refused := refusal(address, error, listeners_of(self._config)):
                     refusals.append(refused)
                 else:
                     reasons.append(str(error).removesuffix("."))
         if refusals:
             text = f"it cannot call the other servers, because {min(refusals)}: start it with the right settings"
-            # Without the damage itself, which would make the process start again.
+            # This error is not marked as damage, which would make the process start again.
             self.refusal = StartError(f"This server must replace its data, but {text}.", is_permanent=True)
             raise StartError(text)
         raise StartError(f"no sound server answers ({'; '.join(sorted(reasons)) or 'no other server is known'})")
@@ -124,7 +127,7 @@ class ClusterSurvey:
                 )
             if status.server == self._this or status.is_damaged:
                 raise StartError(f"{address} is not another sound server of this cluster")
-            # Has no effect, but needs the rights of a join.
+            # This call has no effect. It only tests whether this server has the rights that a join needs.
             member.call("CopyForMember", CopyForMemberRequest(server=self._this, is_done=True))
         return ClusterView(status, status.others)
 
@@ -238,7 +241,8 @@ def replace_if_damaged(
         former = engine.stored_member(str(aside))
         assert former is not None, "it was moved there"
         cluster, number = former
-        # The settings of a cluster's first server name no other one, or would let it begin a new cluster.
+        # The configured addresses are replaced by a sound member's: the settings of a cluster's first server name no
+        # other server, or would let it begin a new cluster.
         address = _await_member(ClusterSurvey(config, cluster, number))
         find_or_begin_cluster(replace(config, join=address, servers=None), listeners, sources, number)
     aside.rename(data_dir / damage.SET_ASIDE)
@@ -286,7 +290,7 @@ def _set_aside(data_dir: Path, aside: Path) -> None:
     try:
         aside.mkdir(exist_ok=True)
         sync(data_dir)
-        # The identity is the last of them, and shows that all have moved.
+        # IDENTITY is moved last, so its presence in `aside` shows that all parts have moved.
         for part in (*STATE_PARTS, *DATA_PARTS):
             if (data_dir / part).exists():
                 (data_dir / part).rename(aside / part)

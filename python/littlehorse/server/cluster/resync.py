@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 CONNECT_TIMEOUT = 5.0
 """How long a member may take to respond before the next one is tried."""
 PAUSE_SECONDS = 10.0
-"""Delay after the first attempt; it doubles with each further one."""
+"""Delay after the first attempt; it doubles with each further attempt."""
 PAUSE_SECONDS_MAX = 600.0
 BACKOFF_RESET_SECONDS = 3600.0
 """After this time without an attempt, the delay starts from its minimum again."""
@@ -155,7 +155,7 @@ class Resync:
             fetch(member, self._server, copy, self._check_cancelled, with_log=True)
             if engine.carry_over_votes(str(self._data_dir), str(copy)):
                 if not has_all_shards(copy, self._data_dir, member.address):
-                    # Those of this server stay in place.
+                    # The copy has no run shards. Without its empty folder, this server's run shards stay in place.
                     shutil.rmtree(copy / "shards")
                 member.call("CopyForMember", CopyForMemberRequest(server=self._server, is_done=True))
                 return

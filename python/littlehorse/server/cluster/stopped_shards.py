@@ -49,7 +49,7 @@ class StoppedShards:
         """Returns the stopped run shards; with `only_remote`, those that this server does not store. Raises RpcError.
 
         It waits until the majority of each has been missing for GRACE_SECONDS, or is back. It returns none if the
-        metadata group has stopped, too: this server may be the one that is cut off.
+        metadata group has stopped, too: this server itself may be cut off.
         """
         while self._cluster.has_peers:
             with self._lock:

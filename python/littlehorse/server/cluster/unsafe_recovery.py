@@ -102,7 +102,8 @@ def recover(data_dir: Path) -> None:
                 f"Nothing was changed, because the result would be damaged: {'; '.join(damage)}. Recover another "
                 "server, or see `lh doctor --salvage`."
             )
-        # Empty: the server has no address for peers, and no cluster from which it could replace itself.
+        # Empty files replace the old ones: the server has no address for peers, and no cluster from which it could
+        # replace itself.
         for name in ("PEERS", MEMBERS, MARKER):
             (new / name).touch()
         set_owner_like(new, data_dir)

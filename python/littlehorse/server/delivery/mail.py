@@ -36,15 +36,15 @@ class _PatientData(smtplib.SMTP):
 
 
 class _PatientDataOverTls(_PatientData, smtplib.SMTP_SSL):
-    """The same with TLS from the start."""
+    """A `_PatientData` connection that uses TLS from the start."""
 
 
 def send_mail(
     server: SplitResult, port: int, email: EmailMessage, pending: list[str], acceptance_seconds: float | None = None
 ) -> str:
-    """Sends an e-mail to the addresses in `pending`, and leaves only those there that are refused temporarily.
+    """Sends an e-mail to the addresses in `pending`, and leaves only temporarily refused addresses in that list.
 
-    Returns a warning if the server has refused some recipients; the others have got it then. If none has, it raises
+    Returns a warning if the server has refused some recipients; the others have got the e-mail. If none has, raises
     DeliveryRejected with the reason, and `pending` stays as it is.
     """
     try:

@@ -67,7 +67,7 @@ class Receiver:
         return json.dumps(fields, sort_keys=True).encode()
 
     def fields_without(self, *hidden: str) -> dict[str, Any]:
-        """Returns the values of the other fields by name."""
+        """Returns the values of all fields except `hidden`, by name."""
         return {name: value for name, value in asdict(self).items() if name not in hidden}
 
 
@@ -131,7 +131,7 @@ class RetryLoop(Generic[R]):
             if len(self._in_flight) >= DELIVERIES_MAX:
                 return
             next_ms = self._found[key][1].next_ms
-            # A longer delay means that the clock was set back.
+            # A delay above DELAY_MS_MAX means that the clock was set back, so the receiver counts as due.
             if next_ms != NEVER_MS and not now_ms < next_ms <= now_ms + DELAY_MS_MAX:
                 self._last_turns[key] = 1 + max(self._last_turns.values())
                 yield key
@@ -145,7 +145,7 @@ class RetryLoop(Generic[R]):
     ) -> None:
         """Calls `send` on a new thread. It raises DeliveryRejected, or may return a warning about an accepted message.
 
-        A later `refresh` calls one of the other functions, which may change the receiver, and then stores it.
+        A later `refresh` calls `on_accepted` or `on_rejected`, which may change the receiver, and then stores it.
         `on_rejected` returns the failure to record, or None if the next message can follow at once.
         """
         delivery = _Delivery(*self._found[key], on_accepted, on_rejected)

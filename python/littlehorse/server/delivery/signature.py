@@ -15,7 +15,7 @@ _NEW_KEY_BYTES = 32
 
 
 class Signature(StrEnum):
-    """Schemes of signatures: that of Standard Webhooks, and that which receivers of earlier releases check."""
+    """Signature schemes: STANDARD follows Standard Webhooks, and HEX is what receivers of earlier releases check."""
 
     STANDARD = "standard"
     HEX = "hex"

@@ -60,10 +60,10 @@ class BulkJobRunner:
         return PAUSE_SECONDS_AFTER_FAILURE
 
     def _parts_with_work(self, job: BulkJob) -> list[BulkJob.Subprocess]:
-        """Returns the unfinished parts, after adding those of new shards.
+        """Returns the parts of a job that can continue now. A job has one part per shard; missing parts are added.
 
-        A shard that receives runs of another one comes later, since it is searched only once. The part of a stopped
-        shard stays unfinished, and so does the job.
+        A shard that is receiving runs from another shard must wait, since it is searched only once. The part of a
+        stopped shard stays unfinished, and so does the job.
         """
         known = {part.id for part in job.subprocesses}
         new = [shard for shard in range(count_shards_with_runs(self._services)) if shard not in known]
@@ -77,7 +77,7 @@ class BulkJobRunner:
             self._delete_next_runs(tenant, job.bulk_delete_wf_run, part)
         if all(part.status == BULK_JOB_COMPLETED for part in job.subprocesses):
             job.status = BULK_JOB_COMPLETED
-        # Another server may have continued the job as well.
+        # The write is skipped if another server has continued the job meanwhile.
         self._services.definitions.replace_unread(stored, job.SerializeToString(deterministic=True))
 
     def _running(self) -> Iterator[tuple[str, StoredDefinition, BulkJob]]:

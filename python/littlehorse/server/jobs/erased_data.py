@@ -17,7 +17,7 @@ DELAY_SECONDS = 2.0
 SPACE_SECONDS = 60.0
 # Delay until the files are compacted again: each time, a large part of the stores is rewritten.
 PAUSE_SECONDS = 600.0
-# The stores persist what the log contains first.
+# Time for deleting the old log segments. It is long because the stores must first persist what these contain.
 LOG_TIMEOUT_MS = 60_000
 INCOMPLETE = "erased data is still in the files of this server"
 
@@ -55,11 +55,11 @@ class ErasedDataRemover:
         run_shards: Callable[[], int],
         stores: Callable[[], Sequence[CompactedStore]],
     ) -> None:
-        """`run_shards` returns their present number, `stores` those that this server has now."""
+        """`run_shards` returns the present number of run shards, and `stores` the stores that this server has now."""
         self._engine = engine
         self._run_shards = run_shards
         self._stores = stores
-        # Number of erasures whose data has left the files, and of those that the present pass removes.
+        # Number of erasures whose data has left the files, and the number after the present pass over the stores.
         self._removed = 0
         self._removing = 0
         # By store: the key where the present pass continues, or None at its end. None = there is no pass.
@@ -76,7 +76,7 @@ class ErasedDataRemover:
             self._positions = {}
             return DELAY_SECONDS
         if MetricSamples(self._engine.metrics()).total("lh_disk_space") > 0:
-            # New tables and log segments exist beside the old ones at first.
+            # A compaction needs space, because new tables and log segments exist beside the old files at first.
             self.problems = [f"{INCOMPLETE}: the disk has too little space to compact them"]
             return SPACE_SECONDS
         try:

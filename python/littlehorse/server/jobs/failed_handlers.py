@@ -1,4 +1,8 @@
-"""Lets a repair rescue the open runs whose handlers have failed (07/E-3030)."""
+"""Lets a repair rescue the open runs whose handlers have failed (07/E-3030).
+
+A handler here is a function of a Python workflow that handles an event, not the handler of an RPC. Its failure does not
+end the run, so a search for failed runs would not find it.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ FAILED_HANDLER = "failed handler"
 
 
 def selects_handlers(repair: RepairJob) -> bool:
-    """Returns False if a repair does something else, or has a filter that only the failure of a run can match."""
+    """Returns whether a repair covers failed handlers: it rescues, and has no filter that only failed runs match."""
     is_narrow = repair.skips or repair.node or repair.failure or repair.ended_since_ms or repair.task
     return repair.does == RESCUE and not is_narrow and ERROR in repair.statuses()
 
@@ -47,7 +51,7 @@ def handler_failure(record: RunRecord) -> FailurePoint | None:
 
 
 def result_of_handlers(row: RunWithNodes, record: RunRecord) -> tuple[str, str] | None:
-    """Returns the result of such a rescue; None while the handlers have tasks or activations ahead."""
+    """Returns the result of the rescue of a run's handlers; None while the handlers have tasks or activations ahead."""
     run, nodes = row
     if run.status in (ERROR, EXCEPTION):
         failure = failure_of(run, nodes)

@@ -53,7 +53,7 @@ class LimitCount:
         self._position: Position | None = None
 
     def step(self) -> CountState:
-        """Counts the next runs. After the last ones, the limit lets work start again. Raises RpcError."""
+        """Counts the next runs. After the last run, the limit lets work start again. Raises RpcError."""
         if self._services.stopped_shards():
             return CountState.BLOCKED
         if self._position is None:
@@ -94,7 +94,10 @@ class LimitCount:
         return {shard: list(ids.values()) for shard, ids in by_shard.items()}, position
 
     def _await_messages(self) -> bool:
-        """Waits until the messages of all shards have arrived; returns False if a shard cannot count."""
+        """Waits until the messages of all shards have arrived; returns False if a shard cannot count.
+
+        It proposes a `CountWork` without a run, to which a shard replies once its earlier messages have arrived.
+        """
         return all(self._propose(shard, [None]) for shard in range(count_shards_with_runs(self._services)))
 
     def _propose(self, shard: int, ids: list[WfRunId | None]) -> bool:

@@ -53,7 +53,7 @@ class MigrationRoute:
         return None if old is None or new is None else cls(plan, old, new)
 
     def dead_end(self, row: RunWithNodes) -> str | None:
-        """Returns the reason if no thread of a run can reach a step of the plan. The plan would only block others."""
+        """Returns why no thread of a run can reach a step of the plan, which would then only block later plans."""
         wf_run, nodes = row
         if is_resumable(self.old) or wf_run.thread_run_queue:
             return None
@@ -63,7 +63,7 @@ class MigrationRoute:
         return f"no step of the plan follows {step}, so it ends on {_version(self.old.id)}"
 
     def has_not_moved(self, wf_run: WfRun) -> bool:
-        """Returns whether a run that moves whole, by an activation, is still on the old version."""
+        """Returns whether a run of a Python workflow, which moves all at once in an activation, has not moved yet."""
         return is_resumable(self.old) and bool(wf_run.wf_spec_id == self.old.id)
 
     def omitted_steps(self, row: RunWithNodes) -> list[str]:

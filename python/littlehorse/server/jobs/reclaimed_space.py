@@ -1,4 +1,4 @@
-"""Keeps disk space free for compactions, and frees that of deleted records."""
+"""Keeps disk space free for compactions, and frees the space of deleted records."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 INTERVAL_SECONDS = 3.0
 SHORT_INTERVAL_SECONDS = 0.1
-"""Interval while the disk could fill up within the usual one."""
+"""Interval while the disk could fill up within INTERVAL_SECONDS."""
 GROWTH_BYTES_MAX = 1 << 30
 """Bytes by which the data and the reserve may grow within the usual interval."""
 REFUSING_LEVEL = 2
@@ -39,7 +39,7 @@ def reserve_space(engine: SpaceEngine, stores: Iterable[Store], compaction_threa
     needs = {store.path: store.compaction_bytes() for store in stores}
     reserved = max(needs.values(), default=0)
     engine.reserve_for_compaction(reserved)
-    # The metadata store comes last, and never leaves the server.
+    # The disk is measured at the last store, the metadata's, because that store never leaves the server.
     free = shutil.disk_usage(next(reversed(needs))).free if needs else math.inf
     spare = free - GROWTH_BYTES_MAX
     concurrent_need = sum(heapq.nlargest(compaction_threads, needs.values()))

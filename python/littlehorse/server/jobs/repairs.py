@@ -3,6 +3,9 @@
 A repair can also list its runs; it then needs no trial. It is stored as metadata with its progress, so it continues
 after a restart. It takes the runs in the order of their start, applies its action and checks the result. It stops by
 itself when a run fails again for the same reason, or does not change.
+
+A run whose command was accepted stays in `RepairJob.watched` until its result is known. A result is a pair of a word,
+such as "good", "same" (the run has failed as before), "other" or "refused", and a description.
 """
 
 from __future__ import annotations
@@ -93,7 +96,7 @@ STEP_SECONDS = 1.0
 STEP_TIMEOUT_MS = 60_000
 # Maximum number of runs that a step examines to find matching ones.
 SCANNED_MAX = 1000
-# No further runs are taken while the results of this many are open.
+# No further runs are taken while this many runs have no result yet.
 IN_PROGRESS_MAX = 100
 # Maximum number of runs that the trial of a migration passes in one step because they are refused.
 REFUSALS_PER_STEP_MAX = 20
@@ -116,7 +119,7 @@ class PlannedAction:
     note: str = ""
     # The reason why the command is not submitted.
     refusal: str | None = None
-    # Whether a rejection names steps by their titles, as those of a Python workflow are.
+    # Whether a rejection names steps by their titles, as it should for a Python workflow.
     has_titles: bool = False
     # The rescue that follows the command.
     rescue: Rescue | None = None
@@ -128,9 +131,9 @@ class RepairRunner:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._retries = JobRetries()
-        # The selections of the active repairs that have a task, by the ids of these.
+        # By the id of each active repair that filters by a task: the runs in which that task was executed.
         self._touched: dict[str, TouchedRuns] = {}
-        # The same for their runs with failed handlers.
+        # By the id of an active repair: the open runs with failed handlers that it selects.
         self._with_handlers: dict[str, list[Position]] = {}
 
     def step(self) -> float | None:
@@ -140,7 +143,7 @@ class RepairRunner:
         active = {repair.id for _, _, repair in found}
         self._with_handlers = {id: runs for id, runs in self._with_handlers.items() if id in active}
         if found:
-            # A repair takes the runs of all shards in one order, so it would skip those of a stopped one for good.
+            # A repair takes the runs of all shards in one order, so it would skip a stopped shard's runs for good.
             refuse_if_stopped(self._services.stopped_shards(), "Repairs wait")
             # Once for all repairs: the stores must have the effects of the previous step.
             for shard in range(count_shards_with_runs(self._services)):
@@ -182,7 +185,7 @@ class RepairRunner:
         return self._touched[repair.id].collect(index, RunReads(self._services, index.tenant))
 
     def _continue_preview(self, index: RunIndex, repair: RepairJob, preview: Preview) -> None:
-        """Counts further runs. After the last one, the repair waits for a decision, unless it has got one."""
+        """Counts further runs. After the last run, a repair that is still undecided waits for a decision."""
         for examined, (position, failure, row) in enumerate(self._candidates(index, repair), start=1):
             repair.last_ms, repair.last_id = position.time_ms, position.id.decode()
             if failure is not None and row is not None:
@@ -211,7 +214,7 @@ class RepairRunner:
                 yield tenant, stored, repair
 
     def _check_in_progress(self, index: RunIndex, repair: RepairJob) -> None:
-        """Checks the results of the runs in progress. Their earlier state is no longer in the store."""
+        """Checks the runs in progress. The store no longer has their earlier failures, so `watched` keeps these."""
         watched, repair.watched = repair.watched, []
         route = MigrationRoute.load(self._services, index.tenant, repair.plan) if repair.does == MIGRATE else None
         for before in watched:
@@ -337,8 +340,8 @@ class RepairRunner:
     def _is_covered(self, index: RunIndex, repair: RepairJob, search: WfRunSearch, position: Position) -> bool:
         """Returns whether another run stands for this one, so that it is not rerun.
 
-        That is its original or an earlier rerun of that, if the repair selects it. For a run that has failed, it is
-        also any of its relatives that has started later and has not failed.
+        A run's relatives are its original and the reruns of that original. An earlier relative stands for the run if
+        the repair selects that relative. If the repair selects failed runs, a later relative that has not failed does.
         """
 
         def links(run: str) -> tuple[str | None, list[str]]:
@@ -362,7 +365,7 @@ class RepairRunner:
         return False
 
     def _named_candidates(self, index: RunIndex, repair: RepairJob) -> Iterator[Candidate]:
-        """Does the same for listed runs. The time of their position is the number in the list."""
+        """Like `_candidates`, for a repair that lists its runs. A position holds a run's number instead of a time."""
         repaired = {result["run"] for result in repair.results if result["result"] == "good"}
         for number, run in enumerate(repair.runs[repair.last_ms :], start=repair.last_ms + 1):
             if run not in repaired:
@@ -424,7 +427,7 @@ class RepairRunner:
                 repair.last_ms, repair.last_id = action.after
                 raise
             if rejection is None:
-                # The text of the error is also in the run.
+                # The text of the error need not be kept, because the run has it. Its field holds the note instead.
                 repair.watched.append(replace(action.failure, text=action.note))
             else:
                 repair.record_result(

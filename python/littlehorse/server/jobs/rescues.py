@@ -27,7 +27,10 @@ from littlehorse.server.search.run_index import RunWithNodes
 
 
 def plan_of(reads: RunReads, id: WfRunId, *, force: bool = False, migrate: bool = False) -> RescuePlan:
-    """Returns the plan of a run. Without one, the command for its thread 0 says what has happened to it."""
+    """Returns the rescue plan of a run.
+
+    A run without a plan gets a plain plan for its thread 0, so that the rejection of that command says why.
+    """
     plan = plan_in(reads.history(id), force=force, migrate=migrate)
     return plan or RescuePlan(wf_run_id=id, origin_wf_run_id=id)
 
@@ -54,11 +57,14 @@ class Rescue:
         return planned_request(self.plan, self.repair.skips)
 
     def command(self) -> Command:
-        """Returns the command with that request."""
+        """Returns the command for `request`."""
         return self._rescue(self.request)
 
     def further_commands(self, reads: RunReads) -> Iterator[Command]:
-        """Yields those that follow, and may be rejected: a child that stays failed fails the run again."""
+        """Yields the commands that follow `command`: rescues of further child runs, and migrations of outdated runs.
+
+        Their rejections need no handling, because a child that stays failed fails the run again.
+        """
         children = () if self.repair.skips else self.plan.further
         yield from map(self._rescue, further_requests(children, lambda id: plan_of(reads, id)))
         for run in self.plan.outdated if self.repair.migrates else ():
@@ -77,7 +83,7 @@ class Rescue:
 def result_after_replay(
     status: ReplayStatus, row: RunWithNodes, result: tuple[str, str] | None
 ) -> tuple[str, str] | None:
-    """Returns the result of a run that has had a replay, given the one that its row shows; None while it is open."""
+    """Returns the result of a run that has had a replay, given the `result` from its row; None while it is open."""
     if status.state == ReplayStatus.PENDING:
         return None
     if status.state == ReplayStatus.REFUSED:

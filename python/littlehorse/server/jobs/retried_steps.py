@@ -62,7 +62,7 @@ class RetriedSteps:
 
 
 def _since_rescue(latest_first: Iterable[NodeRun]) -> list[NodeRun]:
-    """Returns the steps after the failure that has ended a thread, the retried one first; none if there was none."""
+    """Returns the steps after the failure that has ended a thread, the retried step first; [] without a failure."""
     steps: list[NodeRun] = []
     for node in latest_first:
         if node.status in (ERROR, EXCEPTION) and node.failures and not node.failures[-1].was_properly_handled:
@@ -72,7 +72,7 @@ def _since_rescue(latest_first: Iterable[NodeRun]) -> list[NodeRun]:
 
 
 def _since_failure(latest_first: Iterable[NodeRun]) -> list[NodeRun]:
-    """Does the same for a branch of a resumable WfSpec, which enters the node of its failed operation again."""
+    """Like `_since_rescue`, for a branch of a Python workflow, which enters the node of its failed operation again."""
     steps: list[NodeRun] = []
     for node in latest_first:
         if node.status == ERROR and steps and steps[-1].node_name == node.node_name:

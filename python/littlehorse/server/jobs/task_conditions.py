@@ -56,7 +56,7 @@ class TaskCondition:
         return cls(path, found[0], condition[found.end() :].strip())
 
     def holds_for(self, task: TaskRun) -> bool:
-        """Returns whether a task has such a value. A masked one never matches."""
+        """Returns whether a task has such a value. A masked value never matches."""
         return any(map(self._accepts, _values_at(self._root(task), self.path[1:])))
 
     def _root(self, task: TaskRun) -> list[object]:

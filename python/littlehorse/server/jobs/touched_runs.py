@@ -1,8 +1,8 @@
 """Finds the runs in which a task has been executed at some time, or with some values (07/E-2431).
 
-The index of TaskRuns has the tasks in the order of their scheduling, but a repair takes runs in that of their start. So
-the selection is collected first, in several steps if it is large. It is kept in memory, and collected again after a
-restart.
+The index of TaskRuns has the tasks in the order of their scheduling, but a repair takes runs by their start times.
+So the selection is collected first, in several steps if it is large. It is kept in memory, and collected again after
+a restart.
 """
 
 from __future__ import annotations
@@ -80,11 +80,11 @@ class TouchedRuns:
         return all(condition.holds_for(task) for condition in self._conditions)
 
     def after(self, last: Position) -> itertools.islice[Position]:
-        """Returns the positions of the runs that follow one."""
+        """Returns the positions of the runs that follow `last`."""
         return itertools.islice(self._positions, bisect.bisect_right(self._positions, last), None)
 
     def first_step(self, run: WfRunId, nodes: list[NodeRun]) -> NodeRun | None:
-        """Returns the step of a run with its first selected task, or the one that has started the child run with it."""
+        """Returns the step of a run with its first selected task, or that has started the child run with that task."""
         task = self.first_tasks[run_name(run)]
         child = task.wf_run_id
         if child == run:

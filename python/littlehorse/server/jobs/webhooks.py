@@ -2,7 +2,7 @@
 
 A webhook is stored as metadata with its progress, so it continues after a restart and on another server. The leader of
 the metadata group delivers. A message may arrive twice, but none is lost unless its receiver is unavailable for longer
-than changes are retained. The changes of a shard that cannot be read follow when it is back; the others do not wait.
+than changes are retained. The changes of a shard that cannot be read follow when it is back; other shards do not wait.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ class WebhookSender:
             "tenant": key[0],
             # A receiver that continues at this position gets the changes of an incomplete page again.
             "position": page.position if is_last else progress.start,
-            # The status 0 is a value, too, and must be printed.
+            # Fields with default values are printed too, because the status 0 has a meaning.
             "changes": [MessageToDict(it, always_print_fields_with_no_presence=True) for it in changes],
             "has_gap": progress.has_gap,
         }

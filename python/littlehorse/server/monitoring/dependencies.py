@@ -30,7 +30,7 @@ class CertificateExpiry:
         self._lock = threading.Lock()
 
     def problems(self) -> list[str]:
-        """Returns a sentence for each of them."""
+        """Returns a sentence for each certificate that has expired or soon will."""
         return [
             f"the certificate {file} {'has expired' if end <= time.time() else 'expires'} on "
             f"{datetime.fromtimestamp(end, UTC):%Y-%m-%d at %H:%M} UTC: renew it"
@@ -77,6 +77,6 @@ class MonitoredIdentityProvider:
         return found
 
     def problems(self) -> list[str]:
-        """Returns why the latest token could not be checked, unless it could."""
+        """Returns why the latest token could not be checked; nothing if the provider has answered."""
         problem = self._problem
         return [] if problem is None else [problem[0].lower() + problem[1:]]

@@ -43,7 +43,7 @@ class _StandardError(logging.StreamHandler[TextIO]):
         """Ignores the assignment by the base class."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Writes a line after those that the engine has queued. Each exit logs a line, so it loses none of them."""
+        """Writes the engine's queued lines, then this line. Every exit logs a line, so no queued line is lost."""
         engine.flush_log()
         super().emit(record)
 

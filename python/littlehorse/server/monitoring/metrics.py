@@ -137,7 +137,7 @@ class Exposition:
         for gauge in [*self._gauges, self._work] if status.is_ready else self._gauges:
             try:
                 yield from gauge()
-            except (RpcError, RuntimeError, OSError, ValueError) as error:  # a sick server needs the others most
+            except (RpcError, RuntimeError, OSError, ValueError) as error:  # the other metrics are still needed
                 logger.warning("some metrics are missing: %s", error)
         disk = shutil.disk_usage(self._data_dir)
         yield "disk_free_bytes", [], float(disk.free)

@@ -19,13 +19,13 @@ logger = logging.getLogger(__name__)
 CONNECTIONS_MIN = 64
 # Log segments, locks, listening sockets, pipes, and connections that are being rejected.
 FILES_OF_PROCESS = 512
-# If the limit is low, the stores leave up to this share of their files to those of shards that are added later.
+# If the limit is low, the stores leave up to this share of their files to the stores of shards added later.
 RESERVED_SHARE = 0.25
 # From this limit on, files are reserved for the largest number of shards.
 LIMIT_FOR_ALL_SHARDS = 65_536
 # Below it, they are reserved for twice the present number of shards, and for at least so many.
 RESERVED_SHARDS_MIN = 64
-# A store that is added gets this share of the files that no other one needs.
+# A store that is added gets this share of the files that no other store needs.
 ADDED_STORE_SHARE = 0.125
 
 

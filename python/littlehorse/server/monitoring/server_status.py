@@ -88,7 +88,10 @@ def pending_write_problem(samples: MetricSamples) -> str | None:
 
 
 def disk_problems_of_others(samples: MetricSamples) -> dict[int, str]:
-    """Returns the same by other server. Its engine reports that even while a sync of its store holds the GIL."""
+    """Returns the `pending_write_problem` of each other server that has one.
+
+    The other server's engine reports its writes itself, so this works even while a sync of its store holds its GIL.
+    """
     writes = samples.by_name("lh_other_write_pending_seconds")
     return {int(labels["server"]): problem for labels, seconds in writes if (problem := _write_problem(seconds))}
 
@@ -99,7 +102,7 @@ def _write_problem(seconds: float) -> str | None:
 
 
 def hanging_disk(samples: MetricSamples) -> str | None:
-    """Returns a reason while the disk hangs (03/E-1856). A write that waits for space is not that."""
+    """Returns a reason while the disk hangs (03/E-1856). A write that waits for space does not count."""
     is_waiting = samples.total("lh_log_write_pending_seconds") >= HANGING_WRITE_SECONDS
     return "its disk hangs" if is_waiting and disk_space_problem(samples) is None else None
 

@@ -47,6 +47,7 @@ def watching_stop(
 
 
 def _exit(write_reason: Callable[[str], None], sentence: str) -> None:
+    # This timer ends the process even if `write_reason` hangs. Its traceback is not wanted.
     faulthandler.dump_traceback_later(LAST_LINE_SECONDS, exit=True, file=os.open(os.devnull, os.O_WRONLY))
     write_reason(sentence)
     os._exit(1)

@@ -23,13 +23,13 @@ TaskLoadRow = tuple[Name, int, int, int, int]
 """A TaskDef in one shard: its waiting tasks, the wait of the oldest in ms, its running tasks, and its workers."""
 
 FailingCalls = Callable[[Collection[Name]], Mapping[Name, int]]
-"""Takes TaskDefs, and counts the retrying calls of those that keep failing (04/E-4802)."""
+"""Takes TaskDefs, and counts the retrying calls of the tasks that keep failing (04/E-4802)."""
 
 NAMES_MAX = 1000
 """Number of the workflows, and of the TaskDefs, that have series of their own."""
 
 OTHERS: Name = ("(other)", "(other)")
-"""The labels under which all further ones are added up. No definition can have this name."""
+"""The labels under which all further workflows or TaskDefs are added up. No definition can have this name."""
 
 _TIMEOUT_MS = 5_000
 """Time in which a shard must respond. Prometheus gives up after ten seconds by default."""
@@ -61,7 +61,7 @@ class WorkMetrics:
         self._keys = keys
         self._failing_calls = failing_calls
         self._counted_workflows: set[Name] = set()
-        """A workflow keeps its series, because a count that moved to another one would look like new runs."""
+        """A workflow keeps its series, because a count that moved to another series would look like new runs."""
 
     def samples(self) -> Iterator[Sample]:
         """Yields all samples. Raises RuntimeError if a shard does not respond."""
@@ -91,7 +91,7 @@ class WorkMetrics:
     def _task_samples(self) -> Iterator[Sample]:
         """Yields the gauges of tasks. If there are too many TaskDefs, those with tasks get their own series first."""
         rows = sorted(self._engine.task_loads(_TIMEOUT_MS), key=lambda row: (not (row[1] or row[3]), row[0]))
-        rows = [row for row in rows if not row[0][1].startswith(APPLICATION_PREFIX)]  # the groups of stray workers
+        rows = [row for row in rows if not row[0][1].startswith(APPLICATION_PREFIX)]  # applications, not TaskDefs
         defined = list(self._defined(Kind.TASK_DEF))
         names = _first_names([*(row[0] for row in rows), *defined])
         loads = {name: _TaskLoad() for name in names}

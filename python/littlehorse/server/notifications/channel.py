@@ -15,7 +15,7 @@ from littlehorse.server.notifications.formats import Format, format_of, pagerdut
 from littlehorse.server.notifications.message import zone_named
 from littlehorse.server.notifications.problems import Problem, Topic
 
-# After this time without a problem, it is a new one if it returns.
+# A problem that has been absent for this time counts as new if it returns.
 ABSENCE_MS = {
     Topic.FAILURES: 24 * 3_600_000,
     Topic.QUEUES: 3_600_000,
@@ -93,6 +93,7 @@ class NotificationChannel(Receiver):
 
     def new_problems(self, problems: Sequence[Problem]) -> list[Problem]:
         """Returns the problems of the selected topics that were not reported, or have returned after their absence."""
+        # A problem that was never reported counts as last seen in the distant past.
         return [
             problem
             for problem in problems

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from littlehorse.server.delivery.retry_loop import Backoff, Key
 from littlehorse.server.notifications.message import Message
 
-# They take about an hour with the delays of notifications. Greylisting usually ends within a quarter of an hour.
+# These attempts take about an hour with the delays of notifications. Greylisting usually ends within 15 minutes.
 ATTEMPTS_MAX = 12
 
 
@@ -38,7 +38,7 @@ class DeferredMails:
             self._mails.setdefault(key, []).append(mail)
 
     def take_due(self, key: Key, target: str, now_ms: int) -> DeferredMail | None:
-        """Removes and returns an e-mail whose delay has passed. Discards those for an earlier target."""
+        """Removes and returns an e-mail whose delay has passed. Discards e-mails for an earlier target."""
         mails = self._mails[key] = [mail for mail in self._mails.get(key, []) if mail.target == target]
         return next((mails.pop(index) for index, mail in enumerate(mails) if mail.next_ms <= now_ms), None)
 

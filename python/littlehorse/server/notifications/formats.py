@@ -81,7 +81,7 @@ def _shorter_versions(message: Message) -> Iterator[list[Paragraph]]:
     """Yields the paragraphs for ever fewer problems. The last problem loses its own link before it is left out."""
     for count in range(min(len(message.described), PROBLEMS_MAX), 0, -1):
         yield message.paragraphs(count)
-    # A link contains the cause, in which one letter can take twelve characters.
+    # The link alone may be too long: it contains the cause, in which one encoded letter can take twelve characters.
     yield [replace(paragraph, url=message.dashboard) for paragraph in message.paragraphs(1)]
     yield message.paragraphs(0)
 
@@ -139,7 +139,7 @@ def _teams(message: Message, paragraphs: Sequence[Paragraph]) -> Json:
         body.append({"type": "Container", "items": [{"type": "RichTextBlock", "inlines": [run]} for run in runs]})
     card = {"type": "AdaptiveCard", "version": "1.2", "body": body}
     attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": None, "content": card}
-    # The same hosts serve flows that users have written for the fields of the format `json`.
+    # The fields of the format `json` are included, because the hosts of Teams also serve users' flows that read them.
     return _json(message, paragraphs) | {"type": "message", "attachments": [attachment]}
 
 

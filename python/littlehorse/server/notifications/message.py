@@ -89,6 +89,6 @@ def _paragraph(problem: Problem, base: str, tenant: str, time_zone: str) -> Para
     after = f", {problem.after}" if problem.after else ""
     since = f"Since {began:%Y-%m-%d %H:%M} ({time_zone}){after}."
     url = base + problem.page if base else ""
-    if url and problem.page and tenant != "default":  # the dashboard needs no name for that one
+    if url and problem.page and tenant != "default":  # the dashboard assumes the default tenant
         url += ("&" if "?" in problem.page else "?") + urlencode({"tenant": tenant})
     return Paragraph(tuple(filter(None, (problem.title, problem.text, since))), url, problem)

@@ -29,7 +29,7 @@ WAITS_SECONDS = 30.0
 DELIVERY_SECONDS = 0.2
 # A problem of queues, waits or servers must exist for this time, so that a restart causes no message.
 PERSISTENCE_MS = 60_000
-# An alert is resolved after this time without its problem, so that one that comes and goes stays one incident.
+# An alert is resolved after this time without its problem, so that a flapping problem stays one incident.
 RESOLUTION_MS = 5 * 60_000
 # A channel that keeps failing is a problem of the server after about an hour.
 BACKOFF = Backoff(first_ms=10_000, max_ms=600_000)
@@ -45,7 +45,7 @@ class Notifier:
         )
         # When each present problem was found first, by tenant, topic and key.
         self._found_ms: dict[tuple[str, str, str], int] = {}
-        # Since when the problem of each open alert is certainly absent, and those for which that is long enough.
+        # Since when the problem of each open alert is certainly absent, and the alerts that can be resolved.
         self._absent_ms: dict[tuple[str, str, str], int] = {}
         self._ended: set[tuple[str, str, str]] = set()
         self._deferred = DeferredMails(BACKOFF)
@@ -76,7 +76,7 @@ class Notifier:
             self._search(channels)
         for key in self._loop.due():
             has_changed = channels[key].refresh(self._present.get(key[0], []))
-            # The outcome of a message stores the channel, too.
+            # If a message is sent, the channel is stored with its outcome anyway.
             if not self._send_next(key, channels[key]) and has_changed:
                 self._loop.save(key)
         if self._loop.is_sending:
@@ -109,8 +109,10 @@ class Notifier:
         self._next_search = time.monotonic() + max(SEARCH_SECONDS, COST_FACTOR * cost)
 
     def _find(self, tenant: str, topic: Topic) -> tuple[list[Problem], bool]:
-        """Returns the problems of a topic, and whether these are all. If they cannot be read, which a silent server may
-        cause, those of other topics can."""
+        """Returns the problems of a topic, and whether the list is complete.
+
+        Errors, which a silent server may cause, are only logged, so that the other topics are still searched.
+        """
         if topic is Topic.WAITS and tenant in self._waits and time.monotonic() < self._waits[tenant][0]:
             return self._waits[tenant][1], True
         found = []

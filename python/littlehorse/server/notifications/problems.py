@@ -346,7 +346,7 @@ _FINDERS: dict[Topic, Callable[[Services, str], Iterator[Problem]]] = {
 
 
 def _page(name: str, fields: dict[str, str]) -> str:
-    """Returns the address of a page behind that of the dashboard."""
+    """Returns what must be appended to the dashboard's address to open a page."""
     return f"#/{name}?{urlencode(fields)}" if fields else f"#/{name}"
 
 

@@ -91,7 +91,7 @@ def drain_server(services: Services, _call: Call, request: DrainServerRequest) -
 
 
 def transfer_shard(services: Services, _call: Call, request: TransferShardRequest) -> TransferShardResponse:
-    """Transfers `shard`, which this server must lead, to the server `to` or the best successor; returns that one."""
+    """Transfers `shard`, which this server must lead, to server `to` or the best successor; returns the new leader."""
     to = request.to if request.HasField("to") else None
     return TransferShardResponse(server=services.require_cluster().transfer(request.shard, to))
 

@@ -1,6 +1,7 @@
 """Implements PutLimit, GetLimit, ListLimits, DeleteLimit, PauseTask and ResumeTask. The machine applies the limits.
 
-They are administrative RPCs. The right to change a TaskDef or WfSpec includes the right to limit it.
+They are administrative RPCs. The subjects of a limit are the tasks or workflows to which it applies. The right to
+change a TaskDef or WfSpec includes the right to limit it.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ def put(services: Services, call: Call, request: Limit) -> Limit:
             limit.is_variable = former.is_variable
         limit.has_hashed_keys, limit.is_counting = True, _needs_count(former, request)
         if before is not None and not set(subjects_of(former)) <= set(subjects_of(limit)):
-            # The permits of the former subject no longer count.
+            # The limit loses a subject. Deleting it before the new write drops the permits that it has granted.
             change.delete(before)
         if limit != former:
             change.put(key, limit.SerializeToString(deterministic=True), before)
@@ -157,7 +158,7 @@ def _count(services: Services, key: bytes) -> bool:
         if state is CountState.ENDED:
             return True
     except RpcError as error:
-        # The limit is stored, so the call has succeeded.
+        # The error is only logged: the limit is stored, so the call has succeeded.
         logger.info("the count for a limit is interrupted, and continues later: %s", error)
     services.wake_jobs()
     return False

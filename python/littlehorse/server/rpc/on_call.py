@@ -40,7 +40,7 @@ _CONFINED_BY_HANDLER = frozenset([
     "ChangeRepair", "CountWfRuns", "GetRepair", "ListFailedHandlers", "ListFailingTasks", "ListRepairs",
     "ListSchedules",
 ])  # fmt: skip
-"""Their handlers respect `Call.own_workflows`. So do those of searches and of CreateRepair."""
+"""The handlers of these RPCs respect `Call.own_workflows`. So do the handlers of searches and of CreateRepair."""
 
 
 def confine(services: Services, call: Call, rpc: str, request: Message) -> Call:
@@ -54,7 +54,10 @@ def confine(services: Services, call: Call, rpc: str, request: Message) -> Call:
 
 
 def with_own_workflows(services: Services, call: Call) -> Call:
-    """Returns the call, confined to the workflows of the caller's applications and to the jobs of their tasks."""
+    """Returns the call, confined to the workflows of the caller's applications.
+
+    These include the generated workflows by which a task of such an application is run on its own, as a job.
+    """
     stored = (Ownership.FromString(entry.value) for entry in services.definitions.all(Kind.OWNERSHIP, call.tenant))
     owned = [(it.kind, it.name) for it in stored if it.application in call.profile.on_call_applications]
     generated = [companion for definition in owned for companion in companions(*definition)[:1]]
@@ -73,7 +76,7 @@ def _is_allowed(services: Services, call: Call, rpc: str, request: Message) -> b
         case "GetWfSpecSource", GetWfSpecSourceRequest(wf_spec_id=id):
             return call.may_see(id.name)
         case "PutWorkflowMigrationPlan", PutWorkflowMigrationPlanRequest() as plan:
-            # A rescue with the latest version finds its plan by this name.
+            # Only a plan with the generated name is allowed: a rescue with the latest version finds its plan by it.
             new = WfSpecId(major_version=plan.major_version, revision=plan.revision)
             return call.may_see(plan.old_wfSpec.name) and plan.name == plan_name(plan.old_wfSpec, new)
         case "CreateRepair", CreateRepairRequest() as repair:
@@ -88,5 +91,5 @@ def _is_own_repair(services: Services, call: Call, repair: CreateRepairRequest) 
     if not repair.runs:
         return call.may_see(repair.wf_spec)
     reads = RunReads(services, call.tenant)
-    names = (name for name in map(str.strip, set(repair.runs)) if is_run_name(name))  # the handler refuses the others
+    names = (name for name in map(str.strip, set(repair.runs)) if is_run_name(name))  # the handler refuses bad names
     return all(call.may_see(reads.wf_run(run_id_of(name)).wf_spec_id.name) for name in names)

@@ -42,7 +42,7 @@ OF_NO_TENANT = (ACL_TENANT, ACL_PRINCIPAL, ACL_QUOTA)
 
 def put(services: Services, call: Call, request: PutPrincipalRequest) -> Principal:
     """Stores a principal with exactly these ACLs (P-5)."""
-    # The names of groups are the provider's: paths, or a domain with a backslash.
+    # A group's name may have slashes: the identity provider chooses it, as a path or with a domain and a backslash.
     if not request.id.startswith(GROUP_PREFIX) and (not request.id or "/" in request.id or "\\" in request.id):
         raise invalid(f"{request.id!r} is not a valid id of a Principal: it must not be empty or contain a slash.")
 

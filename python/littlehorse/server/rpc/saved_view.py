@@ -68,5 +68,5 @@ def delete(services: Services, call: Call, request: DeleteSavedViewRequest) -> E
 
 
 def _key_name(name: str) -> str:
-    """Returns the name of the stored entry. Names of views may have characters that those of definitions lack."""
+    """Returns the name of the stored entry. It is a hash, because a view's name may have any character."""
     return hashlib.blake2b(name.encode(), digest_size=12).hexdigest()

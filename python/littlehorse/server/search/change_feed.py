@@ -4,7 +4,9 @@ A position names the next record of each shard: `12.0.7`. A server restored from
 backup, so its positions also identify the copy (`12-3f2a.0.7`): records that the original has written since the backup
 do not exist there. A position from before shards were added has fewer parts: the new shards are read from the start.
 
-Runs can move from one shard to another. There, a record says which changes of the former shard precede the next ones.
+Runs can move from one shard to another. The feed of the new shard then gets a record whose field `follows` names a
+position in the feed of the old shard. A reader passes that record only after it has reached this position, so that the
+changes of a run stay in order.
 """
 
 from __future__ import annotations
@@ -43,7 +45,10 @@ class ShardPosition:
 
 @dataclass(frozen=True, slots=True)
 class ChangePage:
-    """Changes, ordered for each key, and whether there are more after `position`."""
+    """A page of the feed, and whether more changes follow `position`.
+
+    Changes with the same `Change.key`, such as the changes of one run, are in order. Other changes need not be.
+    """
 
     changes: list[Change]
     position: str
@@ -104,9 +109,15 @@ def _parse_position(position: str, shards: int) -> list[ShardPosition | None]:
 
 
 def _retention(services: DataServices, view: View, tenant: str) -> ChangesKept:
+    """Returns which records of the feed a shard retains.
+
+    In the result, `copy` identifies this copy of the data, and `copy_start` is the number of the first record that
+    the copy does not share with its original.
+    """
     stored = view.get(services.keys.change_retention_key(tenant))
     retention = ChangesKept() if stored is None else ChangesKept.FromString(stored.removeprefix(FORMAT))
-    # A recovered shard numbers its changes again from `copy_start` on, like another copy of the data.
+    # A recovered shard numbers its changes again from `copy_start` on, like another copy of the data. XOR gives it
+    # a different `copy`, and changes nothing for a shard that was never recovered, whose recovery number is 0.
     retention.copy ^= recovery_number(view)
     return retention
 
@@ -139,7 +150,7 @@ def _read_shard(
     limit: int,
     positions: list[ShardPosition],
 ) -> tuple[list[Change], ShardPosition]:
-    """Returns whole records with about `limit` changes. `positions` are those up to which the shards have been read."""
+    """Returns whole records with about `limit` changes. `positions` says how far each shard has been read."""
     keys = services.keys
     changes: list[Change] = []
     number, size = start.number, 0
@@ -147,7 +158,7 @@ def _read_shard(
         record = Changes.FromString(value.removeprefix(FORMAT))
         if record.HasField("follows") and positions[record.follows.shard].number < record.follows.number:
             break
-        # The stored message has the same fields.
+        # The stored message has the same fields as Change, so its bytes convert it.
         changes += [Change.FromString(it.SerializeToString()) for it in record.changes]
         number, size = number + 1, size + len(value)
         if len(changes) >= limit or size >= PAGE_BYTES:

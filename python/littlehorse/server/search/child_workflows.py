@@ -44,7 +44,7 @@ class ChildWorkflows:
         return children
 
     def expire(self, tenant: str, workflow: str) -> None:
-        """Drops a result, because this server has changed the workflow. Those of other servers expire in time."""
+        """Drops a result, because this server has changed the workflow. Other servers' results expire in time."""
         self._results.pop((tenant, workflow), None)
 
 

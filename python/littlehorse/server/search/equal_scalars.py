@@ -1,4 +1,4 @@
-"""Lists the scalars that equal a searched one, because a variable keeps the type of the value that it was given.
+"""Lists the scalars that equal a searched value, because a variable keeps the type of the value it was given.
 
 An INT that starts a run stays an INT in a variable of type DOUBLE or STR (01/ING-4).
 """

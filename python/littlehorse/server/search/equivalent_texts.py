@@ -1,6 +1,8 @@
-"""Finds the texts that mean the same as a searched one: equal decimals, and other spellings of a name (07/V-20).
+"""Finds the texts that mean the same as a searched text: equal decimals, and other spellings of a name (07/V-20).
 
-The index has each text as it was written, so a search looks up which of the spellings occur.
+The index has each text as it was written, so a search looks up which of the spellings occur. A name is compared in its
+folded form (see `folded`), in which "Anna" and "ANNA" are equal. Its spellings are found letter by letter, following
+only the beginnings that the index has.
 """
 
 from __future__ import annotations
@@ -29,14 +31,14 @@ def folded_name(text: str) -> str:
 
 
 class EquivalentTexts:
-    """The texts of a number, and those of a folded name."""
+    """The ways to write a number, and the ways to write a folded name."""
 
     def __init__(self, number: Decimal | None, name: str = "") -> None:
         self._decimals = _equivalents_of(number) if number is not None and number.is_finite() else set()
         self._name = name
 
     def index_texts(self, view: View, variable_prefix: bytes) -> list[str]:
-        """Returns those that the index of a variable has."""
+        """Returns the equivalent texts that occur in the index of a variable."""
         keys = _Keys(view, variable_prefix + _TEXT.encode())
         found = [text for text in sorted(self._decimals) if keys.has_prefix(text.encode() + TEXT_END)]
         return [_TEXT + text for text in (*found, *sorted(self._names(keys, "", self._name) if self._name else ()))]

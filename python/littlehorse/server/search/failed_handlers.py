@@ -12,7 +12,7 @@ from littlehorse.server.search.run_index import Index, RunIndex, open_index, rea
 from littlehorse.shard.scan import TimeRange
 
 LISTED_MAX = 1000
-"""Number of the blocked handlers in a response, and of the others."""
+"""A response has at most this many blocked handlers, and as many handlers that have ended."""
 
 
 def find_failed_handlers(

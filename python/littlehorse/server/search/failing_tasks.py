@@ -2,6 +2,12 @@
 
 The verdict follows from the stored TaskRuns alone, which this module names calls. So it survives a restart during a
 long backoff, and costs a successful task nothing. Only a sample of the calls is read, however many there are.
+
+A call is retrying if it has failed attempts and is still open. It is caught if it has failed for good, but its run is
+still open. A task keeps failing if its failures have lasted for some time, and either of these holds:
+
+* Old calls are still retrying, and one of them, several, or a series of consecutive calls have failed often enough.
+* The latest calls show an outage: a total one, in which nearly all fail, or a partial one, in which a large share does.
 """
 
 from __future__ import annotations
@@ -188,7 +194,7 @@ class _TaskSample:
         )
 
     def _failing_among_latest(self, times: TimeRange) -> list[_RetryingCall]:
-        """Returns the failing ones of the latest calls in a period, the oldest first, if they amount to an outage."""
+        """Returns the failing calls among the latest in a period, the oldest first, if they amount to an outage."""
         latest = partial(self._entries, times=times, newest_first=True, most=LATEST_CALLS)
         failed, finished = set(latest(_FAILED)), set(latest(_FINISHED))
         series = sorted([*failed, *finished, *latest([TASK_PENDING])], key=lambda entry: entry.position)[-LATEST_CALLS:]
@@ -202,7 +208,7 @@ class _TaskSample:
     ) -> list[_RetryingCall]:
         successes = [entry for entry in series if entry in finished]
         others = [entry for entry in series if entry not in finished]
-        if len(others) * FINISHED_PER_FAILING < len(successes):  # no record has been read so far
+        if len(others) * FINISHED_PER_FAILING < len(successes):  # decided without reading any record
             return []
         last_success_ms = {_ids_of(entry)[0]: entry.position.time_ms for entry in successes}
         found = (self._caught(entry, last_success_ms) if entry in failed else self._call(entry) for entry in others)

@@ -1,6 +1,6 @@
 """Counts failed WfRuns by step and cause.
 
-The server keeps sums in memory, so its memory depends on the number of causes, not on that of the runs. It adds up a
+The server keeps sums in memory, so its memory depends on the number of causes, not on the number of runs. It adds up a
 day again when its run counts have changed. Other days are not read at all.
 
 A failure counts by its own time. Runs are stored by the day of their start, so all days are examined; failures from
@@ -76,7 +76,7 @@ class Failure:
     positions: tuple[ThreadPosition, ...] = ()
     """Where its threads have failed. An exception that was raised again counts where it came from (03/E-1003)."""
     counted: tuple[ThreadPosition, ...] = ()
-    """The current nodes of its threads, by which the run counts know it; empty if they are the same."""
+    """The current nodes of its threads, under which the run counts have it; empty if they equal `positions`."""
     original_cause_id: str = ""
     """The cause of the child run whose failure it has passed on."""
     is_taken_over: bool = False
@@ -197,7 +197,7 @@ class _DayReader:
     remembered: dict[int, Failure]
 
     def entries(self, start: Position | None, *, newest_first: bool) -> Iterator[tuple[Position, bytes | None]]:
-        """Yields the positions of the day's failed WfRuns, with the id of those that have the version of the key."""
+        """Yields the positions of the day's failed WfRuns, each with its id, or None if it has another version."""
         wf_spec, major_version, revision, number = self.services.keys.parse_counts_key(self.key)
         times = TimeRange(number * DAY_MS, (number + 1) * DAY_MS - 1)
         prefixes = [self.index.prefix(Index.WF_RUN, wf_spec, str(status)) for status in _FAILED]
@@ -211,7 +211,8 @@ class _DayReader:
         record = None if id is None else self.index.run_record(self.shard, WfRunId.FromString(id))
         if id is None or record is None:
             return None
-        # A run displaces whichever has its slot. Evicting the oldest would keep nothing useful in a longer scan.
+        # The cache is direct-mapped: a run displaces the run that has the same slot of the cache. Evicting the oldest
+        # entry instead would keep nothing useful in a scan that is longer than the cache.
         slot = zlib.crc32(id) % REMEMBERED_MAX
         if slot not in self.remembered or self.remembered[slot].record_hash != hash(record):
             wf_spec = self.services.keys.parse_counts_key(self.key)[0]
@@ -241,8 +242,8 @@ class FailureCounts:
     ) -> FailureTotals:
         """Counts the WfRuns that failed on `first_day` (days since the epoch) or later, except in shards `without`.
 
-        With `only_late`, those that also started on these days are neither examined nor counted.
-        With `workflows`, only their runs are.
+        With `only_late`, only runs that started before `first_day` are examined and counted.
+        With `workflows`, only the runs of these workflows are.
         """
         since_ms, parse = first_day * DAY_MS, services.keys.parse_counts_key
         with self._lock, open_stores(services, is_exact=False, without=without) as views:
@@ -256,7 +257,8 @@ class FailureCounts:
             if only_late:
                 found = [row for row in found if parse(row[1])[3] < first_day]
             days = [(self._day((tenant, row[0], row[1]), since_ms), *row) for row in found]
-            # Days before the first one take turns, so that one that changes all the time does not hold up the others.
+            # The requested days come first. Earlier days take turns, so that a day that keeps changing holds up no
+            # other day.
             days.sort(key=lambda row: row[0].examined_at if parse(row[2])[3] < first_day else -1)
             until = time.monotonic() + NEWEST_SECONDS
             for day, shard, key, counts, _ in days:
@@ -363,7 +365,7 @@ def _failure(services: DataServices, index: RunIndex, shard: int, wf_spec: str, 
         return Failure(hash(record), Cause(wf_spec, run.status, "", "", ""), run_name(run.id), ended, "", *places)
     cause = Cause(wf_spec, run.status, failure.title, failure.name, failure.cause)
     original, child, below = failure.original_cause_id, outcome.child, failure
-    # Runs that have stored no outcome do not know the cause of their child.
+    # A run that has stored no outcome does not know the cause of its child, so the child runs are read.
     while child and not below.original_cause_id and not below.outcome.original.earlier_step:
         found = run_with_nodes(services.keys, index.run_record(shard, run_id_of(child)))
         if found is None or (root := root_failure(*found)) is None:

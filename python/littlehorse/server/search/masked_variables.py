@@ -1,7 +1,8 @@
 """Restricts searches by the value of a masked variable, which would reveal the value by trial and error (07/V-8).
 
-They require the right to change the workflow, which is enough to reveal the value anyway. A variable that is masked
-only in the runs in which it has got a masked value (01/MSK-4) can be searched by all, but these runs do not match.
+Such a search needs the right to change the workflow, which is enough to reveal the value anyway. A variable that is
+masked only in the runs in which it has got a masked value (01/MSK-4) can be searched by every caller, but these runs do
+not match.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ def _is_masked(services: DataServices, call: Call, type_def: TypeDefinition) -> 
     for id in struct_defs_in(type_def):
         stored = services.definitions.get(Kind.STRUCT_DEF, call.tenant, id.name, id.version)
         if stored is None:
-            # Unknown, because the StructDef has been deleted.
+            # The StructDef has been deleted, so its fields are unknown and must be assumed to be masked.
             return True
         fields = StructDef.FromString(stored.value).struct_def.fields.values()
         if any(_is_masked(services, call, field.field_type) for field in fields):

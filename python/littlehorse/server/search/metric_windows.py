@@ -126,7 +126,11 @@ def _current_windows(services: DataServices, view: View, tenant: str, minutes: r
 
 
 def _key_ranges(earliest: int, latest: int, retained_minutes: int, *, is_one: bool) -> list[tuple[bytes, bytes]]:
-    """Returns the ranges of keys behind the prefix for these minutes, which are stored in a ring."""
+    """Returns the ranges of keys behind the prefix for these minutes.
+
+    A key has its minute modulo `retained_minutes`, so a period may wrap around and need two ranges. Without `is_one`,
+    the prefix covers several versions of a WfSpec, and all keys below it are read.
+    """
     first, last = earliest % retained_minutes, latest % retained_minutes
     if not is_one or latest - earliest >= retained_minutes - 1:
         return [(b"", b"\xff" * 17)]

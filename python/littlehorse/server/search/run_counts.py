@@ -34,7 +34,7 @@ def counts_of(services: DataServices, tenant: str, wf_spec: str | None = None) -
 
 
 def counts_in(keys: KeyLayout, views: Iterable[View], tenant: str, wf_spec: str | None) -> Iterator[DailyCounts]:
-    """Yields the same from stores that are already open."""
+    """Like `counts_of`, for stores that are already open."""
     prefix = keys.counts_prefix(tenant, wf_spec)
     for view in views:
         # Names are text without the byte 0xFF, and keys of a single WfSpec continue with twelve bytes.

@@ -40,7 +40,7 @@ EMPTY_VALUE = b"\x02"
 # Terminator of a text in a key (`TEXT_END` in rust/lh_machine/src/key.rs).
 TEXT_END = b"\0\1"
 
-# A WfRun and the NodeRuns of its row. The last one of each thread is its current one.
+# A WfRun and the NodeRuns of its row, which is what a list of runs shows of it. Each thread's current NodeRun is last.
 RunWithNodes = tuple[WfRun, list[NodeRun]]
 
 
@@ -154,7 +154,7 @@ class RunIndex:
         return b"" if found is None else found[1]
 
     def wf_specs(self, shard: int, name: str) -> Iterator[bytes]:
-        """Yields the stored SpecRecords of all WfSpecs that a run of this name may use, and perhaps of deleted ones."""
+        """Yields the stored SpecRecords of all WfSpecs that a run of this name may use, perhaps also deleted ones."""
         for prefix in self._services.keys.wf_spec_prefixes(self._tenant, name):
             # Version numbers and the numbers of hidden WfSpecs have eight bytes.
             for _, value in self._views[shard].scan(prefix, prefix + b"\xff" * 9):

@@ -97,9 +97,9 @@ def _has_table(services: DataServices, version: int) -> bool:
 
 
 def _align(views: dict[int, View], table: SlotTable, open_view: ViewOpener, is_current: Callable[[], bool]) -> bool:
-    """Opens both shards of a move again until the same trees have left the one and arrived at the other.
+    """Opens both shards of a move again until the same trees have left the source and arrived at the target.
 
-    Returns False if the table has changed: a shard that takes part in the next move has forgotten this one.
+    Returns False if the table has changed: a shard that takes part in the next move has forgotten this move.
     """
     move = table.move
     while table.HasField("move") and move.source in views and move.target in views:

@@ -20,7 +20,7 @@ from littlehorse.shard.intersect import intersect
 from littlehorse.shard.scan import LAST, FoundEntry, Position, decode_position, encode_position
 
 _TERMS_MAX = 12
-"""A title has no more values."""
+"""A title has at most this many values, so a text with more matches no run."""
 _UNINDEXED_MARK = b"U"
 """Begins the bookmark of a search that has come to the runs without a stored title."""
 
@@ -46,7 +46,7 @@ class TitleSearch:
         self._times = requested_times(request)
 
     def page(self, scanned_max: int) -> ListWfRunsResponse:
-        """Returns the indexed runs, the newest first, and then the others, the oldest first."""
+        """Returns the indexed runs, the newest first, and then the unindexed runs, the oldest first."""
         limit = limit_of(self._request)
         wf_spec_of = cache(self._wf_spec)
         response = ListWfRunsResponse()
@@ -83,7 +83,7 @@ class TitleSearch:
                 yield _Candidate(entries[0].position, b"", row)
 
     def _unindexed(self, shard: int, start: Position | None) -> Iterator[_Candidate]:
-        """Yields the oldest runs of a shard, up to the first one with a stored title. All later ones have one too."""
+        """Yields the oldest runs of a shard, up to the first with a stored title: all later runs are indexed."""
         for found in self._index.entries_in(shard, self._index.run_prefixes(shard), self._times, start):
             if (row := self._row_of(found)) is not None:
                 if stored_title(row.wf_run) is not None:

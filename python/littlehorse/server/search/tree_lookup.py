@@ -44,7 +44,7 @@ def count_shards_with_runs(services: DataServices) -> int:
 
 
 def receiving_shards(services: DataServices) -> set[int]:
-    """Returns the shards that get runs of others, now or before all slots are where they belong."""
+    """Returns the shards that receive runs from other shards, now or before all slots are where they belong."""
     table = slot_table(services.definitions)
     shards: set[int] = set()
     while table and (move := table.move if table.HasField("move") else next_move(table, 0)):

@@ -24,7 +24,7 @@ from littlehorse.shard.scan import PAGE_BYTES_MAX, Position, encode_position, re
 
 # Maximum number of runs examined for a page: some tenths of a second if each record has to be read.
 SCANNED_MAX = 5000
-# The same for a count without variable filters, which reads no records.
+# Maximum number of runs examined for a count without variable filters, which reads no records.
 COUNTED_MAX = 50_000
 # Size of the records after which a page ends earlier, because its runs are large.
 SCANNED_BYTES_MAX = 64 << 20
@@ -86,7 +86,8 @@ def search_runs(services: DataServices, call: Call, request: SearchWfRunRequest)
         search = WfRunSearch(services, call, index, selection)
         if selection.query.counts:
             return _count(services, call, index, selection, search)
-        # Programs that only know the contract may take an empty page for the end.
+        # A request without our query extension has no limit on the examined runs, because a program that knows only the
+        # contract may take an empty page for the end.
         page = _Page(search, request, newest_first, SCANNED_MAX if selection.has_query else None)
         ids = []
         for _, id in page.matches(limit):
@@ -117,7 +118,7 @@ def list_runs(
             page = _Page(search, request, newest_first, max(SCANNED_MAX, limit + 1))
             response, result = _read_rows(index, selection, page, summaries)
             if search.values.has_masks and not page.is_exhausted():
-                # The number of candidates would reveal whether the index has a masked value.
+                # The real number of examined runs would reveal whether the index has a masked value.
                 response.looked_at = len(response.rows)
     return with_result(response, result) if selection.has_query else response
 

@@ -99,7 +99,10 @@ def searched_workflows(services: DataServices, call: Call, request: SearchWfRunR
 
 
 def _named_workflows(services: DataServices, call: Call, request: SearchWfRunRequest) -> set[str] | None:
-    """An application stands for its workflows and those of its jobs (07/E-4240)."""
+    """Returns the workflows that a request names; None = all.
+
+    An application stands for its workflows, and for the generated workflows that run its tasks as jobs (07/E-4240).
+    """
     if not request.wf_spec_name.startswith(APPLICATION_PREFIX):
         return {request.wf_spec_name} if request.wf_spec_name else None
     application = request.wf_spec_name.removeprefix(APPLICATION_PREFIX)
@@ -167,9 +170,9 @@ class WfRunSearch:
     def match(self, candidate: Candidate) -> WfRunId | None:
         """Returns the id of a candidate if it passes all filters."""
         if time.monotonic() > self._slice_end:
-            time.sleep(0)
+            time.sleep(0)  # releases the global lock
             self._slice_end = time.monotonic() + TIME_SLICE_SECONDS
-        # The index has the real values.
+        # The index has the unmasked values, so with masks every condition is tested again on the record.
         untested = self._conditions if self.values.has_masks else candidate.untested
         is_match = candidate.id is not None and self.values.satisfy(candidate.shard, candidate.id, untested)
         return candidate.id if is_match else None
@@ -179,7 +182,11 @@ class WfRunSearch:
         return self.match(self._look_up(shard, position, self._conditions)) if self._is_in_period(position) else None
 
     def _streams(self, shard: int, start: Position, newest_first: bool) -> list[Iterator[Candidate]]:
-        """Returns ordered streams that together have each matching run of a shard once."""
+        """Returns ordered streams that together have each matching run of a shard once.
+
+        Older runs are in another index, which is not ordered by their starts (see `value_index.py`). They are sorted in
+        memory and form a second stream. If no condition has few enough of them, all runs are scanned instead.
+        """
         values = ValueIndex(self._keys, self._index, shard, self._versions)
         older = {condition: values.older_runs(condition) for condition in self._conditions if values.covers(condition)}
         sortable = {condition: runs for condition, runs in older.items() if runs is not None}
@@ -208,7 +215,7 @@ class WfRunSearch:
         """Yields the runs that the indexes of these conditions, the statuses and the parent have in common."""
         untested = [condition for condition in self._conditions if condition not in indexed]
         of_runs = [] if self._parent is None else [[self._children_of(self._parent)]]
-        # The entry of a variable keeps its version when the run migrates.
+        # The entry of a variable keeps its version when the run migrates, so a filter by version needs the run's entry.
         is_restricted = self._has_status_filter() or self._versions.name not in (self._selection.workflows or ())
         if is_restricted or self._selection.request.HasField("wf_spec_major_version"):
             of_runs.append(self._run_prefixes(shard))

@@ -7,7 +7,7 @@ from pathlib import Path
 from littlehorse.server.settings.setting import Setting, parse_address, parse_switch
 
 COPIES_ALLOWED = (3, 5)
-"""Fewer copies tolerate no failure, and an even number tolerates no more than the next lower one."""
+"""Fewer copies tolerate no failure, and an even number tolerates no more than the next lower odd number."""
 REPLACE_AFTER_SECONDS = 900
 """Default time for which a silent server keeps its replicas. A restart or an upgrade takes less."""
 REPLACE_AFTER_SECONDS_MIN = 10

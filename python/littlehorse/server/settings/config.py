@@ -47,7 +47,7 @@ from littlehorse.server.settings.setting_sources import InvalidSetting, Variable
 
 
 def default_threads(processors: int) -> int:
-    """Returns half of the processors, at least one: the log, the stores and Python need the others."""
+    """Returns half of the processors, at least one: the log, the stores and Python need the other half."""
     return max(processors // 2, 1)
 
 
@@ -339,7 +339,7 @@ def _default(setting: Setting) -> Any:
 
 
 def _variables(setting: Setting) -> list[str]:
-    """Returns the setting's own variable, then those of existing deployments."""
+    """Returns the setting's own variable, then its equivalents in existing LittleHorse deployments."""
     return [setting.variable, *setting.existing]
 
 

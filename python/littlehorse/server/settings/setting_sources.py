@@ -1,5 +1,4 @@
-"""Reads settings from the environment and from files. Flags take precedence over the environment, and that over a
-file."""
+"""Reads settings from the environment and from files. Flags override the environment, which overrides a file."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ def web_settings_of(config: ServerConfig, listeners: Sequence[Listener]) -> WebS
         certificate=config.dashboard_tls_cert,
         key=config.dashboard_tls_key,
         provider=_provider(config),
-        is_server_checked=True,
+        is_server_checked=True,  # the code below makes sure that a published dashboard gets a listener with tokens
         inbound_webhooks=config.inbound_webhooks,
     )
     usable = [listener for listener in listeners if listener.client_ca is None]
@@ -64,9 +64,10 @@ def check_web_settings(config: ServerConfig, listeners: Sequence[Listener]) -> N
 
 
 def link_url(config: ServerConfig, served_at: str) -> str:
-    """Returns the address for links in messages, given that of the server's own dashboard, if it has any.
+    """Returns the dashboard's URL for links in notifications. `served_at` is where the dashboard listens, or empty.
 
-    It is empty if the dashboard has got some free port, because channels keep their address across restarts.
+    The result is empty if the dashboard has taken an arbitrary free port and --dashboard-url is unset. A notification
+    channel stores this URL, and its links would lead nowhere once a restart has changed the port.
     """
     wanted_port = (config.dashboard or DEFAULT_ADDRESS).rpartition(":")[2]
     return config.dashboard_url or (served_at if served_at.endswith(f":{wanted_port}/") else "")

@@ -37,7 +37,7 @@ _MARKS = {
     FailureKind.LOST_WRITES: "the cluster has lost acknowledged writes",
     FailureKind.OLDER_COPY: "its data directory is an older copy or has lost files",
 }
-"""The words by which `MARKER` has these kinds. They are a stored format, which all releases read."""
+"""The words that identify these kinds in the file `MARKER`. They are a stored format, which all releases read."""
 
 _RESTORE_ADVICE = re.compile(r"[.:] [Rr]estore (?:it|the) ")
 """The engine's messages about its log end with advice, which suits only a server without others."""
@@ -96,7 +96,7 @@ def recorded(data_dir: Path) -> ServerFailure | None:
 
 
 def store_members(data_dir: Path, members: list[str]) -> None:
-    """Stores the addresses of the other members, those of each separated by commas. Raises OSError."""
+    """Stores the addresses of the other members: a line with commas for each member. Raises OSError."""
     if members != stored_members(data_dir) or not (data_dir / MEMBERS).exists():
         write_file(data_dir / MEMBERS, "".join(f"{addresses}\n" for addresses in members))
 

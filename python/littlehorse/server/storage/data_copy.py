@@ -222,7 +222,7 @@ def checkpoint_store(store: Store, path: Path, applied_erasures: Callable[[], in
     """Makes a checkpoint of one store, and marks it if its tables may contain erased data. Raises OSError."""
     is_marked = store.has_copied_erased_data()
     store.checkpoint(path)
-    # A server on the copy never applies the erasures that the copy includes.
+    # A server on the copy never applies the erasures that the copy includes, so only the marker makes it compact them.
     if is_marked or applied_erasures():
         (path / ERASED_MARKER).touch()
 

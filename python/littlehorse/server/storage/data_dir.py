@@ -36,7 +36,7 @@ class DataDir:
 
     @property
     def own_stores(self) -> list[Path | None]:
-        """The same; None for run shards that only other servers of the cluster store."""
+        """Like `stores`, but with None for run shards that only other servers of the cluster store."""
         return [None if path.with_name(f"{path.name}.remote").exists() else path for path in self.stores]
 
     def remote_marker(self, shard: int) -> Path:
@@ -102,7 +102,7 @@ def create(path: Path, *, joins: bool = False) -> None:
 
 
 def resolve_data_dir(path: Path, wanted_shards: int | None, stored_shards: int | None, default_shards: int) -> DataDir:
-    """Returns the layout of a directory with `stored_shards`, or of a new one (None).
+    """Returns the layout of a directory with `stored_shards`, or of a new directory (None).
 
     `littlehorse.server.cluster.resharding.shard_growth` adds shards to an existing directory.
     """

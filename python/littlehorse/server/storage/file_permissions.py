@@ -1,5 +1,7 @@
-"""Keeps the files of a server private, and checks whether it could use those of a data directory: an undamaged copy of
-another user is no use to it."""
+"""Keeps the files of a server private, and checks whether a server could use the files of a data directory.
+
+Even an undamaged copy is of no use to a server if another user owns it.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,11 @@
 """Protects tables that the list of their store does not name. RocksDB deletes them when it opens the store for writing.
 
+A table is one of RocksDB's `.sst` files, and the list is its MANIFEST.
+
 A killed server leaves such tables, whose content is still in the log. But if the list is damaged or older than the
 tables, they are the only copy of the data. The log shows which: it does not match a store that lacks needed tables.
 
-To find them, every store has to be opened once more, for reading. A server that stops in order therefore records the
+Finding them means opening every store once more, for reading. A server that stops in order therefore records the
 lists and tables that it leaves. If the next start finds them unchanged, no list lacks a table, and the check is
 skipped.
 """
@@ -35,7 +37,7 @@ def require_no_loss(directory: DataDir) -> None:
 
 
 def check(data_dir: Path, stores: Sequence[Store | None]) -> None:
-    """Raises StoreUnavailable if there are such tables and the log lacks their content.
+    """Raises StoreUnavailable if a store has unlisted tables and the log lacks their content.
 
     `stores` are open for reading, in the order of `DataDir.stores`.
     """
@@ -65,7 +67,7 @@ def _is_unchanged(directory: DataDir) -> bool:
 
 
 def _digest(directory: DataDir) -> str:
-    """Covers the content of the lists, since a damaged one may keep its size and time, and the names of all tables."""
+    """Covers the content of the lists, as a damaged list may keep its size and time, and the names of all tables."""
     digest = hashlib.sha256()
     for store in filter(None, directory.own_stores):
         for path in [store / "CURRENT", *sorted(store.glob("MANIFEST-*"))]:

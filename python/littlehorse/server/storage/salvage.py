@@ -1,4 +1,4 @@
-"""Implements `lh doctor --salvage`: creates a data directory with all undamaged data of one with damaged stores."""
+"""Implements `lh doctor --salvage`: copies the undamaged data of a damaged data directory to a new directory."""
 
 from __future__ import annotations
 

@@ -51,7 +51,7 @@ class ShardStores:
         for shard, path in self._paths().items():
             if path is not None:
                 self._stores[shard] = Store(path, self._memory)
-        # Only now: the lock of the metadata store proves that no other server uses the directory.
+        # Files are deleted only now, when the lock of the metadata store proves that no other server uses them.
         paths = self.directory.stores
         for shard in range(self.directory.run_shards):
             path = paths[shard]

@@ -101,9 +101,11 @@ def recovery_number(view: View) -> int:
 
 
 def voter_ids(members: bytes) -> list[int]:
-    """Returns the ids of the voters in a result of `conf_state`. Those of a shard's first members are the numbers of
-    their servers."""
-    # This message has the same first field.
+    """Returns the ids of the voters in a result of `conf_state`.
+
+    The ids of a shard's first members are the numbers of their servers.
+    """
+    # GroupMembersResponse has the same first field as `ConfState`, so it can parse the voters.
     return list(GroupMembersResponse.FromString(members[CLUSTER_BYTES:]).servers)
 
 

@@ -9,9 +9,9 @@ TREES, TREES_END = b"T", b"U"
 PERMITS, PERMITS_END = b"P", b"Q"
 TEXT_END = b"\0\1"
 POOL_ROOT = b"//"
-"""What a permit pool has instead of a root id begins with it."""
+"""Prefix of the text that a permit pool has in place of a root id."""
 KIND_RUN, KIND_LARGE_VALUE = 2, 6
-"""Kinds of the records of a run. Its archived parts precede its own record, and all others follow it."""
+"""Kinds of the records of a run. Its spilled parts precede the run record, and all other kinds follow it."""
 
 
 def tree_of(key: bytes) -> bytes:
@@ -21,7 +21,7 @@ def tree_of(key: bytes) -> bytes:
 
 
 def run_and_kind(key: bytes) -> tuple[bytes, int]:
-    """Returns the common prefix of the records of one run in a tree, and the kind of this one."""
+    """Returns the common prefix of the records of one run in a tree, and the kind of the record with this key."""
     end = len(tree_of(key))
     while key[end] > KIND_LARGE_VALUE:  # the id of a child run
         end = key.index(TEXT_END, end) + len(TEXT_END)
@@ -41,12 +41,13 @@ def permit_key(tenant: str, pool: str, sequence: int) -> bytes:
 
 
 def first_permit(tree: bytes) -> bytes:
-    """Returns a key before the permit records of all pools from this position on, and after the others."""
+    """Returns a key before the permit records of the pools from `tree` on, and after those of all earlier pools."""
     if tree in (TREES, TREES_END):
         return PERMITS if tree == TREES else PERMITS_END
     tenant, root = tree[1:].split(TEXT_END)[:2]
     if root.startswith(POOL_ROOT):
         return PERMITS + tenant + TEXT_END + root.removeprefix(POOL_ROOT) + TEXT_END
+    # An ordinary tree sorts either before or after all pools of its tenant. `\0\2` is the successor of TEXT_END.
     return PERMITS + tenant + (TEXT_END if root < POOL_ROOT else b"\0\2")
 
 

@@ -161,7 +161,7 @@ def _sign_of_refresh_token(content: dict[str, Any], scopes: list[str], now: floa
         return "although it does for access tokens"
     if content.get("aud"):
         return None
-    # Rounded, because providers may read their clock once for each of the two times.
+    # The lifetime is rounded, because providers may read their clock once for each of the two times.
     hours = round((min(content["exp"], TIME_MAX) - (content["iat"] if is_time(content.get("iat")) else now)) / 3600)
     if hours >= LASTING_HOURS and OPENID_SCOPE not in scopes and content.get("sub"):
         return "and no audience, and it has a subject and lasts for a day or more"

@@ -42,6 +42,7 @@ class SignedTokens:
         except InvalidToken as error:
             raise rejected_token(f"Token {error}") from error
         claims = parsed.claims
+        # The claim `events` marks a logout or security event token, even if its header has the ordinary type.
         if str(parsed.header.get("typ", "jwt")).lower().removeprefix("application/") not in TYPES or "events" in claims:
             raise rejected_token("Token is neither an access token nor an ID token")
         require_bearer_token(claims)

@@ -24,7 +24,7 @@ PAUSE_SECONDS = 2.0
 WAIT_SECONDS = 4.0
 """How long a token waits for a key that is missing. The frontend gives up after five seconds; the fetch goes on."""
 WAIT_WITH_KEY_SECONDS = 1.0
-"""How long it waits to learn whether its key was withdrawn."""
+"""How long a token with a known key waits to learn whether its key was withdrawn."""
 
 
 @dataclass(frozen=True, slots=True)

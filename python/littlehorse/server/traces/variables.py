@@ -1,6 +1,6 @@
 """Reads the standard variables of OpenTelemetry.
 
-They are often set for all programs of a machine, so an invalid one gets a warning and never prevents a start.
+They are often set for all programs of a machine, so an invalid value gets a warning and never prevents a start.
 """
 
 from __future__ import annotations

@@ -5,8 +5,12 @@ survey ──► candidates ──► links of all shards ──► repairs ─�
        ──► remove the silent servers of these shards, plan new ones ──► start each shard on one server
 ```
 
-The removal comes first, since the former servers could otherwise form a second majority. An interrupted recovery can be
-repeated.
+A candidate is a state from which a lost shard could continue: a surviving replica, or a store restored from a backup.
+Links are the permits, waits and messages that a shard shares with other shards (`links.py`). A candidate may be out of
+date, so repairs make its links agree with those shards again (`repairs.py`; they are unrelated to `lh repairs`).
+
+The silent servers are removed before any shard starts, since they could otherwise form a second majority. An
+interrupted recovery can be repeated.
 """
 
 from __future__ import annotations
@@ -81,7 +85,11 @@ class Coordinator:
         return POLL_SECONDS
 
     def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
-        """A request without `with_restored` gets the lost shards only, one without `confirmed` a preview."""
+        """Executes a request as far as its fields allow.
+
+        Without `with_restored`, it only names the lost shards. Without `confirmed`, it returns a preview and changes
+        nothing.
+        """
         if not self._engine.leader(METADATA_SHARD):
             raise CopyError(
                 "This server cannot reach a majority of the cluster, and recovering single shards cannot fix that. "
@@ -152,6 +160,7 @@ class Coordinator:
             source, target = (
                 links[it].progress.tree_move for it in (survey.table.move.source, survey.table.move.target)
             )
+            # Both shards of a move must have been read at the same point of that move.
             is_even = (
                 len({it.moved_until if it.number == survey.table.move.number else b"" for it in (source, target)}) == 1
             )
@@ -167,8 +176,11 @@ class Coordinator:
         links: dict[int, Links],
         repairs: dict[int, Repair],
     ) -> set[int]:
-        """Gives the definitions of another shard to those that lack changes which the metadata group no longer has for
-        them; returns these shards."""
+        """Adds another shard's definitions to the repairs of outdated candidates; returns the shards of these repairs.
+
+        The metadata group drops a change from its outbox once a shard has confirmed it. So a candidate from before that
+        confirmation would never get the change again.
+        """
         confirmed = {shard: self._confirmed_definitions(shard) for shard in repairs}
         behind = {shard for shard, it in repairs.items() if it.applied.definitions_sequence < confirmed[shard]}
         if not behind:
@@ -232,7 +244,7 @@ class Coordinator:
 
         logger.warning("recovering shards %s without servers %s", survey.lost, survey.removed)
         self._definitions.change_unread(evaluate)
-        # Every server refuses the removed ones before a shard starts.
+        # A survey reads the latest metadata, so every server refuses the removed servers before a shard starts.
         ask({server: ["survey"] for server in survey.servers})
         hosts = {it.server for it in chosen.values()}
         ask({host: ["install", [shard for shard in chosen if chosen[shard].server == host], []] for host in hosts})
@@ -244,7 +256,7 @@ class Coordinator:
 
 
 def _reader(shard: int, survey: Survey, chosen: dict[int, _Candidate]) -> tuple[int, str]:
-    """Returns the server that reads a shard, and the kind of its candidate."""
+    """Returns the server that reads a shard, and the kind of its candidate; "" for a shard that is not lost."""
     if shard in chosen:
         return chosen[shard].server, chosen[shard].kind
     if shard not in survey.leaders:

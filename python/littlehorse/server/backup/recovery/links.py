@@ -1,7 +1,8 @@
-"""Reads what connects a shard with the lost ones: permits of limits, waits for correlated events, and messages.
+"""Reads what connects a shard with the lost shards: permits of limits, waits for correlated events, and messages.
 
 Each connection has two ends, a run and a permit pool or a correlation key, which messages keep in agreement. Child runs
-need nothing, since they are in the shard of their parent. Messages of protobuf are in hex, for JSON.
+need nothing, since they are in the shard of their parent. Protobuf messages are written in hex, so that the results can
+travel between servers as JSON.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ from littlehorse.shard.scan import View
 KIND_RUN, KIND_MAX = 2, 6
 """Kinds of records in a tree (rust/lh_machine/src/key.rs)."""
 FORMAT_SPLIT, SPLIT_HEADER_BYTES = 3, 5
-"""The record of a run with archived parts (rust/lh_machine/src/run/encoding/archived_parts.rs)."""
+"""Format byte and header length of a run with spilled parts (rust/lh_machine/src/run/encoding/archived_parts.rs)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,11 +77,11 @@ class Links:
     holders: list[End] = field(default_factory=list)
     """Runs and attempts that have or want a permit."""
     permits: list[End] = field(default_factory=list)
-    """The same, as pools have them."""
+    """The other ends of `holders`: the permits and requests that pools have recorded."""
     waits: list[End] = field(default_factory=list)
     """NodeRuns that wait for a correlated event."""
     waiters: list[End] = field(default_factory=list)
-    """The same, as correlation keys have them."""
+    """The other ends of `waits`: the waiting NodeRuns that correlation keys have recorded."""
     messages: list[tuple[int, int, str]] = field(default_factory=list)
     """Unconfirmed messages: target, sequence, and the id of their connection, if any."""
     pools: list[tuple[str, str]] = field(default_factory=list)
@@ -156,7 +157,7 @@ def _is_run(key: bytes) -> bool:
 
 
 def _decode(value: bytes) -> RunRecord:
-    """Parses a record without its archived parts, which have nothing that waits."""
+    """Parses a record without its spilled parts, which have nothing that waits."""
     return RunRecord.FromString(value[SPLIT_HEADER_BYTES if value[0] == FORMAT_SPLIT else 1 :])
 
 

@@ -1,4 +1,7 @@
-"""Executes the steps of a recovery on one server. Only the last one changes its replicas."""
+"""Executes the steps of a recovery on one server. Only the last step changes its replicas.
+
+`coordinator.py` shows the order of the steps, and says what candidates, links and repairs are.
+"""
 
 from __future__ import annotations
 
@@ -107,7 +110,7 @@ class Participant:
         return offers
 
     def links(self, shards: list[tuple[int, str]], lost: list[int], owners: list[int]) -> list[dict[str, Any]]:
-        """Returns the links of candidates, and of working shards, which have no kind."""
+        """Returns the links of each pair of shard and kind of candidate. The kind "" stands for a working shard."""
         found = []
         for shard, kind in shards:
             with self._view(shard, kind) as view:
@@ -130,7 +133,8 @@ class Participant:
                 if has_definitions:
                     changes = dict.fromkeys(key for key, _ in store.entries(DEFINITIONS, DEFINITIONS_END)) | changes
                 for key, value in list(store.entries(FEEDS, FEEDS_END)):
-                    # Readers of the change feed that are further get an error, see `recovery_number`.
+                    # A reader of the change feed whose position is beyond this point gets an error: see
+                    # `recovery_number`.
                     feed = ChangesKept.FromString(value.removeprefix(FORMAT))
                     feed.copy_start = feed.next
                     changes[key] = FORMAT + feed.SerializeToString()
@@ -139,7 +143,7 @@ class Participant:
             self._check_copy(ready)
 
     def install(self, own: list[int], others: list[int]) -> None:
-        """Starts repaired shards with this server as their only member, and deletes its replicas of the others."""
+        """Starts the repaired shards `own` with this server as their only member; deletes its replicas of `others`."""
         assert self._cluster.replicas is not None, "a running server has them"
         this, keeper = self._cluster.this, self._cluster.replicas.keeper
         assert keeper is not None, "they were started"
@@ -176,7 +180,7 @@ class Participant:
         log = self._engine.pin_log()
         try:
             store.checkpoint(path)
-            # Any of the replayed entries may be an erasure.
+            # Any of the replayed entries may be an erasure, and this marker makes the server compact the store once.
             (path / ERASED_MARKER).touch()
             mark_others_remote(directory)
             with _opened(path) as copy:
@@ -206,7 +210,10 @@ class Participant:
         return self._folder / f"{shard}.ready"
 
     def _delete_candidates(self) -> None:
-        """Keeps those of replicas that an interrupted installation has deleted: they may be the last copies."""
+        """Deletes the candidates and their repaired copies.
+
+        The candidate of a replica that an interrupted installation has deleted is kept: it may be the last copy.
+        """
         for path in self._folder.glob("*.*"):
             if path.suffix != f".{REPLICA}" or self._stores.get(int(path.stem)) is not None:
                 shutil.rmtree(path, ignore_errors=True)

@@ -1,7 +1,11 @@
 """Decides how shards that have gone back in time come to agree with the others again: a pure function.
 
-Runs are right, and pools and correlation keys follow them. All changes are made in the lost shards before they start:
-to their own pools directly, so that no message of another shard overtakes them, and otherwise as messages.
+For example, a run in a restored shard may still wait for a permit that a pool in another shard has already granted.
+Where the two ends of such a connection (see `links.py`) disagree, the run counts as right, and the pool or correlation
+key is made to follow it.
+
+All changes are written to the lost shards before they start. Their own pools are changed directly, so that no message
+of another shard overtakes the change. Everything else is changed by messages that are put into their outboxes.
 """
 
 from __future__ import annotations
@@ -41,10 +45,10 @@ class Repair:
     shard: int
     applied: AppliedRecord
     has_lost_messages: bool
-    """Other shards have received messages that it has not sent yet."""
+    """Whether other shards have received messages that this shard, in its earlier state, has not sent yet."""
     changes: Changes = field(default_factory=dict)
     schedules: list[str] = field(default_factory=list)
-    """Those whose next start may have happened already."""
+    """The schedules whose next start may have happened already."""
 
     def send(self, target: int, tenant: str, message: ReceiveMessage) -> None:
         """Adds a message to the outbox."""
@@ -79,12 +83,13 @@ def plan_repairs(links: Mapping[int, Links], lost: Collection[int], now_ms: int)
             _repair_permit(repairs, shard, holder, permit, now_ms)
     for shard, wait, waiter in _pairs(links, "waits", "waiters"):
         end = wait or waiter
+        # The messages of a wait are identified without the name of its key, as in `links._end_of`.
         if end is not None and not (wait and waiter) and replace(end, name="").id not in in_flight:
             key_shard = end.other if wait else shard
             sender = repairs.get(shard) or repairs[end.other]
             sender.send(key_shard, end.tenant, _correlation_message(end, waits=wait is not None))
     for shard, repair in repairs.items():
-        # A pool decides only when it gets a message.
+        # A pool grants permits only when it gets a message, so each pool is sent one.
         for tenant, pool in links[shard].pools:
             repair.send(shard, tenant, ReceiveMessage(count_permit=CountPermit(pool=pool)))
         _limit_overdue_starts(repair, links[shard], now_ms)
@@ -92,7 +97,10 @@ def plan_repairs(links: Mapping[int, Links], lost: Collection[int], now_ms: int)
 
 
 def _pairs(links: Mapping[int, Links], first: str, second: str) -> Iterator[tuple[int, End | None, End | None]]:
-    """Yields both ends of each connection, after the shard of the first one that exists."""
+    """Yields both ends of each connection, preceded by the shard of the first end that exists.
+
+    `first` and `second` name fields of `Links`. A missing end is None.
+    """
     firsts, seconds = (
         {end.id: (shard, end) for shard, it in links.items() for end in getattr(it, name)} for name in (first, second)
     )
@@ -159,6 +167,6 @@ def _limit_overdue_starts(repair: Repair, links: Links, now_ms: int) -> None:
         if repair.has_lost_messages and due_ms <= now_ms:
             repair.schedules.append(name)
             if record.startswith(PLAIN_FORMATS):
-                # A parser merges the appended field.
+                # Protobuf merges an appended message into the record, so the record need not be parsed.
                 skips = RunRecord(schedule=Schedule(catch_up_starts=MANY_STARTS)).SerializeToString()
                 repair.changes[bytes.fromhex(key)] = bytes.fromhex(record) + skips

@@ -7,7 +7,8 @@ DATA_DIR/recovery/
     N.replica/, N.ready/                   this server's replica of shard N with all its log, and the repaired store
 ```
 
-So the right to recover is that to the files of a server, and a restored shard never crosses the network twice.
+Requests are files instead of RPCs, so only somebody with access to a server's files can recover shards, and a restored
+shard never crosses the network twice.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ def _ask(data_dir: Path, request: dict[str, Any]) -> Any:
 def _write(path: Path, content: dict[str, Any]) -> None:
     unfinished = path.with_suffix(".unfinished")
     unfinished.write_text(json.dumps(content), "utf-8")
-    # The server may have another user; only that one can enter the data directory.
+    # The server may run as another user, who must read the file. Other users cannot enter the data directory.
     unfinished.chmod(0o644)
     unfinished.rename(path)
 

@@ -54,12 +54,12 @@ class Survey:
         return [shard for shard, *_ in self._answers[server]["groups"]]
 
     def new_servers(self, hosts: Mapping[int, int]) -> dict[int, list[int]]:
-        """Returns the servers of each lost shard: the one that starts it, and those with the most space."""
+        """Returns the servers of each lost shard: the server that starts it, and the servers with the most space."""
         added: Counter[int] = Counter()
         planned = {}
         for shard, host in hosts.items():
             others = sorted(self.servers - {host}, key=lambda it: -self._answers[it]["free"] / (1 + added[it]))
-            # An even number of voters tolerates no more failures than one less.
+            # An even number of voters tolerates no more failures than one voter less, so the total is made odd.
             count = min(max(map(len, self._plan.values())), len(self.servers))
             chosen = others[: count - 1 if count % 2 else count - 2]
             added.update(chosen)

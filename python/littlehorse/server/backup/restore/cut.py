@@ -1,5 +1,9 @@
 """Finds states of all shards that fit each other, with disk space for one shard at a time.
 
+Shards fit each other if none has received a message that its sender has not sent yet; such a set of states is a cut.
+Finding a cut takes a replay of all shards together, but their stores may not fit on one disk. The last seconds of the
+log read few keys, so these seconds are replayed in memory:
+
 ```text
 each shard:  fetch ──► replay until shortly before the moment ──► record what the next seconds read ──► delete
 all shards:  replay these seconds together, on the recorded values ──► the changes of each shard
@@ -113,7 +117,7 @@ class ShardCut:
     """Entry at which `approach` leaves its store."""
     size: int
     store: RecordedStore
-    """Has the changes from there on."""
+    """Its `changes` lead from `base_index` to the state that fits."""
 
 
 def approach(replay: Replay, shard: int, store: Store) -> int:

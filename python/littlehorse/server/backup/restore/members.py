@@ -72,7 +72,7 @@ def place(sizes: Mapping[int, int], servers: int, copies: int) -> dict[int, list
     for shard in sorted(sizes, key=lambda shard: -sizes[shard]):
         placed[shard] = sorted(sorted(loads, key=loads.__getitem__)[:copies])
         for server in placed[shard]:
-            loads[server] += sizes[shard] + 1
+            loads[server] += sizes[shard] + 1  # the extra byte spreads empty shards, too
     return placed
 
 
@@ -99,7 +99,7 @@ def _write_metadata(applied: AppliedRecord, entries: Mapping[bytes, bytes], run_
         METADATA_TABLE + key: FORMAT + MetaEntry(version=sequence, value=value).SerializeToString()
         for key, value in entries.items()
     }
-    # Run shards keep neither servers nor placements, but must get every sequence.
+    # Run shards keep neither servers nor placements, but must get every sequence number, so the command is empty.
     command = Command(apply_definitions=ApplyDefinitions(sequence=sequence))
     changes.update(outbox_entry(shard, sequence, command) for shard in range(run_shards))
     return changes

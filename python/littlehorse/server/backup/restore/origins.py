@@ -90,7 +90,7 @@ def _moment(archive: Path | str, until_ms: int, scratch: Path) -> Origin:
 
 
 def _shards_in_use(origin: Origin, scratch: Path) -> int:
-    """Returns the number of run shards at the moment; the origin has that of the end of the archive."""
+    """Returns the number of run shards at the moment. `origin.run_shards` is the number at the archive's end."""
     replay = Replay(origin, scratch)
     with replay.fetched({METADATA_SHARD: scratch / "metadata"}) as stores:
 

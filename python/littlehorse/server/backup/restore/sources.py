@@ -109,6 +109,7 @@ class ArchivedCopy:
     @property
     def run_shards(self) -> int:
         """See `Source`."""
+        # Shards are added in order, so the number of a new shard is also the count of the shards before it.
         return self.copy.empty_shard or self.part.copied_run_shards(self.copy)
 
 
@@ -136,7 +137,7 @@ class BackupDirectory:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BackupObjects:
-    """The same in a bucket, where every chunk has a checksum. See `Source`."""
+    """A backup in a bucket, or one server's piece of it, where every chunk has a checksum. See `Source`."""
 
     repository: Repository
     manifest: BackupManifest

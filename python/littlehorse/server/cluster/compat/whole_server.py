@@ -24,7 +24,7 @@ def shards_to_send(
 ) -> list[int]:
     """Returns the run shards that a copy of the metadata must include. Raises CopyError if this server lacks one.
 
-    `groups` are those of this server. An entry without an address for peers is of a server that has not started yet.
+    `groups` are this server's Raft groups. An entry without a peer address is ignored: its server has not started yet.
     """
     has_older_release = any(
         entry.peer_address and entry.state != SERVER_REMOVED and entry.protocol_version < PROTOCOL_VERSION_MIN

@@ -13,7 +13,7 @@ from littlehorse.server.settings.listeners import TOKEN, Listener
 
 
 def lacking_settings(listeners: Sequence[Listener]) -> str | None:
-    """Returns what this process lacks to call a server with listeners like its own; None if one of them would do."""
+    """Returns what this process lacks to call a server with listeners like its own; None if it could use one."""
     try:
         config = LHConfig()
         lacking = min((_lacking_for(listener, config) for listener in listeners), key=len, default=[])
@@ -47,5 +47,6 @@ def refusal(address: str, error: Exception, listeners: Sequence[Listener]) -> st
         return lacking or f"its LHC_ settings are not those of a client with all rights ({details.rstrip('.')})"
     if trouble.is_tls_refusal(details):
         return lacking or f"its LHC_ settings do not fit ({trouble.explained(details, address)})"
-    # With settings that fit, this is a server that stops, or a proxy without its server.
+    # A connection that is closed at once is blamed on the settings only if they lack something. Otherwise the cause is
+    # a server that stops, or a proxy without its server.
     return lacking if trouble.is_closed_at_once(details) else None

@@ -60,7 +60,7 @@ def ask(address: str, request: ClusterStatusRequest | None = None, timeout: floa
     """Asks the server at HOST:PORT, with the certificates and tokens of the LHC_ settings."""
     config = LHConfig()
     config.load({GRPC_RESOURCE_EXHAUSTED_RETRY: "False"})
-    # A channel of its own for each question: an old one would wait for longer and longer before it connects again.
+    # Each question gets a new channel, because a reused channel would wait longer and longer before it reconnects.
     with config.establish_channel(server=address) as channel:
         try:
             status: ClusterStatusResponse = AdminClient(channel).call(

@@ -1,10 +1,12 @@
 """Decides which changes the group of a shard needs until the planned servers store it: pure functions.
 
-* A new server first gets the log as a learner. It votes from the moment at which the replaced one leaves.
+As in Raft, a voter is a member that counts for elections and commits, and a learner only receives the log. The rules:
+
+* A new server first gets the log as a learner. It votes from the moment at which the server that it replaces leaves.
 * There are one or at least three voters, never two unless they were three: with two, the failure of either would stop
   all work. As soon as three servers can vote, they become voters at the same moment.
 * A leader that must leave, drains, or has a full disk first transfers the leadership.
-* A move ends as planned even if one of its servers is being removed meanwhile: only the next move replaces that one.
+* A move ends as planned even if one of its servers is being removed meanwhile: the next move replaces that server.
 * No change may leave less than a majority of voters that respond and can receive the log.
 """
 
@@ -66,7 +68,7 @@ def next_step(
 ) -> GroupStep | None:
     """Returns what the group needs next, if server `this` leads it; None = nothing, or not now.
 
-    `servers` excludes those that leave the cluster.
+    `servers` excludes the servers that are leaving the cluster.
     """
     if group.leader != this or group.is_changing:
         return None
@@ -81,7 +83,8 @@ def next_step(
     voters = (group.voters & planned.voters) | ready
     going = group.voters - planned.voters - {this}
     if voters != planned.voters:
-        # As long as a planned server cannot vote, the others keep their votes. A lost one only raises the majority.
+        # As long as a planned server cannot vote, the departing voters keep their votes. The exception is a voter that
+        # is leaving the cluster and does not respond, because it only raises the majority that is needed.
         lost = frozenset(server for server in going if server not in servers and not group.progress[server].is_active)
         going = lost if len(voters | (group.voters - lost)) >= VOTERS_MIN else frozenset()
     # A leader that must leave but has no successor needs another voter in any case.
@@ -126,8 +129,7 @@ def plan_metadata(
 
 
 def draining_full_servers(servers: Mapping[int, MemberState], full: Collection[int]) -> dict[int, MemberState]:
-    """Returns the same servers, with those in `full` as draining, because they would reject work that others can
-    accept.
+    """Returns `servers` with the `full` servers marked as draining: they would reject work that others can accept.
 
     If all disks are full, nothing changes.
     """

@@ -83,8 +83,8 @@ class MemberRegistry:
     def add(self, joining: ServerEntry, *, has_stopped_shards: bool = False) -> int:
         """Assigns a number to a new server. Numbers are never reused.
 
-        It waits for the run shards unless some have stopped: only then can two equal entries of the same millisecond
-        be taken for each other.
+        The write waits for the run shards unless some have stopped. Without that wait, two servers that join with equal
+        entries in the same millisecond could both get the same number (see `Definitions.change_unread`).
         """
 
         def evaluate() -> MetadataChange[int]:
@@ -148,7 +148,7 @@ class MemberRegistry:
         return {int(stored.name): stored for stored in self._definitions.all(Kind.SERVER, CLUSTER_SCOPE)}
 
     def of_this_cluster(self, entries: Iterable[ServerEntry]) -> dict[int, ServerEntry]:
-        """Returns the entries by number, without those that were copied from another cluster."""
+        """Returns the entries by number, without entries that were copied from another cluster."""
         return {entry.number: entry for entry in entries if entry.cluster == self._cluster}
 
     def _of(self, stored: Mapping[int, StoredDefinition]) -> dict[int, ServerEntry]:

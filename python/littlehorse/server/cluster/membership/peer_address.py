@@ -75,8 +75,10 @@ class PeerListenConfig:
             write_file(self.file, address + "\n")
 
     def listen_address(self, before: str) -> str:
-        """Returns HOST:PORT to listen on. If the port is free to choose, that of `before` is kept. Raises
-        StartError."""
+        """Returns HOST:PORT to listen on. Raises StartError.
+
+        If the settings leave the port open, the port of the previous address `before` is kept.
+        """
         if self.peer_listen is None and is_loopback(self.listen):
             return f"{self.listen.rpartition(':')[0]}:{before.rpartition(':')[2] or 0}"
         if self.peer_listen is None:

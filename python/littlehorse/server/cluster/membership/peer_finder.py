@@ -1,4 +1,4 @@
-"""Looks for members that do not respond: finds those with a new address by their numbers, and reports the others.
+"""Looks for members that do not respond: finds their new addresses, or reports them as problems.
 
 All servers may get new addresses at the same moment, for example when all pods restart. Then no server reaches another
 one under the address that metadata have, and without a leader none can store its new address there. So this server asks
@@ -112,7 +112,7 @@ class PeerFinder:
         ]
 
     def _next_of(self, addresses: list[str]) -> list[str]:
-        """Returns the addresses of this round. Each server begins at another one."""
+        """Returns the addresses of this round. Each server begins at a different address."""
         self._rounds += 1
         first = (self._this + self._rounds) * ASKED_MAX % len(addresses)
         return (addresses[first:] + addresses[:first])[:ASKED_MAX]
@@ -131,6 +131,6 @@ class PeerFinder:
                 f"a server of another cluster answers in place of {at}: if that is the member after the loss of its "
                 "data, start it with an empty directory and --join; otherwise give it another address"
             )
-        # Without a majority no server can be removed, and this one may be the one that is cut off.
+        # Without a majority no server can be removed, and this server itself may be cut off.
         removal = f"; if it is lost, use `lh cluster remove {server}`" if has_majority else ""
         return f"{at} does not respond: start it or check the network{removal}"

@@ -61,7 +61,8 @@ class Readiness:
             except EngineStopped:
                 return
             except RpcError as error:
-                # A busy shard. If servers under full load became unready, the others would get their load, too.
+                # A shard is busy, and `obstacle` stays as it is: if servers under full load became unready, the other
+                # servers would get their load, too.
                 logger.debug("the state of the shards is unknown: %s", error)
             except Exception:
                 self.obstacle = "its state cannot be determined: its log says why"
@@ -70,7 +71,8 @@ class Readiness:
     def check(self) -> None:
         """Updates `obstacle`."""
         groups = self._groups()
-        # A shard that moves here has all its copies meanwhile. One that all members store waits for this one.
+        # This server is not ready without its replica of a shard that all members store. A shard that is moving here
+        # does not count, because it has all its replicas on other servers meanwhile.
         needed = {shard for shard, it in self._plan().items() if it.has_all_members and self._this in it.servers}
         for group in groups:
             if obstacle := self._obstacle(group, is_needed=group.shard in needed):

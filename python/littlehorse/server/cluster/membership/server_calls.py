@@ -35,7 +35,7 @@ class FanOutEngine(Protocol):
 
 
 class ServerCalls:
-    """The procedures that this server offers to others, by name, and calls of theirs."""
+    """The procedures that this server offers to other servers, by name."""
 
     def __init__(self) -> None:
         self._handlers: dict[str, tuple[type[Message], Callable[[Any], Message]]] = {}
@@ -76,7 +76,7 @@ def call_leader(
 def call_each(
     engine: FanOutEngine, requests: Mapping[int, Message], response: type[Response], timeout_ms: int
 ) -> dict[int, Response]:
-    """Calls one procedure of several servers at once; returns the responses of those that succeed in time."""
+    """Calls one procedure of several servers at once; returns the responses that arrive in time, by server."""
     if not requests:
         return {}
     name = next(iter(requests.values())).DESCRIPTOR.name

@@ -42,12 +42,12 @@ class WaitingListener(RpcHandler):
         self.process = uuid.uuid4().hex
         self.is_beginning = False
         """Whether this server intends to begin a cluster."""
-        # Clients choose any port of a listener with port 0 later: no other server can know it.
+        # A listener with port 0 is left out: its port is chosen later, so no other server can know it.
         self._listeners = [listener for listener in listeners if not listener.address.endswith(":0")]
 
     def __enter__(self) -> WaitingListener:
         self._executor = ThreadPoolExecutor(max_workers=THREADS, thread_name_prefix="waiting")
-        # Otherwise two servers could use the same port, and each would get some of the connections.
+        # With SO_REUSEPORT, two servers could use the same port, and each would get some of the connections.
         self._server = grpc.server(self._executor, handlers=[self], options=[("grpc.so_reuseport", 0)])
         try:
             for listener in self._listeners:

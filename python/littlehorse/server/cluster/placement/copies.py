@@ -9,8 +9,10 @@ from littlehorse.server.engine_port import EnginePort
 from littlehorse.server.internal.server_calls_pb2 import Copies
 
 SCOPE = "*"
-"""No tenant can have this name. Older releases reject new kinds of metadata, and take every entry of this kind in the
-cluster's scope for the plan of a shard."""
+"""The number is stored as a `Kind.PLACEMENT` entry of this made-up tenant, whose name no real tenant can have.
+
+Older releases would reject a new kind of metadata, and would take an entry in the cluster's scope for a shard's plan.
+"""
 
 
 class CopiesRegistry:
@@ -57,9 +59,9 @@ def agreed_copies(flags: Collection[int | None]) -> int | None:
 
 
 def provisional_copies(flags: Collection[int | None], planned: int) -> int | None:
-    """Returns the number for servers that do not agree, which never lowers that of the plan; None = all servers.
+    """Returns the number of copies to use while the servers' flags differ; None = every server stores every shard.
 
-    `planned`: the most copies that a shard has in the plan, 0 without a plan.
+    The result is never below `planned`, which is the most copies that a shard has in the plan, or 0 without a plan.
     """
     if not planned and not all(flags):
         return None

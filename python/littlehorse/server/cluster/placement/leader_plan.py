@@ -15,12 +15,12 @@ def plan_leaders(
     """Returns the shards whose leadership should be transferred, each with its new leader.
 
     `candidates` has the servers that could lead each shard, including the present leader: they vote, respond, are up to
-    date and neither drain nor have a full disk. `leaders` has the present ones; a shard without a leader is ignored.
-    `zones` has those of servers that have one.
+    date and neither drain nor have a full disk. `leaders` has the present leaders; a shard without one is ignored.
+    `zones` has the zone of each server that is in a zone.
 
-    Afterwards no server leads two shards more than another one that could take over one of them, directly or because
-    a third server passes on another shard. Zones become even as far as servers stay even. The `hot`
-    shards are distributed first, and the others fill the gaps.
+    Afterwards no server leads two shards more than a server that could relieve it, directly or through a chain of
+    transfers: if A leads 3 shards, B 2 and C 1, then A may pass a shard to B while B passes another to C. Zones become
+    even as far as servers stay even. The `hot` (busy) shards are distributed first, and the other shards fill the gaps.
     """
     of_hot = _LeaderAssignment({shard: candidates[shard] for shard in hot}, leaders)
     of_hot.balance_servers()
@@ -79,7 +79,7 @@ class _LeaderAssignment:
         """Returns the fewest transfers after which `start` leads one shard less, and a server that led at least two
         less than `start` leads one more.
 
-        Without such a server, adds all those that it has searched to `exhausted`.
+        Without such a server, adds all servers that it has searched to `exhausted`.
         """
         origins: dict[int, tuple[int, int]] = {}
         queue = [start]

@@ -37,7 +37,7 @@ class LoadMeter:
 
 def _load(samples: deque[tuple[float, float]], busy: float, now: float) -> float:
     if samples and busy < samples[-1][1]:
-        # The counter is that of a new replica.
+        # The counter has gone down, so it belongs to a new replica, and the old samples do not apply.
         samples.clear()
     if not samples or now - samples[-1][0] >= SAMPLE_SECONDS:
         samples.append((now, busy))

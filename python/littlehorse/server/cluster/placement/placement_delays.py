@@ -23,7 +23,7 @@ class PlannedRound:
     moving: Mapping[int, Move]
     """Moves under way, with those that this round has planned."""
     seconds_left: Mapping[int, float]
-    """By server that is silent: time until its replicas are replaced. By other server: time until it gets replicas."""
+    """For a silent server, the time until its replicas are replaced; for a returned server, until it gets replicas."""
 
     def delays(self) -> PlacementDelays:
         """Returns what moves wait for."""

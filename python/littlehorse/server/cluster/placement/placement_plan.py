@@ -1,6 +1,7 @@
 """Decides which servers store which shard: a pure function, whose moves the leaders of the shards carry out.
 
-In this order, since each server gets and gives up only one replica at a time:
+A move gives a shard a new replica, removes a replica, or replaces one server by another. Each server gets and gives up
+only one replica at a time, so the moves are planned in the order of their urgency:
 
 1. Replicas leave servers that are lost or removed; those of shards with the fewest other copies leave first.
 2. Shards get the right number of copies: as many as are set, or the next lower odd number that the servers allow. Two
@@ -23,20 +24,20 @@ from littlehorse.server.cluster.placement.server_loads import Move, Placement, S
 DATA_DIFFERENCE_MIN = 0.15
 """Smallest difference of data between two servers, relative to their shares, that justifies a move."""
 LOAD_DIFFERENCE_MIN = 0.3
-"""The same for the load. It is larger because the load of a shard changes from minute to minute."""
+"""Smallest such difference of load. It is larger because the load of a shard changes from minute to minute."""
 
 
 def plan_moves(
     servers: Mapping[int, ServerCapacity], shards: Mapping[int, ShardLoad], copies: int, moving: Mapping[int, Move]
 ) -> list[Move]:
-    """Returns the moves to begin now, at most one for each shard. `moving` are those under way, by shard.
+    """Returns the moves to begin now, at most one for each shard. `moving` has the moves under way, by shard.
 
-    `servers` has every member of the cluster. Replicas of other servers must leave like those of removed ones, and
+    `servers` has every member of the cluster. Replicas of other servers must leave as if these were removed, and
     count towards no majority.
-    A move is under way until the new replica is up to date and the replaced one has left. A replica that only waits for
-    another one, to get its vote together with it, is complete: the plan adds copies one by one.
-    If the server that gets a replica is lost, removed or full, the move is planned again: the new one changes
-    `ShardLoad.servers` and replaces the one under way.
+    A move is under way until the new replica is up to date and the old replica has left. A move also counts as complete
+    if its replica only waits to become a voter together with another replica, because the plan adds copies one by one.
+    If the server that gets a replica is lost, removed or full, the move is planned again: the new move changes
+    `ShardLoad.servers` and replaces the old move.
     """
     placement = Placement(servers, shards, moving)
     return [
@@ -89,12 +90,12 @@ def _correct_copies(placement: Placement, copies: int) -> Iterator[Move]:
 
 
 def _replace(placement: Placement, shard: int, leaving: Collection[int], wanted: int) -> Move | None:
-    """Returns the move of a replica that must leave; those that do not respond leave first."""
+    """Returns the move of a replica that must leave; replicas on silent servers leave first."""
     replicas, usage = placement.replicas[shard], placement.usage
     if (under_way := placement.moving.get(shard)) and under_way.replaces is not None:
         origin = usage.get(under_way.replaces)
         if origin and origin.state.is_staying and not origin.is_full:
-            # This server still has its replica, which simply stays.
+            # The move under way is reversed: its source still has its replica, which simply stays.
             return Move(shard, under_way.replaces, under_way.to)
     movable = [server for server in leaving if not usage[server].is_sending]
     if not movable:
@@ -209,6 +210,7 @@ def _best_exchange(placement: Placement, source: int, target: int) -> Move | Non
     origin, destination = placement.usage[source], placement.usage[target]
     data_difference = origin.relative_data - destination.relative_data
     load_difference = origin.relative_load - destination.relative_load
+    # A replica's cost times this factor is half of the amount by which its move narrows the difference.
     data_factor = (1 / origin.data_share + 1 / destination.data_share) / 2
     load_factor = (1 / origin.load_share + 1 / destination.load_share) / 2
     # Most pairs of a large cluster are too similar for the smallest replica.
@@ -227,7 +229,7 @@ def _best_exchange(placement: Placement, source: int, target: int) -> Move | Non
 
 
 def _clear_part(difference: float, minimum: float) -> float:
-    """Returns how far a difference exceeds the minimum; one in the wrong direction counts in full."""
+    """Returns how far a difference exceeds the minimum. A negative difference counts in full, as a loss."""
     return difference - minimum if difference > minimum else min(difference, 0.0)
 
 

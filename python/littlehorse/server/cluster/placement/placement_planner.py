@@ -70,7 +70,7 @@ class PlacementPlanner:
         same time: a server that fails again and again would otherwise make data move back and forth.
 
         `transfer` makes a server transfer the leadership of a shard to another one; it raises RpcError.
-        `full_servers` returns those whose disks have no space for new work.
+        `full_servers` returns the servers whose disks have no space for new work.
         """
         self._registry = registry
         self._copies = copies
@@ -100,7 +100,7 @@ class PlacementPlanner:
         members = sum(entry.state in (SERVER_MEMBER, SERVER_DRAINING) for entry in entries.values())
         sizes = _largest(report.store_bytes for report in reports.values())
         loads = _largest(report.loads for report in reports.values())
-        # The load of the busiest replica, as far as it matters.
+        # Only the load above IDLE_LOAD counts, so that no data move between idle servers.
         loads = {shard: load - IDLE_LOAD for shard, load in loads.items() if load > IDLE_LOAD}
         is_moving = False
         if copies and (plan or (members > copies and sizes.keys() <= groups.keys())):
@@ -117,7 +117,10 @@ class PlacementPlanner:
     def _end_lost_backups(
         self, plan: Iterable[PlannedReplicas], entries: Mapping[int, ServerEntry], responding: Collection[int]
     ) -> None:
-        """Takes the replicas of a backup from a server that will not return to give them up, and so could not leave."""
+        """Removes from the plan the extra replicas that a silent, leaving server has got for a backup.
+
+        That server will not return to give them up itself, and could otherwise never leave the cluster.
+        """
         for server in {server for planned in plan for server in planned.learners if server not in responding}:
             if server not in entries or entries[server].state == SERVER_LEAVING:
                 self._registry.store_learner(server, is_learner=False)
@@ -128,7 +131,7 @@ class PlacementPlanner:
         capacities: Mapping[int, ServerCapacity],
         groups: Mapping[int, tuple[int, LedGroup]],
     ) -> dict[int, frozenset[int]]:
-        """Stores and returns the servers that have a shard, if it has no plan, or one that can never be reached."""
+        """Makes its present servers the plan of each shard whose plan is missing or unreachable; returns them."""
         present = {server for server, capacity in capacities.items() if capacity.state is not ServerState.LOST}
         found = {}
         for shard, (_, group) in groups.items():
@@ -176,8 +179,8 @@ class PlacementPlanner:
     def _replace_leaving_leaders(
         self, entries: Mapping[int, ServerEntry], groups: Mapping[int, tuple[int, LedGroup]]
     ) -> None:
-        """Takes shards from leaders that leave the cluster. One that has left the metadata group cannot read the plan,
-        so it would neither continue the moves of its shards nor give them up."""
+        """Takes shards from leaders that leave the cluster. A leader outside the metadata group cannot read the
+        plan, so it would neither continue the moves of its shards nor give them up."""
         members = {number for number, entry in entries.items() if entry.state == SERVER_MEMBER}
         leaving = {number for number, entry in entries.items() if entry.state == SERVER_LEAVING}
         for shard, (leader, group) in groups.items():
@@ -285,14 +288,15 @@ def _up_to_date(group: LedGroup) -> set[int]:
 
 
 def _move_under_way(shard: int, planned: frozenset[int], led: tuple[int, LedGroup] | None) -> Move | None:
-    """Returns the move that a shard has not finished; one without servers if the state of its group is unknown."""
+    """Returns the move that a shard has not finished. If no leader has reported, it is a move without servers."""
     if led is None:
         return Move(shard, None, None)
     group = led[1]
     voters = set(group.voters[:])
     if voters == planned:
         return None
-    # A learner that is up to date may wait for a second one, because two voters tolerate no failure.
+    # A learner that is up to date counts as arrived: it may wait for a second learner before it votes, because two
+    # voters tolerate no failure.
     coming = sorted(planned - voters - _up_to_date(group))
     going = sorted(voters - planned)
     if not coming and not going:

@@ -56,7 +56,7 @@ class PlacementRegistry:
         now = wall_clock_ms()
 
         def change(plan: Mapping[int, PlannedReplicas]) -> dict[int, PlannedReplicas]:
-            # A backup in progress needs a new shard, too.
+            # The learners of shard 0 are the servers that are making a backup, and they need a new shard, too.
             return {shard: PlannedReplicas(voters[shard], plan.get(0, NONE).learners, now) for shard in voters}
 
         self._change(change)

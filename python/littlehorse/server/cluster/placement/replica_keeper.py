@@ -103,7 +103,8 @@ class ReplicaKeeper:
         is_member: Callable[[], bool] = lambda: True,
     ) -> None:
         """`copies` returns how many servers should store a shard; None = all. `is_member` returns whether the cluster
-        knows the number `this`: no group has an unknown one, which does not mean that its replicas have moved."""
+        knows the number `this`. An unknown server is in no group, but must not conclude that its replicas have moved
+        and delete them."""
         self._is_member = is_member
         self._copies = copies
         self._this = this
@@ -257,7 +258,7 @@ class ReplicaKeeper:
         return list(call_leader(self._engine, leader, request, GroupMembersResponse).servers)
 
     def _delete(self, shard: int) -> None:
-        """Deletes a replica. The log keeps its vote and the position of its last entry, which bind the next one."""
+        """Deletes a replica. The log keeps its vote and the position of its last entry, for a later replica."""
         marker = self._stores.directory.remote_marker(shard)
         marker.touch()
         sync(marker.parent)
@@ -269,8 +270,11 @@ class ReplicaKeeper:
         logger.info("shard %d: this server has deleted its replica", shard)
 
     def _choose_source(self, shard: int, planned: frozenset[int]) -> int | None:
-        """Returns the leader, unless it has just sent damage or there is none: that may last until this server has its
-        replica again."""
+        """Returns the server from which to copy a shard; None if there is none at present.
+
+        This is the leader, unless it has recently sent a damaged file or the shard has no leader. Another planned
+        server is chosen then, because the shard may stay without a leader until this server has its replica again.
+        """
         now = time.monotonic()
         unfit = {self._this} | {server for (it, server), until in self._damaged.items() if it == shard and now < until}
         leader, others = self._engine.leader(shard), sorted(planned - unfit)
@@ -281,7 +285,7 @@ class ReplicaKeeper:
         return random.choice(others) if others else None
 
     def _fetch(self, shard: int, planned: frozenset[int]) -> None:
-        """Gets a replica of a shard from its leader. An outdated one keeps voting until the copy is complete."""
+        """Gets a replica of a shard from its leader. An outdated replica keeps voting until the copy is complete."""
         source = self._choose_source(shard, planned)
         if source is None:
             return

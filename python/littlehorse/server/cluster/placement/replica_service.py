@@ -162,7 +162,7 @@ class ReplicaService:
         return self._copies.known()
 
     def set_copies(self, copies: int) -> None:
-        """Changes that number. Raises RpcError."""
+        """Changes how many servers should store each run shard. Raises RpcError."""
         if copies not in COPIES_ALLOWED:
             raise invalid(f"A shard can have 3 or 5 copies, not {copies}.")
         if older := [server for server, report in self.reports().items() if not report.HasField("copies_flag")]:
@@ -227,7 +227,7 @@ class ReplicaService:
             job.start()
 
     def stop(self) -> None:
-        """Stops that."""
+        """Stops the jobs and threads that `start` has started."""
         for job in self._jobs:
             job.request_stop()
         for job in self._jobs:
@@ -332,7 +332,7 @@ class ReplicaService:
         return AwaitDeliveryResponse()
 
     def reports(self) -> dict[int, ServerReport]:
-        """Returns the same of all servers that respond."""
+        """Returns the `own_report` of each server that responds, including this server."""
         this = self._source.this
         return {this: self.own_report()} | reports_of(self._engine, self._servers().keys() & self._responding())
 

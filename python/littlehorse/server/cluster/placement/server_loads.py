@@ -16,7 +16,7 @@ REPLICA_BYTES = 64 * MIB
 """What a replica costs besides its data: memory, open files and log. It makes the number of replicas decide when data
 are small."""
 REPLICA_LOAD = 0.02
-"""The same for the load: small differences between idle shards must not matter."""
+"""The load that every replica is assumed to add, because small differences between idle shards must not matter."""
 DISK_USE_AIM = 0.8
 """Largest share of its disk that a server fills when data are balanced: data grow, and compaction needs space."""
 DISK_USE_MAX = 0.9
@@ -78,9 +78,9 @@ class Move:
 
     shard: int
     to: int | None
-    """Server that gets a replica; None = one is only removed."""
+    """Server that gets a replica; None = a replica is only removed."""
     replaces: int | None
-    """Server whose replica leaves as soon as the new one votes; None = one more copy."""
+    """Server whose replica leaves as soon as the new replica votes; None = a replica is only added."""
 
 
 @dataclass(slots=True)
@@ -103,6 +103,7 @@ class ServerUsage:
     """What `data` would be if data were balanced; `load_share` is the same for `load`."""
     load_share: float = 1.0
     is_sending: bool = False
+    """Whether a move under way takes a replica from this server."""
 
     @property
     def relative_data(self) -> float:
@@ -170,7 +171,7 @@ class Placement:
         self.after_move = {
             shard for shard, replicas in self.replicas.items() if shard not in moving and replicas <= available
         }
-        """Shards without a move, all of whose replicas respond and stay."""
+        """Shards that are free to move: they have no move under way, and all their replicas respond and stay."""
         self._blocked: dict[int, defaultdict[str | int, set[int]]] = {}
         """By server and zone: unmoved shards that would have more copies in the zone than they have in the server's."""
 

@@ -43,7 +43,7 @@ def responses_of(
 
 
 def all_groups(engine: GroupEngine, ask: Callable[[set[int]], dict[int, ServerReport]]) -> list[GroupStatus]:
-    """Returns the groups of all shards; those that this server does not store as their leaders have reported them."""
+    """Returns the groups of all shards. For a shard that this server does not store, its leader is asked."""
     groups = parse_groups(engine.group_statuses())
     remote = {group.shard: group.leader for group in groups if not group.members}
     reports = ask({leader for leader in remote.values() if leader})

@@ -1,4 +1,8 @@
-"""Decides which hash slots move to which shard: pure functions."""
+"""Decides which hash slots move to which shard: pure functions.
+
+A shard's share is the number of slots that it would have in an even distribution. A move goes through three slot
+tables: `begun`, while the trees are copied; `switched`, in which the target owns the slots; and `after_move`.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ def next_move(table: SlotTable, number: int) -> SlotMove | None:
     their load. Otherwise half of its share is enough, because a split makes shards unequal on purpose.
 
     A move has a single source, with most slots to spare. The source keeps at least its share. A shard that is split
-    first gives the chosen slots to the last one, or half of its slots.
+    first gives the chosen slots to the last shard, or half of its slots.
     """
     owners = owners_of(table)
     if table.HasField("split_shard") and table.wanted_shards <= table.shards:
@@ -45,9 +49,9 @@ def next_move(table: SlotTable, number: int) -> SlotMove | None:
 
 
 def can_become_even(table: SlotTable) -> bool:
-    """Returns whether all shards get their exact shares although only the empty ones receive slots.
+    """Returns whether all shards get their exact shares although only the empty shards receive slots.
 
-    A bulk job that has finished an old shard would miss the runs that arrive there.
+    Old shards must receive none, because a bulk job that has finished a shard would miss the runs that arrive there.
     """
     counts = Counter(owners_of(table))
     return all(count >= _exact_share(shard, table.shards) for shard, count in counts.items())
@@ -66,7 +70,7 @@ def _towards_exact_shares(counts: Counter[int], shards: int) -> tuple[int, int, 
 
 
 def _towards_half_shares(counts: Counter[int], shards: int) -> tuple[int, int, int]:
-    """Returns the same for a target that has less than half of its share."""
+    """Returns the source, the target and the number of slots of a move to a shard with less than half its share."""
     share = SLOTS // shards
     source = max(range(shards), key=counts.__getitem__)
     target = min(range(shards), key=counts.__getitem__)

@@ -61,7 +61,7 @@ class ClusterShards:
         ]
 
     def add_shards(self, others: Sequence[int], silent: Sequence[int], request: AddShardsRequest) -> list[str]:
-        """Has this server and the `others` open the shards; returns what those still wait for."""
+        """Has this server and the `others` open the shards; returns the problems that still prevent it."""
         this, goal = self._cluster.this.number, f"the cluster gets {request.run_shards} shards when server"
         problems = [
             f"{goal} {server} answers: start it again, or remove it with `lh cluster remove {server}`"
@@ -78,20 +78,20 @@ class ClusterShards:
         return problems
 
     def are_known(self, servers: Collection[int]) -> bool:
-        """Returns whether there are any, and all are or were members. A restored backup may name others."""
+        """Returns whether `servers` is not empty and has only known servers. A restored backup may name others."""
         return bool(servers) and set(servers) <= self._cluster.known_servers().keys() | {self._cluster.this.number}
 
     def first_voters(self, known_shards: int) -> list[int]:
         """Returns the servers that shall vote for new shards; empty = not now.
 
-        These are the voters of such a shard that this server has already, or the best servers by the plan, or the
-        voters of the metadata group.
+        If this server already has the first new shard, number `known_shards`, these are that shard's voters. Otherwise
+        they are the best servers by the plan or, while all members store all shards, the voters of the metadata group.
         """
         groups = {group.shard: group for group in self._cluster.groups()}
         if known_shards not in groups and not self._replicas.plan()[0].has_all_members:
             plan = self._replicas.latest_plan
             if known_shards >= EARLIER_SHARDS_MAX and not (plan and known_shards - 1 in plan.shards):
-                # The same servers would get the next shards, too.
+                # The plan lacks the previous shards, so it would choose the same servers again. Wait for a new plan.
                 return []
             best = first_servers(plan.servers, plan.shards, plan.copies) if plan else []
             voters = set(best or self._replicas.plan()[0].voters)

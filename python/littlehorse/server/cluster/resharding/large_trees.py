@@ -11,7 +11,7 @@ PIECE_BYTES = 8 << 20
 """Data at which a piece takes no further record. A message between servers can have 64 MiB."""
 
 DECODED_BYTES = 64 << 20
-"""The same for the data that the target decodes in one command, in which a large value counts once per reference."""
+"""Limit of the data that the target decodes for one piece, in which a large value counts once per reference."""
 
 PIECES_SINCE = 12
 """First machine version that imports trees in pieces."""
@@ -20,8 +20,8 @@ PIECES_SINCE = 12
 def pieces_of(keys: KeyLayout, records: Mapping[bytes, bytes]) -> Iterator[tuple[list[bytes], bool]]:
     """Yields the keys of each piece in the order of `records`, and whether another piece follows.
 
-    The last one has the records of the runs themselves. The earlier ones have their separate records, each with that of
-    its run, from which its index entries follow. A large value is in every piece that refers to it.
+    The last piece has the run records. The earlier pieces have the spilled records, each together with the record of
+    its run, which is needed to derive its index entries. A large value is in every piece that refers to it.
     """
 
     def size_of(of_records: Iterable[bytes]) -> int:
@@ -37,6 +37,7 @@ def pieces_of(keys: KeyLayout, records: Mapping[bytes, bytes]) -> Iterator[tuple
     sent: set[bytes] = set()
     size = decoded_size = 0
     for key, value in records.items():
+        # Keys outside the table of trees are skipped here like large values, and go into the last piece.
         run, kind = run_and_kind(key) if key.startswith(TREES) else (b"", KIND_LARGE_VALUE)
         if kind == KIND_LARGE_VALUE:
             continue

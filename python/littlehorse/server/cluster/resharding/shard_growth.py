@@ -50,7 +50,7 @@ def add_shard(stores: ShardStores, table: SlotTable, members: bytes | None) -> N
         if store is None:
             marker.touch()
         else:
-            # An interrupted attempt may have left one.
+            # An interrupted attempt may have left the marker.
             marker.unlink(missing_ok=True)
             write_applied(store, AppliedRecord(counts_runs=True, conf_state=members, slot_table=table))
         sync(marker.parent)

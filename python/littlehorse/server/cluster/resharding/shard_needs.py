@@ -1,4 +1,4 @@
-"""Decides when servers get more shards by themselves: for more threads, for a large shard, or for a busy one."""
+"""Decides when servers get more shards by themselves: for more threads, for a large shard, or for a busy shard."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ STORE_BYTES_MAX = 20 << 30
 STABLE_SECONDS = 1800.0
 """How long the servers must have needed more shards for their threads or data before they get them."""
 EMPTY_SERVER_SECONDS = 180.0
-"""The same if a server is busy, or if there are too few replicas for each server to have one. It lets several new
-servers cause one change."""
+"""The shorter wait that applies if a server is busy, or if there are too few replicas for each server to have one. It
+still lets several new servers cause a single change."""
 BUSY_SERVER_LOAD = 0.3
 """Share of its threads from which a server's replicas keep it busy. With their connections, they take about half."""
 BUSY_LOAD = 0.6
@@ -110,7 +110,8 @@ class GrowthPolicy:
             # No thread could take over any work.
             return None
         for shard in sorted(busy, key=lambda shard: (-size.loads[shard].load, shard)):
-            # A server spreads its shards over its threads by number. Both halves on one thread would gain nothing.
+            # A server spreads its shards over its threads by number. Both halves on one thread would gain nothing, so
+            # one more shard is added if the next number would fall on the busy shard's thread.
             threads = size.loads[shard].threads
             shards = table.shards + 1 + (threads > 1 and (table.shards - shard) % threads == 0)
             if now - self._busy_since[shard] < BUSY_SECONDS or shards > size.shards_max:

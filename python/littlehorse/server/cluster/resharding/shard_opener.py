@@ -22,7 +22,7 @@ COPY_TIMEOUT = 2.0
 
 
 class ShardOpener:
-    """Handles such requests."""
+    """Handles the `AddShardsRequest` of the metadata group's leader."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class ShardOpener:
         self._memory_bytes = memory_bytes
         self._files_in_use = files_in_use
         self._has_space = has_space
-        # A store that was just opened has only what is on the disk.
+        # A store that was just opened has only what is on the disk, so a slot table in it is durable.
         self._with_durable_table = WeakSet(store for store in stores if load_applied(store).HasField("slot_table"))
 
     def add_shards(self, request: AddShardsRequest) -> AddShardsResponse:
@@ -75,7 +75,7 @@ class ShardOpener:
         self._files_in_use += files
 
     def _persist_slot_table(self) -> SlotTable:
-        """Writes the slot table of every store to the disk. Returns the first one of a new shard, which owns nothing.
+        """Writes the slot table of every store to the disk. Returns the table for a new shard, which owns no slot.
 
         The leader has sent the table to all shards before its request.
         """

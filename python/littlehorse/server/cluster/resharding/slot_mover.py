@@ -5,7 +5,7 @@ table with the move ──► for each part: freeze ► flush ► import at the 
 ```
 
 A part is a range of trees by key, some hundred KiB of data. Only its trees wait, and only while it moves. Every step
-can be repeated, so a server that takes over continues where the former one has stopped.
+can be repeated, so a server that takes over continues where the former leader has stopped.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class SlotMover:
         try:
             delay = self._step()
         except (RpcError, TimeoutError) as error:
-            # A view ends early if its replica leaves this server.
+            # TimeoutError is retried too, because a view ends early if its replica leaves this server.
             self._failures += 1
             if self._failures == 1 and (self.run_move or self.wanted_shards):
                 logger.info("the change of shards is interrupted, and continues at once: %s", error)
@@ -157,7 +157,7 @@ class SlotMover:
             # Messages that were sent to the source go on to the target, and only then may others go there directly.
             for shard in [*range(table.shards), table.move.source]:
                 self._cluster.await_delivery(shard, TIMEOUT_MS)
-            # Readers that need not see the latest writes do not flush the stores.
+            # Some readers request no flush, so the moved trees must be in the target's store before the move ends.
             self._engine.flush(table.move.target)
             self._write(stored, after_move(table))
             self.run_move = None
@@ -209,7 +209,7 @@ class SlotMover:
             raise RpcError(Code.UNAVAILABLE, rejections[0])
 
     def _open_shards(self, stored: StoredDefinition | None, table: SlotTable) -> float:
-        """Gives new shards the definitions that the others have, and then all later ones.
+        """Gives new shards the definitions that the others have, and then all later definitions.
 
         Returns the seconds to pause.
         """

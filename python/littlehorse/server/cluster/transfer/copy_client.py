@@ -33,7 +33,7 @@ class CopySource:
     """The server from which data are copied. Use it as a context manager; raises StartError."""
 
     def __init__(self, address: str, *, is_awaited: bool = True, timeout: float = RESPONSE_TIMEOUT) -> None:
-        """`is_awaited`: wait while the server sends a copy to another one. `timeout`: seconds for each call."""
+        """`is_awaited`: wait while the server sends a copy elsewhere. `timeout`: seconds for each call."""
         self.address = address
         self._timeout = timeout
         # Connects with the certificates and tokens of the LHC_ settings, like every client.
@@ -126,7 +126,7 @@ def _fetch_file(
             try:
                 piece = source.call("PieceOfCopy", PieceOfCopyRequest(server=server, name=name, offset=offset))
             except StartError as error:
-                # The source has announced the file, and has deleted it with a restart.
+                # The source has announced the file but may have lost it in a restart, so a new attempt can succeed.
                 raise CopyInterrupted(str(error)) from error
             try:
                 chunk = zstandard.ZstdDecompressor().decompress(piece.value)

@@ -49,8 +49,11 @@ class CopyProvider:
         stores: Callable[[], AbstractContextManager[Sequence[Store | None]]],
         run_shards: Callable[[], Collection[int]] = tuple,
     ) -> None:
-        """`stores` provides those of this server in the order of `directory.stores`. `run_shards` returns those that
-        a copy includes for an older release; it raises CopyError. Deletes the leftovers of a killed server."""
+        """Deletes the leftovers of a killed server.
+
+        `stores` provides this server's stores in the order of `directory.stores`. `run_shards` returns the run shards
+        that a copy must include for an older release; it raises CopyError.
+        """
         self._run_shards = run_shards
         self._engine = engine
         self._stores = stores

@@ -52,8 +52,8 @@ def discard_unfinished(data_dir: Path) -> None:
 def join(data_dir: Path, request: JoinRequest, numbers: list[int] | None = None) -> None:
     """Joins a cluster with a new directory (see `is_new`). Raises StartError, and leaves no files then.
 
-    The request describes this server, and has the address of an existing member. `numbers` has those that this server
-    got in earlier attempts, which are removed from the cluster, and gets the new one.
+    The request describes this server, and has the address of an existing member. `numbers` has the server numbers
+    from earlier attempts. They are removed from the cluster, and the new number is appended to the list.
     """
     numbers = [] if numbers is None else numbers
     started_at, address = time.monotonic(), request.contacted_address
@@ -64,7 +64,7 @@ def join(data_dir: Path, request: JoinRequest, numbers: list[int] | None = None)
                 "clients reach a server of the cluster. If that server uses TLS, "
                 "set LHC_API_PROTOCOL=TLS and LHC_CA_CERT."
             )
-        # Takes until the cluster has a leader.
+        # The following calls wait until the cluster has a leader.
         logger.info("asking %s for a place in its cluster", address)
         _remove(member, numbers)
         response: JoinResponse = member.call("Join", request)

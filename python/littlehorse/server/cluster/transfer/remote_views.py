@@ -1,4 +1,8 @@
-"""Reads the stores of shards that this server does not have, on the servers that lead them."""
+"""Reads the stores of shards that this server does not have, on the servers that lead them.
+
+A view is a read-only snapshot of one store. `ViewProvider` keeps views open on the leader and gives them numbers, and
+`RemoteView` reads such a view from another server.
+"""
 
 from __future__ import annotations
 
@@ -143,6 +147,7 @@ class RemoteView:
                 raise TimeoutError
             request = ReadViewRequest(view=self._number, keys=keys[done : done + READ_AHEAD_MAX])
             response = call(self._engine, self._server, request, ReadViewResponse)
+            # A server of an older release ignores `keys`, so each key is read by itself.
             if not response.keys_read:
                 yield from map(self.get, keys[done:])
                 return
@@ -161,7 +166,7 @@ class RemoteView:
             limit = min(limit * 4, READ_AHEAD_MAX)
 
     def scan_back(self, start: bytes, end: bytes, /) -> Iterator[tuple[bytes, bytes]]:
-        """Yields the same entries, descending."""
+        """Yields the entries with start <= key < end, descending."""
         limit = READ_AHEAD_MIN
         while entries := self._read(RangeRead(start, end, limit, descending=True)):
             yield from entries
@@ -219,7 +224,7 @@ class ViewProvider:
         return OpenViewResponse(view=self._open_flushed(request.shard, request.timeout_ms))
 
     def open_all(self, request: OpenViewsRequest) -> OpenViewsResponse:
-        """Opens such views of those shards that can be flushed at once. Raises RpcError."""
+        """Opens views like `open`, but only of the shards that can be flushed at once. Raises RpcError."""
         self._close_expired()
         response = OpenViewsResponse()
         stored = [shard for shard in request.shards if self._stores.get(shard) is not None]

@@ -91,7 +91,7 @@ class ReplicaSource:
 
     def members(self, request: GroupMembersRequest) -> GroupMembersResponse:
         """Returns the members of a group that this server leads, as a majority has confirmed. Raises RpcError."""
-        # Only a leader with a majority can do this.
+        # A flush succeeds only on a shard whose leader has a majority, so it confirms the members.
         self._engine.flush(request.shard)
         group = self._group(request.shard)
         if group.leader != self.this or group.is_changing:

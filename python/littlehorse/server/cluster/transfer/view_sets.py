@@ -82,7 +82,7 @@ class RemoteViewSet:
     """The views of one reader on other servers. For use by one thread.
 
     Searches read the same ranges in one shard after the other. So when a second view is asked for a range, all views
-    read it, together with the ranges that the first one has read since.
+    read it, together with the ranges that the first view has read since.
     """
 
     def __init__(self, engine: ViewSetEngine, until: float) -> None:
@@ -155,7 +155,7 @@ class _SetView(RemoteView):
     def _read(self, read: RangeRead) -> Entries:
         if time.monotonic() > self._until:
             raise TimeoutError
-        # Further pages of a scan begin at a key of this shard.
+        # Only the first page of a scan is prefetched: further pages begin at a key that is particular to this shard.
         if read not in self.results and read.limit <= READ_AHEAD_MIN:
             self._set.on_miss(self, read)
         found = self.results.get(read)

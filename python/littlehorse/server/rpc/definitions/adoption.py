@@ -1,4 +1,8 @@
-"""Decides whether an application may adopt a definition, which it may only if Python has written that (02/E-5403)."""
+"""Decides whether an application may adopt an existing definition that has no owner (02/E-5403).
+
+It may only if a Python program has written the definition. Otherwise a deployment could take over a task or a workflow
+of a program in another language that happens to have the same name.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from littlehorse.server.worker_groups import workers_of
 
 
 class Adoption:
-    """The existing definitions, as an application sees them that claims these `workflows`."""
+    """Checks existing definitions for an application whose deployment claims these `workflows`."""
 
     def __init__(self, services: Services, call: Call, application: str, workflows: Container[str]) -> None:
         self._services = services
@@ -42,7 +46,7 @@ class Adoption:
         return {name: WfSpec.FromString(value) for name, value in stored.items()}
 
     def _is_python_workflow(self, name: str) -> bool:
-        """A workflow of the builder has no mark of its own, but only our SDK stores a source beside it."""
+        """A WfSpec that was made with the builder API has no mark, but only our SDK stores a source beside it."""
         spec = self._latest.get(name, WfSpec())
         if PYTHON_RULES in spec.thread_specs or task_of_jobs(spec):
             return True
@@ -50,7 +54,11 @@ class Adoption:
         return self._services.definitions.get(Kind.WF_SPEC_SOURCE, self._tenant, name, *numbers) is not None
 
     def _is_python_task(self, name: str) -> bool:
-        """Agents, the builder and workers register a task without schemas. Its callers and workers then decide."""
+        """Returns whether a task comes from Python, which is certain if it has schemas.
+
+        Agents, the builder API and workers register tasks without schemas. Such a task is judged by the workflows that
+        call it, and then by the ids of its workers.
+        """
         if self._services.definitions.get(Kind.TASK_DEF_SCHEMA, self._tenant, name) is not None:
             return True
         callers = [spec for spec in self._latest.values() if name in Version(spec).queues]
@@ -61,5 +69,5 @@ class Adoption:
         if any(spec.id.name in self._workflows or task_of_jobs(spec) for spec in callers):
             return True
         workers = workers_of(self._services, self._tenant, name)
-        own_prefixes = f"{self._application}:", f"{self._application}@"  # 09/E-4234
+        own_prefixes = f"{self._application}:", f"{self._application}@"  # its workers' ids (09/E-4234)
         return bool(workers) and all(worker.startswith(own_prefixes) for worker in workers)

@@ -1,5 +1,8 @@
 """CloseApplication, and the keys by which the server recognises the programs of an application (08/E-5410).
 
+A closed application accepts only deployments that prove one of its code keys, or whose principal was granted the
+application. A request has proofs of its keys, and the server stores only the digests of these proofs.
+
 The frontend checks workers against the same entries (`frontend/caller/stray_workers.rs`).
 """
 
@@ -30,7 +33,7 @@ KEYS_MAX = 32
 
 
 def _read(services: Services, call: Call, name: str, change: MetadataChange[Response]) -> Application:
-    """Returns an application. The change is valid only while that stays as it is."""
+    """Returns an application, and makes `change` valid only while the application stays unchanged."""
     stored = services.definitions.get(Kind.APPLICATION, call.tenant, name)
     key = services.definitions.key(Kind.APPLICATION, call.tenant, name)
     change.expects.setdefault(key, stored.version if stored else 0)
@@ -68,7 +71,7 @@ def require_admission(services: Services, call: Call, name: str, key_proofs: Seq
 def record_keys(
     services: Services, call: Call, name: str, key_proofs: Sequence[str], change: MetadataChange[Response]
 ) -> None:
-    """Makes the keys of a deployment those of its application. A deployment without keys changes nothing."""
+    """Replaces an application's keys by the keys of a deployment. A deployment without keys changes nothing."""
     if not key_proofs or earlier_members(services, RELEASES_SINCE):
         return
     application = _read(services, call, name, change)

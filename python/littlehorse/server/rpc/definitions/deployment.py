@@ -30,7 +30,7 @@ def deploy(services: Services, evaluate: Callable[[], MetadataChange[Response]])
 
 
 def _awaits_only_stopped_shards(services: Services, metadata_store: RunStore) -> bool:
-    """Returns whether some shards have stopped, and all others have applied the metadata that is stored by now."""
+    """Returns whether some shards have stopped, and all other shards have applied the metadata stored by now."""
     try:
         stopped = services.stopped_shards()
         if not stopped:

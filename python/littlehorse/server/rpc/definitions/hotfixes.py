@@ -1,5 +1,8 @@
 """Keeps a repeated deployment of the highest release from undoing a hotfix without a number (02/E-5404).
 
+For example, release 7 is deployed, then a hotfix without a release number, and then a restart deploys release 7 again.
+That repetition must not replace the hotfix.
+
 The number alone does not identify a repetition, because a program may deploy new code under the same number. So the
 server remembers a digest of each deployment of that release.
 """

@@ -54,7 +54,10 @@ def _key(services: Services, call: Call, kind: str, name: str) -> bytes:
 def owner_of(
     services: Services, call: Call, kind: str, name: str, change: MetadataChange[Response] | None = None
 ) -> str:
-    """Returns the application of a definition; empty if it has none. A `change` is valid only while that holds."""
+    """Returns the application of a definition; empty if it has none.
+
+    If a `change` is given, it becomes valid only while the owner stays the same.
+    """
     stored = _entry(services, call, kind, name)
     if change is not None:
         change.expects.setdefault(_key(services, call, kind, name), stored.version if stored else 0)
@@ -122,7 +125,7 @@ def _to_grant(application: str) -> str:
 def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> ClaimDefinitionsResponse:
     """Makes an application the owner of all these definitions, or of none (02/E-4200).
 
-    The right to deploy the application covers only unused names, so that it cannot take those of other programs.
+    The right to deploy the application covers only unused names, so that it cannot take other programs' definitions.
     """
     application = request.application
     is_deployer = may_deploy_application(services, call, application)
@@ -132,6 +135,7 @@ def claim(services: Services, call: Call, request: ClaimDefinitionsRequest) -> C
     if not is_deployer:
         # A new limit has no subject yet. PutLimit requires the right for it.
         needed = [it for it in request.definitions if it.kind != "limit" or names.exists(it.kind, it.name)]
+        # A request without such definitions still needs a right: that to change a task without a name.
         for definition in needed or [Ownership(kind="task")]:
             if not names.may_change(definition.kind, definition.name):
                 raise _denied(f"deploy the {definition.kind} {definition.name}", _to_grant(application))

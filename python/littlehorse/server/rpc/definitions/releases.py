@@ -1,5 +1,8 @@
 """ClaimReleases, and the highest release that has deployed each application, workflow and task (02/E-5400 to E-5402).
 
+A release here is the number that a deployment gives its code, not a release of the server. The server remembers the
+highest number, so that a program with older code cannot replace newer definitions.
+
 A version of a workflow names only the release that has created it, which misses a later release that has changed
 nothing. So workflows and applications have an entry of their own. A task has its release in its schemas, where
 deployments of earlier SDKs read it.
@@ -61,7 +64,7 @@ class ReleaseEntry:
             return None
         if self._stored is not None:
             return self._recorded()
-        spec = WfSpec.FromString(latest.value)  # a server without entries may have stored it
+        spec = WfSpec.FromString(latest.value)  # an earlier server has stored it without an entry
         return None if is_transferred(spec, self._subject.application) else release_of(spec)
 
     def record(self, number: int | None, change: MetadataChange[Response]) -> None:
@@ -77,7 +80,7 @@ class ReleaseEntry:
 
 
 class TaskRelease:
-    """The same for a task."""
+    """The highest release of a task, like `ReleaseEntry`. It is stored in the task's schemas."""
 
     def __init__(self, services: Services, call: Call, name: str, application: str) -> None:
         self.stored = services.definitions.get(Kind.TASK_DEF_SCHEMA, call.tenant, name)
@@ -105,7 +108,7 @@ def with_release(value: bytes, number: int) -> bytes:
 
 
 def claim(services: Services, call: Call, request: ClaimReleasesRequest) -> ClaimReleasesResponse:
-    """Records all these releases, or returns the higher ones that are in force and records none."""
+    """Records all these releases, or records none and returns the higher releases that are in force."""
     if len(request.releases) > CLAIMS_MAX:
         raise invalid(f"One deployment can have {CLAIMS_MAX:,} definitions.")
     _require_rights(services, call, request)

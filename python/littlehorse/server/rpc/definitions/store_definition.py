@@ -1,4 +1,4 @@
-"""Checks, stores and deletes definitions. A new one is stored only if those that it depends on are unchanged."""
+"""Checks, stores and deletes definitions. A definition is stored only while its dependencies are unchanged."""
 
 from __future__ import annotations
 

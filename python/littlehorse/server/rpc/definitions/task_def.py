@@ -47,7 +47,8 @@ def put(
 ) -> TaskDef:
     """Stores a TaskDef, or adds optional inputs and defaults to it. ALREADY_EXISTS if more differs (02/TD-2, TD-5).
 
-    If it `replaces` the stored one, anything may differ (02/E-2440). Only its owner changes it (02/E-4201).
+    If it `replaces` the stored TaskDef, anything may differ (02/E-2440). If it `widens`, an input may change from INT
+    to DOUBLE (02/E-1312). `extend` may add to the change. Only the task's owner may change it (02/E-4201).
     """
     key = services.definitions.key(Kind.TASK_DEF, call.tenant, request.name)
 
@@ -71,7 +72,8 @@ def put(
 
     def extended() -> MetadataChange[TaskDef]:
         extend(change := evaluate())
-        # The contract's RPC creates the tasks of agents and of the builder, after their application has claimed them.
+        # A mere creation needs no owner: agents and the builder API create their claimed tasks with the contract's
+        # PutTaskDef, which names no application.
         only_creates = len(change.writes) == 1 and change.expects.get(key) == 0
         if change.writes and not only_creates:
             require_owner(services, call, Ownership(kind="task", name=request.name, application=application), change)
@@ -81,7 +83,10 @@ def put(
 
 
 def _with_stored_numbers(request: PutTaskDefRequest, stored: TaskDef) -> tuple[PutTaskDefRequest, list[int]]:
-    """Returns the request with the stored types where only one has INT for DOUBLE, and those positions (02/E-1312)."""
+    """Gives each input the stored type if the two types differ only in INT and DOUBLE (02/E-1312).
+
+    Returns the adapted request, and the positions of the inputs that must be widened to DOUBLE.
+    """
     adapted, positions = PutTaskDefRequest(), []
     adapted.CopyFrom(request)
     for position, (new, old) in enumerate(zip(adapted.input_vars, stored.input_vars, strict=False)):

@@ -24,7 +24,7 @@ REFUSED_FIELDS = {
     ("UserTaskNode", 8): _STRUCT_RESULTS,
     ("StructFieldDef", 5): "OneOf groups in Structs",
 }
-# Those of `lhadmin.BackoffExtension` and `lhadmin.RetentionExtension`.
+# Our own additions to the contract: the fields of `lhadmin.BackoffExtension` and `lhadmin.RetentionExtension`.
 _OWN_FIELDS = {
     ("ExponentialBackoffRetryPolicy", 1145),
     ("ExponentialBackoffRetryPolicy", 1146),
@@ -58,7 +58,7 @@ class UnknownFields:
 
 
 def _unknown_fields(request: Message) -> Iterator[Field]:
-    # Almost no request has any, and this test runs no Python code for each message.
+    # Almost no request has unknown fields. Comparing sizes finds that out without visiting each message in Python.
     known = type(request)()
     known.CopyFrom(request)
     known.DiscardUnknownFields()

@@ -72,8 +72,11 @@ def put(
     keeps_callers: bool = False,
 ) -> WfSpec:
     """Stores a new version by the rules of 02 sections 10 and 11, or returns the latest one if nothing changed
-    (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change. For `keeps_callers`, see
-    02/E-5440."""
+    (02/V-2) or if it belongs to a newer release (02/V-8). `extend` may add to the change.
+
+    `keeps_callers` says that the deployment has checked the callers of earlier revisions itself, so that only the
+    latest revision is compared (02/E-5440).
+    """
     release = release_of(request)
     _require_support(services, request)
     keeps_callers = keeps_callers and not earlier_members(services, RELEASES_SINCE)

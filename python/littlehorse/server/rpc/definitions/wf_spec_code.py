@@ -32,7 +32,7 @@ from littlehorse.server.rpc.definitions.stray_reports import is_stray_report
 from littlehorse.server.services import Services
 
 BUNDLE_BYTES_MAX = 2 << 20
-"""Maximum size of the compressed code. Every server has that of all versions in memory."""
+"""Maximum size of the compressed code. Every server has the code of all versions in memory."""
 
 SIGNATURES_MAX = 32
 """Number of the latest signatures that a version keeps. Each key that deploys it adds one."""
@@ -97,7 +97,10 @@ def _is_too_long(signature: CodeSignature) -> bool:
 
 
 def _merge(code: WfSpecCode, given: WfSpecCode, deployer: str, is_new: bool) -> None:
-    """Updates the code of a version. Only a principal with the right to deploy code replaces what one has stored."""
+    """Updates the code of a version. `deployer` is empty if the caller lacks the right to deploy code.
+
+    Such a caller cannot replace a bundle that a principal with this right has stored.
+    """
     if deployer or not code.deployer:
         code.bundle, code.deployer = given.bundle, deployer
     for signature in given.signatures:

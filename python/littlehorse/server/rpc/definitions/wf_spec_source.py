@@ -64,7 +64,8 @@ def _check(source: WfSpecSource, wf_spec: WfSpec) -> None:
             raise invalid(f"The source refers to ThreadSpec {name[:100]}, which the WfSpec does not have.")
         nodes = wf_spec.thread_specs[name].nodes
         for node_name, node in thread.nodes.items():
-            # The name of the first node has the release, which the stored version keeps (02/V-8).
+            # The first node is exempt: its name has the release, and the stored version may keep an earlier release
+            # there (02/V-8).
             if node_name not in nodes and not node_name.endswith("-ENTRYPOINT"):
                 raise invalid(f"The source refers to node {node_name[:100]}, which ThreadSpec {name} does not have.")
             functions.extend(frame.function for frame in node.frames)

@@ -1,5 +1,7 @@
 """Implements PurgeTask, which cancels the waiting jobs of a task (04/E-3202).
 
+A job here is a call of a task outside any workflow, which a generated workflow `task-NAME` executes as a run.
+
 The index only proposes jobs: the machine decides whether a worker has taken a job in the meantime.
 """
 
@@ -26,7 +28,7 @@ from littlehorse.shard.scan import FoundEntry
 JOBS_PER_CALL = 2_000
 """Jobs that one call examines. It then ends well within the deadline of a client."""
 _PURGES_SINCE = 19
-"""First machine version that checks `ConditionalCommand.task`. An earlier one would cancel running jobs too."""
+"""First machine version that checks `ConditionalCommand.task`. Earlier versions would cancel running jobs too."""
 
 
 def purge_task(services: Services, call: Call, request: PurgeTaskRequest) -> PurgeTaskResponse:

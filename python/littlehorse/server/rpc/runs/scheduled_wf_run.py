@@ -38,7 +38,7 @@ def search(services: Services, call: Call, request: SearchScheduledWfRunRequest)
 
 
 def rows(services: Services, call: Call, request: ListSchedulesRequest) -> ListSchedulesResponse:
-    """Returns the schedules of `wf_spec` (all, if empty), that with the next start first; up to `limit`, if given.
+    """Returns the schedules of `wf_spec` (all, if empty) in the order of their next starts; up to `limit`, if given.
 
     Changes of the last second may be missing, unless the request is `exact`.
     """
@@ -52,7 +52,7 @@ def rows(services: Services, call: Call, request: ListSchedulesRequest) -> ListS
 
 
 def _remove_values(row: Schedule) -> None:
-    """Leaves only the names of its inputs, and nothing about its runs."""
+    """Leaves only the names of a schedule's inputs, and nothing about its runs."""
     for value in row.schedule.variables.values():
         value.Clear()
     row.schedule.ClearField("parent_wf_run_id")

@@ -84,7 +84,7 @@ def node_runs(services: Services, call: Call, request: SearchNodeRunRequest) -> 
 def _node_runs_by_status(services: Services, call: Call, request: SearchNodeRunRequest) -> NodeRunIdList:
     """Reads runs in the order of their start, until all later NodeRuns follow the page."""
     limit, start, times = limit_of(request), start_of(request), requested_times(request)
-    # NodeRuns of the runs that were read, without those of the page.
+    # A heap of the NodeRuns that have been read, but not added to the page yet.
     following: list[tuple[Position, bytes]] = []
     response = NodeRunIdList()
     page_bytes = 0
@@ -102,7 +102,7 @@ def _node_runs_by_status(services: Services, call: Call, request: SearchNodeRunR
             response.results.append(NodeRunId.FromString(id))
         return False
 
-    # A completed run has no active NodeRuns, and most stored runs are completed.
+    # A search for active NodeRuns skips completed runs, which have none and are most of the stored runs.
     is_active = request.status in (LHStatus.STARTING, LHStatus.RUNNING, LHStatus.HALTING)
     with open_index(services, call.tenant) as index:
         for shard, run_ms, wf_run_id in index.runs_by_start(times.latest_ms, with_completed=not is_active):

@@ -75,7 +75,7 @@ def search(services: Services, call: Call, request: SearchVariableRequest) -> Va
 
 
 def _decimal_in(wf_spec: WfSpec, index_name: str, value: VariableValue) -> Decimal | None:
-    """Returns the searched number if the variable or field is a Decimal. Other texts differ by their zeros."""
+    """Returns the searched number if the variable or field is a Decimal. Only then does "1.10" equal "1.1"."""
     kinds = {declared.index_name: declared.kind for declared in declared_values(wf_spec).values()}
     number = comparable(scalar_in(value), Kind.DECIMAL)
     return number if isinstance(number, Decimal) and kinds.get(index_name) is Kind.DECIMAL else None
@@ -134,7 +134,7 @@ def _cast(services: Services, value: VariableValue, variable: ThreadVarDef) -> V
         return VariableValue(double=float(value.int))
     if target == VariableType.STR:
         text = services.keys.index_value(value.SerializeToString())
-        return VariableValue(str=(text or "").partition(":")[2])
+        return VariableValue(str=(text or "").partition(":")[2])  # an index text is TYPE:VALUE
     raise invalid(
         f"Invalid value for variable '{variable.var_def.name}': "
         f"{VariableType.Name(source)} is not assignable to {VariableType.Name(target)}."

@@ -46,7 +46,7 @@ class _RunTotal:
 def count(services: Services, call: Call, request: CountWfRunsRequest) -> CountWfRunsResponse:
     """Counts the WfRuns of `wf_spec` (all, if empty), by version, day of their start, status and step.
 
-    With `all_days` all days are added up, and `day_ms` is the first one included. With `by_cause` those that failed on
+    With `all_days` all days are added up, and `day_ms` is the first one included. With `by_cause` runs that failed on
     these days are also counted by step and cause, and an exception that was raised again stands at the step that it
     came from.
     """

@@ -29,7 +29,7 @@ from littlehorse.values.readers.numbers import INT_MAX
 SORTED_MAX = 5000
 # Equal values of these kinds have too many texts to look them up.
 _UNINDEXED_KINDS = (Kind.TIME, Kind.TIME_OF_DAY, Kind.DURATION)
-# Most older runs have completed.
+# COMPLETED is looked up first, because most older runs have completed.
 _STATUSES_BY_FREQUENCY = sorted(LHStatus.values(), key=lambda status: status != COMPLETED)
 
 
@@ -76,7 +76,11 @@ class ValueIndex:
         ]
 
     def starts_of(self, older_runs: list[FoundEntry]) -> Iterator[Position]:
-        """Yields the positions of these runs, in no order. Reads only the records of runs with another start."""
+        """Yields the positions of these runs, in no order.
+
+        A run is first looked up in the index of runs, at the time of its variable. Its record is read only if it has
+        started at another time.
+        """
         unresolved = older_runs
         for status in _STATUSES_BY_FREQUENCY:
             prefix = self._index.prefix(Index.WF_RUN, self._versions.name, str(status))

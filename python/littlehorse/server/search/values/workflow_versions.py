@@ -82,7 +82,8 @@ class WorkflowVersions:
 
     def is_indexed(self, shard: int, value: DeclaredValue, *, with_items: bool) -> bool:
         """Returns whether the index of a shard has this value of every run. `with_items` accepts indexes of lists."""
-        # A run keeps a variable when it migrates to a later version without it, but loses the index entry.
+        # A run keeps a variable when it migrates to a later version without it, but loses the index entry. So
+        # every version from the first one with the variable on must index it.
         versions = itertools.dropwhile(lambda version: value.variable not in version.values, self._in_shard(shard))
         return all(_is_indexed(version.values.get(value.name), with_items) for version in versions)
 
@@ -91,7 +92,7 @@ class WorkflowVersions:
         return {} if self._requested is None else _declared_in(self._requested.SerializeToString(deterministic=True))
 
     def _in_shard(self, shard: int) -> list[Version]:
-        """Returns the versions, the oldest first. Deleted versions have no tenant, and may be those of another."""
+        """Returns the versions, the oldest first. Deleted versions name no tenant, so they may be another tenant's."""
         if shard not in self._by_shard:
             stored = map(_read_version, self._index.wf_specs(shard, self.name))
             named = (version for version in stored if version.wf_spec.id.name == self.name)

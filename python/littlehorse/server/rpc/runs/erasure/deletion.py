@@ -53,13 +53,14 @@ def erase(services: Services, call: Call, request: EraseWfRunsRequest) -> EraseW
     # A run that has moved has changes in the feeds of several shards.
     shards = range(count_shards_with_runs(services))
     removed = sum(_erase_changes(services, call.tenant, shard, request) for shard in shards)
-    # The notices come last: a reader that gets one finds no older change of the run. Each shard gets the command,
-    # because it makes the servers compact their files, and schedules and events may have been deleted in any shard.
+    # The notices come last: a reader that gets a notice finds no older change of the run. Each shard gets the
+    # command, because it makes the servers compact their files, and any shard may have lost schedules and events.
     for shard in shards:
         _propose(
             services, shard, [Command(tenant=call.tenant, erase_changes=EraseChanges(erased_runs=by_shard[shard]))]
         )
-    # Every server has the metadata, also one whose replicas have moved and whose log still has their entries.
+    # The metadata group gets the command too, because it reaches every server. That includes a server whose replicas
+    # have moved away, but whose log still has their entries.
     _propose(services, METADATA_SHARD, [Command(tenant=call.tenant, erase_changes=EraseChanges())])
     return EraseWfRunsResponse(changes=removed)
 

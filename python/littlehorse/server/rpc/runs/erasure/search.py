@@ -1,6 +1,10 @@
 """Implements FindWfRunsByValue: reads every record of the tenant, then its change feed (07/T-11).
 
-Only runs whose bytes contain the value, and those of Python workflows, are parsed, one record at a time.
+The request names a person by a variable and its value, such as an e-mail address. An object is a match if it is about
+that person, and is then erased. An object that contains the value in another way is a mention, and is erased only with
+`with_mentions`. A key here is a correlation key, unless it is that of a record; its readers receive its events.
+
+Only runs whose bytes contain the value, and runs of Python workflows, are parsed, one record at a time.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ PAGE_SECONDS = 10.0
 PAGE_RUNS = 500
 # First character of a bookmark in the change feed.
 _FEED = "f"
-# Is in the records of runs with stored objects, which may be compressed.
+# Marks the records of Python workflows. They are always parsed, because their stored objects may be compressed.
 _ACTIVATION = ACTIVATION_NODE.encode()
 _MESSAGES: dict[str, type[Message]] = {
     kind.DESCRIPTOR.full_name: kind for kind in (RunRecord, NodeRecord, WorkflowEvent, Checkpoint)
@@ -167,7 +171,7 @@ class _Page:
     def _add_key(self, index: RunIndex, id: CorrelatedEventId, place: str, received: Collection[str] = ()) -> None:
         """Adds a key that has or had an event of the person. It is erased unless it has any other event now.
 
-        An event is not the person's for having been received if a run that stays reads the key too.
+        An event that an erased run has `received` counts as the person's, unless a run that stays reads the key too.
         """
         messages = self._find_messages(index, WfRunId(id=f"{id.external_event_def_id.name}/{id.key}"))
         correlation = next((it.correlation for it in messages if isinstance(it, RunRecord)), Correlation())
@@ -284,7 +288,7 @@ def _id_of(path: Iterable[str]) -> WfRunId:
 def _object_in(record: RunRecord, id: WfRunId) -> tuple[str, Message] | None:
     """Returns the kind and the id of the object of a record, as in a ValueMention.
 
-    None if the record only refers to runs: those that wait for a key, or the children of a deleted one.
+    None if the record only refers to runs: to runs that wait for a key, or to the children of a deleted run.
     """
     if record.HasField("schedule"):
         return "schedule", ScheduledWfRunId(id=record.schedule.command.request.id)

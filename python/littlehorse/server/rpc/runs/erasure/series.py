@@ -11,7 +11,10 @@ from littlehorse.text.run_ids import run_name
 
 
 def ownership(subject: Subject, correlation: Correlation, received: Collection[str] = ()) -> list[bool]:
-    """Returns for each event of a key whether it is the person's. `received` has the guids of one of their runs."""
+    """Returns for each event of a key whether it is the person's.
+
+    `received` has the guids of the events that one of the person's runs has received.
+    """
 
     def is_theirs(event: CorrelatedEvent) -> bool:
         evidence = Evidence(subject)

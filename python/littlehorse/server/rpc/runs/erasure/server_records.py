@@ -50,7 +50,7 @@ def _rewrites(
 
 
 def _repair(stored: StoredDefinition, subject: Subject) -> Rewrite | None:
-    """A repair ends if its filter or its variables lose the value, because it would do something else."""
+    """Masks the value in a repair. The repair ends if its filter or variables change, as it would do something else."""
     repair = json.loads(stored.value)
     values = [(it.get("varName", ""), it.get("value", {})) for it in repair["search"].get("variableFilters", [])]
     quoting = [
@@ -83,7 +83,7 @@ def _repair_results(stored: StoredDefinition, subject: Subject) -> Rewrite | Non
 
 
 def _mask_texts(results: list[dict[str, Any]], subject: Subject) -> bool:
-    """Masks the value in the errors of results. Returns whether one had it."""
+    """Masks the value in the errors of results. Returns whether any error had it."""
     quoting = [result for result in results if subject.is_in(result.get("text", ""))]
     for result in quoting:
         result["text"] = subject.mask_in(result["text"])
@@ -106,7 +106,7 @@ def _saved_view(stored: StoredDefinition, subject: Subject) -> Rewrite | None:
 
 
 def _channel(stored: StoredDefinition, subject: Subject) -> Rewrite | None:
-    # The causes of failures contain no numbers.
+    # The causes of failures contain no numbers, so nothing is removed if the value is a number.
     channel = json.loads(stored.value)
     kept = {key: at for key, at in channel["reported"].items() if subject.is_number or not subject.is_in(key)}
     if len(kept) == len(channel["reported"]):

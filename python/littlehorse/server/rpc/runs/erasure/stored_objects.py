@@ -16,7 +16,7 @@ from littlehorse.server.internal.record_pb2 import ActivationRecord
 _TEXT_BYTES_MAX = 64 << 20
 """Maximum size of the rows of a run (03/E-1122)."""
 _COLLECTIONS = ("list", "tuple", "set", "frozenset", "deque", "dict")
-"""Rows whose numbers are all values. Others also have counters and positions."""
+"""Rows whose numbers are all values. Other rows also have counters and positions."""
 
 
 def text_of(activation: ActivationRecord) -> bytes:
@@ -41,7 +41,7 @@ def values_in(text: bytes) -> Iterator[tuple[str, str | int | float]]:
 
 
 def _values_of(row: Any, name: str) -> Iterator[tuple[str, str | int | float]]:
-    """Yields those of a row, or of a small value inside one. `name` is the name of such a value."""
+    """Yields the scalars of a row, or of a small value inside a row. `name` is the name of such a value."""
     match row:
         case ["@", *_] | [int()]:  # a class, a function or another row
             return
