@@ -1,4 +1,4 @@
-"""Finds the entries that several ordered sources have in common, by skipping the others."""
+"""Finds the entries that several ordered sources have in common, by skipping all other entries."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from littlehorse.shard.scan import FoundEntry, Position
 
-# Start -> the entries from there on, by position, each position once.
+# Takes a start position, and yields the entries from there on in order, each position once.
 Source = Callable[[Position], Iterator[FoundEntry]]
 IsBehind = Callable[[Position, Position], bool]
 
@@ -30,7 +30,7 @@ def intersect(sources: list[Source], start: Position, *, newest_first: bool = Fa
 def intersection_steps(
     sources: list[Source], start: Position, *, newest_first: bool = False
 ) -> Iterator[tuple[Position, list[FoundEntry]]]:
-    """Yields the same with their positions, and each position that some source lacks with no entries.
+    """Like `intersect`, but yields pairs of a position and its entries, with no entries if some source lacks it.
 
     The caller can therefore stop after a bounded amount of work, even if the sources have little in common.
     """

@@ -2,6 +2,9 @@
 
 The shard's log is authoritative and this store is derived from it, hence RocksDB's own log is off: a write survives a
 crash only after `persist`. All data of a shard are in one column family, so that a batch reaches the disk atomically.
+
+This module uses RocksDB's terms: a batch is a set of writes, a table is an immutable `.sst` file, and a flush writes
+the write buffer to a new table. A compaction replaces tables by merged ones; the replaced tables are former tables.
 """
 
 from __future__ import annotations
@@ -45,13 +48,13 @@ BUFFER_BYTES_MIN = 4 << 20
 CACHE_BYTES_MIN = 8 << 20
 # Factor by which a write buffer may exceed its share after shards were added: a change syncs a file with the GIL held.
 BUFFER_EXCESS_MAX = 1.25
-# Key after those of all tables of the machine.
+# A key that sorts after every key that the machine uses.
 UNUSED_KEY = b"\xff"
 # Empty file in the copy of a store whose tables may contain erased data.
 ERASED_MARKER = "has-erased-data"
 # Position of `remove_deleted` after the last table, while former tables are still on the disk.
 AFTER_TABLES = UNUSED_KEY * 2
-# How long it waits for their readers before it reports them, and the interval of its checks.
+# How long `remove_deleted` waits for the readers of former tables before it raises, and the interval of its checks.
 FORMER_TABLES_SECONDS = 120.0
 FORMER_TABLES_POLL_SECONDS = 0.5
 # File of a large batch before it is ingested by RocksDB.
@@ -90,7 +93,7 @@ class StoreMemory:
 
     @staticmethod
     def buffer_bytes(total_bytes: int, stores: int) -> int:
-        """Returns the size of one write buffer in that division."""
+        """Returns the size of one write buffer if `share` divides `total_bytes` among so many stores."""
         return max(total_bytes // 2 // (2 * max(stores, 1)), BUFFER_BYTES_MIN)
 
 
@@ -210,7 +213,7 @@ class Store:
     _early_flush_at = -math.inf
     # Tables outside the store's list, as of the latest `reclaim_space`.
     _unlisted: frozenset[str] = frozenset()
-    # The same as of the last compaction of `remove_deleted`, and until when (s of `time.monotonic`) it waits for them.
+    # Unlisted tables after the last compaction of `remove_deleted`, and until when (monotonic s) it waits for them.
     _former_tables: frozenset[str] = frozenset()
     _former_tables_until = math.inf
 
@@ -458,7 +461,7 @@ class Store:
     def _delete_obsolete_tables(self) -> None:
         """Flushes, after which RocksDB deletes the tables that nothing uses. An empty write buffer is not flushed."""
         batch = WriteBatch(raw_mode=True)
-        batch.delete(UNUSED_KEY)
+        batch.delete(UNUSED_KEY)  # changes nothing, but gives the write buffer something to flush
         self.write(batch)
         self.persist()
 
@@ -492,8 +495,10 @@ class Store:
             self.flush_deletions(delay_reads=True)
 
     def flush_deletions(self, *, delay_reads: bool = False) -> None:
-        """Begins to flush deletions that keep much space, or many that `delay_reads`: RocksDB compacts only those in
-        tables, and nothing else makes an idle replica flush."""
+        """Begins to flush deletions that keep much space, or that are many and, with `delay_reads`, slow down reads.
+
+        RocksDB compacts deletions only once they are in a table, and nothing else makes an idle replica flush.
+        """
         with self._maintenance.use() as is_open:
             now = time.monotonic()
             if not is_open or now < self._no_flush_until or self.views_end < math.inf:

@@ -27,7 +27,7 @@ TEXT_LOGS = 2
 # search that passes a finished queue reads its deleted entries again, which cost 190 ms after 600,000 deletions.
 WINDOW_ENTRIES = 10_000
 DELETIONS_MIN = 2_000
-# The same for a whole small table, as a share of its entries.
+# RocksDB also compacts a small table if this share of all its entries are deletions.
 DELETIONS_SHARE = 0.5
 # Size and share of a store's tables that deletions in the write buffer may keep on the disk. Flushes for less would
 # cost more compactions than the space is worth.
@@ -35,7 +35,7 @@ DELETED_BYTES_MIN = 4 << 20
 DELETED_SHARE_MIN = 0.1
 # Shortest interval between two flushes of the write buffer for deletions, since small tables cost more compactions.
 EARLY_FLUSH_SECONDS = 10.0
-# A larger store waits longer, as if each of them rewrote all tables at this rate: the deleted entries may be small.
+# A larger store waits longer, as if each such flush rewrote all tables at this rate: the deleted entries may be small.
 REWRITE_BYTES_PER_SECOND = 8 << 20
 # Each store runs one compaction and one flush at a time, in thread pools that all stores of the process share.
 BACKGROUND_JOBS = 2
