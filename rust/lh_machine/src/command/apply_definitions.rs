@@ -16,7 +16,7 @@ impl CommandBehavior for internal::ApplyDefinitions {
         CommandProperties::new("DefinitionsArrived", AdmissionClass::Removal)
     }
 
-    /// Applies the writes. A sequence that was already applied has no effect.
+    /// Applies the writes. Changes are numbered, and a change whose number was already applied has no effect.
     fn apply(
         &self,
         state: &mut State,
@@ -61,7 +61,8 @@ impl CommandBehavior for internal::ApplyDefinitions {
     }
 }
 
-/// Removes the worker group of a deleted TaskDef (02/TD-4), and with `python-step` those of all workflows (04/TW-81).
+/// Removes the worker group of a deleted TaskDef (02/TD-4). The TaskDef `python-step` has a further group for each
+/// workflow, and these groups are removed too (04/TW-81).
 fn drop_worker_group(state: &mut State, stamp: &Stamp, meta_key: &[u8]) {
     if meta_key.first().and_then(|byte| MetaKind::from_byte(*byte)) != Some(MetaKind::TaskDef) {
         return;
@@ -71,7 +72,7 @@ fn drop_worker_group(state: &mut State, stamp: &Stamp, meta_key: &[u8]) {
         && let Some((tenant, rest)) = key::take_text(&meta_key[1..])
         && key::take_text(rest).is_some_and(|(name, _)| name == COMPUTING_TASK)
     {
-        // `0` is the letter after `/`.
+        // `0` is the character after `/`, so the range covers all names of the form `python-step/WORKFLOW`.
         let [first, end] = ['/', '0'].map(|it| format!("{COMPUTING_TASK}{it}"));
         state.worker_groups.remove_range(key::worker_group(&tenant, &first)..key::worker_group(&tenant, &end));
     }

@@ -1,5 +1,13 @@
-//! Executes ClaimTask: assigns the head of a queue to a waiting poll, durably before the
-//! task is delivered (04/TW-20..23).
+//! Executes ClaimTask: durably assigns the head of a queue to a waiting poll, before its delivery (04/TW-20..23).
+//!
+//! A queue entry only refers to an attempt, and much may have happened since it was queued. So a claim first removes
+//! the entry, and then checks in turn whether the thread was stopped, whether the attempt has expired or is blocked,
+//! whether the worker can execute it, and whether it has its permits. If any check fails, the poll gets no task and
+//! continues to wait.
+//!
+//! An entry is valid only while the `queue_sequence` of its task equals the entry's sequence number; 0 means that the
+//! attempt is in no queue. The entry of a deleted run or a withdrawn attempt is marked as *void*. An entry with a
+//! `reminder` belongs to a task that a user task has scheduled as a reminder, not to a TASK node.
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State, TaskDispatch,
@@ -39,16 +47,18 @@ impl CommandBehavior for internal::ClaimTask {
             let head = queues.nth_oldest(tenant, task_def, claims_before);
             return head.map(|entry| run_keys(tenant, &entry)).unwrap_or_default();
         }
-        // A preceding claim may have taken the oldest entry, whatever its place.
+        // The first claim of the batch may have taken the oldest entry instead of the first in priority order. A later
+        // claim therefore gets one of two neighbouring entries, and needs the runs of both.
         let heads = queues.in_order(tenant, task_def, claims_before.saturating_sub(1));
         heads.take(1 + claims_before.min(1)).flat_map(|entry| run_keys(tenant, &entry)).collect()
     }
 
-    /// Claims the head of the queue for the poll. The poll is returned if the queue is empty or its head is stale, because
-    /// its TaskRun was deleted or has progressed. A stale head is dropped (04/TW-18).
+    /// Claims the head of the queue for the poll. The poll is returned if the queue is empty or its head is stale,
+    /// because its TaskRun was deleted or has progressed. A stale head is dropped (04/TW-18).
     ///
-    /// The command processes exactly one entry, the one whose run [`crate::missing_records()`] listed, so that the result
-    /// does not depend on which other runs are cached. For a returned poll, the next batch contains another claim.
+    /// The command processes exactly one entry, the one whose run [`crate::missing_records()`] listed, so that the
+    /// result does not depend on which other runs are cached. For a returned poll, the next batch contains another
+    /// claim.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let Some((sequence, entry)) = find_entry(state, tenant, self) else {
             effects.returned_polls.push(self.poll_id);
@@ -65,7 +75,7 @@ impl CommandBehavior for internal::ClaimTask {
         } else {
             &[]
         });
-        // The shard that gets the tree queues its tasks again.
+        // If the run is moving to another shard, the entry is just dropped: that shard queues the run's tasks again.
         if state.has_tree(&run_key)
             && let Some(mut run) = state.take_run(&run_key)
         {
@@ -81,7 +91,8 @@ impl CommandBehavior for internal::ClaimTask {
             }
             if let Some(task) = &mut claimed {
                 let would_misread = !fit.reads_type_notes && run::activation::request::requires_type_notes(&run);
-                // The workflow's code must not count as part of a task that is quarantined.
+                // A preview lets the worker execute the workflow's next activation with the task. A quarantined task
+                // (one with `apart_claim`) gets none, or a crash in the workflow's code would count against the task.
                 if self.takes_preview && entry.reminder.is_none() && !would_misread && task.apart_claim.is_empty() {
                     let at = task_run_ref(&entry).node_run;
                     let preview = run::activation::early::preview(&run, at, &self.client_id, stamp, &state.definitions);
@@ -122,7 +133,7 @@ fn find_entry(state: &State, tenant: &str, claim: &internal::ClaimTask) -> Optio
     }
 }
 
-/// Returns the keys of the run of an entry, and of its ancestors, which may hold the attempt.
+/// Returns the keys of the run of an entry, and of its ancestors, because an ancestor may block the attempt.
 fn run_keys(tenant: &str, entry: &internal::QueueEntry) -> Vec<Vec<u8>> {
     ancestor_records(tenant, entry.wf_run_id.as_ref())
 }
@@ -135,20 +146,21 @@ fn requester<'a>(entry: &internal::QueueEntry, task_def: &'a str) -> Requester<'
     Requester::Attempt { at: task_run_ref(entry), task_def }
 }
 
-/// Appends a step that was taken from the shared queue to that of its workflow, unless the entry is stale (04/TW-80).
+/// Moves an attempt of `python-step` from the queue that all workflows shared in earlier releases to the queue of its
+/// workflow, unless the entry is stale (04/TW-80).
 fn move_to_workflow_queue(run: &mut Run, (sequence, entry): (u64, &internal::QueueEntry), context: &mut Context<'_>) {
     let at = task_run_ref(entry);
     if let Some((_, state)) = run.task_mut(at).filter(|(_, state)| !entry.is_void && state.queue_sequence == sequence) {
         (state.has_workflow_queue, state.queue_sequence) = (true, 0);
-        // It returns the permits that all workflows have shared.
+        // This gives back any permit from a pool that all workflows shared, and asks the workflow's own pool instead.
         if limits::permits::request_missing(run, requester(entry, COMPUTING_TASK), false, context) {
             limits::attempt::enqueue(run, at, context);
         }
     }
 }
 
-/// Appends the attempt to a side queue if the poll declines its version, or would misread its values (04/E-1301,
-/// E-2206). Returns whether it did.
+/// Appends the attempt to a side queue (see `incompatible_tasks.rs`) if the worker has declined its WfSpec version, or
+/// would misread its values (04/E-1301, E-2206). Returns whether it did.
 fn move_aside(
     run: &mut Run,
     (sequence, entry): (u64, &internal::QueueEntry),
@@ -175,8 +187,10 @@ fn move_aside(
     true
 }
 
-/// Withdraws an attempt that a stop before machine version 9 has left in the queue. Returns whether it did. A message
-/// lets the thread finish halting, because a claim advances no run.
+/// Withdraws an attempt that a stop before machine version 9 has left in the queue. Returns whether it did.
+///
+/// The thread can then finish halting. A claim never advances a run, so this function sends the run a message, and the
+/// command of that message advances it.
 fn withdraw_if_stopped(
     state: &mut State,
     stamp: &Stamp,
@@ -204,8 +218,8 @@ fn leave_if_expired(run: &mut Run, (sequence, entry): (u64, &internal::QueueEntr
     is_expired
 }
 
-/// Returns whether the attempt has all permits that it needs. A limit may be newer than the queue entry: then the attempt
-/// leaves the queue and waits for its permits (04/L-4).
+/// Returns whether the attempt has all permits that it needs. If a limit was defined after the attempt was queued, the
+/// attempt leaves the queue and waits for its permits (04/L-4).
 fn may_start(
     state: &mut State,
     stamp: &Stamp,
@@ -230,6 +244,8 @@ fn may_start(
     may_start
 }
 
+/// Marks the attempt as RUNNING, sets its timeout, and returns the task for the worker. Returns `None` if the entry is
+/// stale.
 fn claim(
     run: &mut Run,
     entry: &internal::QueueEntry,
@@ -260,7 +276,7 @@ fn claim(
     crate::node::task_rescue::add_replaced(&mut task, state);
     let due_ms = now_ms.saturating_add(i64::from(task_run.timeout_seconds) * 1000);
     let checkpoints = task_run.total_checkpoints;
-    // The heartbeat check has the timeout.
+    // `absence_timeout_ms` is stored with the deadline of the heartbeat check, so the claim needs no copy of it.
     let origin = command.origin.map(|origin| PollOrigin { absence_timeout_ms: 0, ..origin });
     let claim = deadline::ClaimState { origin, ..Default::default() };
     let claim = MachineVersion::from_stamp(stamp).is_at_least(CLAIM_RECONCILIATION).then_some(claim);

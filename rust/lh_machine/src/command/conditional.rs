@@ -1,5 +1,6 @@
-//! Checks the condition of a command about one of many selected runs, which may have
-//! changed since the selection (07/B-6).
+//! Executes ConditionalCommand: applies a command only if its run still meets a condition (07/B-6).
+//!
+//! An operation on many runs selects them first, and each run may have changed by the time its command is applied.
 
 use crate::{
     Command, Effects, Rejection, RejectionCode, Reply, Stamp, State,
@@ -58,7 +59,8 @@ fn check<'a>(state: &State, tenant: &str, command: &'a internal::ConditionalComm
     }
 }
 
-/// Returns whether the task of a job meets the condition of a purge (04/E-3202).
+/// Returns whether the current task of a run meets the condition. `PurgeTask` uses it to cancel jobs, which are runs of
+/// a single task, only while no worker has their task (04/E-3202).
 fn meets(run: &Run, condition: TaskCondition) -> bool {
     let task = run.current_node_ref(0).and_then(|node_ref| run.task(TaskRunRef::node(node_ref)));
     let is_waiting = task.map(|task| matches!(task.status(), TaskStatus::TaskScheduled | TaskStatus::TaskPending));

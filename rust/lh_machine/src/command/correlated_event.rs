@@ -1,5 +1,4 @@
-//! Executes PutCorrelatedEvent and DeleteCorrelatedEvent, and registers NodeRuns that
-//! wait for a key (spec 05 section 6).
+//! Executes PutCorrelatedEvent and DeleteCorrelatedEvent, and registers NodeRuns that wait for a key (05 section 6).
 //!
 //! Each pair of key and definition has one record, in the shard given by the hash of both: the event, if it was put,
 //! and the NodeRuns that wait for it. The record is stored like that of a run without a WfSpec, so that fetching,
@@ -20,7 +19,7 @@ use crate::{
     version::{EVENT_ARRIVAL_ORDER, EVENT_SERIES},
 };
 
-/// Returns the id of the record of a correlation key, which replaces a WfRunId.
+/// Returns the id of the record of a correlation key, which takes the place of a WfRunId in the store's keys.
 pub fn record_id(definition: &str, correlation_key: &str) -> pb::WfRunId {
     pb::WfRunId { id: placement::correlation_root(definition, correlation_key), parent_wf_run_id: None }
 }
@@ -116,7 +115,7 @@ impl CommandBehavior for internal::PutCorrelatedEvent {
     }
 }
 
-/// Checks that a key that has an event accepts this one, too (05/E-46, E-86).
+/// Checks that a key that already has an event accepts the further event in `put` (05/E-46, E-86).
 fn check_further(
     put: &internal::PutCorrelatedEvent,
     state: &State,
@@ -211,7 +210,7 @@ fn empty(tenant: &str, id: &pb::CorrelatedEventId) -> Run {
 
 /// Sends each waiting NodeRun its next event, if there is one (05/E-50, E-88). Returns the updated newest event, even
 /// if it was deleted by its first correlation. If the definition was replaced and no longer accepts a content, the
-/// event remains without effect. `first_new` as in [`series::next_indexes`].
+/// event remains without effect. [`series::next_indexes`] explains `first_new`.
 fn correlate(
     state: &mut State,
     stamp: &Stamp,

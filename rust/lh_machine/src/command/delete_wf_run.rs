@@ -1,5 +1,4 @@
-//! Executes DeleteWfRun: deletes a run with all of its records and index entries, in
-//! parts if it is large (03/E-941..944).
+//! Executes DeleteWfRun: deletes a run with its records and index entries, in parts if it is large (03/E-941..944).
 
 use crate::{
     Effects, Rejection, Reply, Stamp, State,
@@ -95,8 +94,8 @@ fn keys_if_spilled(run: &Run, positions: impl Iterator<Item = NodeRunRef>) -> Ve
     positions.filter_map(spilled).collect()
 }
 
-/// Returns the positions from one on, in the order of a deletion. They do not depend on which NodeRuns have records of
-/// their own, because that differs between replicas.
+/// Returns the positions from `from` onwards, in the order of a deletion. They do not depend on which NodeRuns have
+/// records of their own, because that differs between replicas.
 fn positions(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + use<> {
     let mut threads: Vec<NodeRunRef> = run.every_thread().map(NodeRunRef::current).collect();
     threads.sort_unstable();
@@ -110,7 +109,8 @@ fn positions(run: &Run, from: NodeRunRef) -> impl Iterator<Item = NodeRunRef> + 
     .chain(thrown.map(|position| NodeRunRef::new(WORKFLOW_EVENTS, position)))
 }
 
-/// Deletes the run from a position on, up to the limit of one command. One that continues as new then begins again.
+/// Deletes the run from a position on, up to the maximum for one command. A run that continues as new is deleted in the
+/// same way, and begins again after the last part.
 pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: NodeRunRef, effects: &mut Effects) {
     trace::end_deleted(&mut run, stamp.now_ms, &mut state.ended_spans);
     state.ended_runs.push(run.key.clone());
@@ -141,7 +141,8 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     }
     let archived = std::mem::take(&mut run.stored.archived);
     if !archived.is_empty() {
-        // Without them, the run has the index entries of all its data.
+        // `run.stored.index` lacks the index entries of archived parts. Now that the parts are taken out of the run,
+        // `of_run` returns these entries too.
         let entries = index::of_run(&run).into_keys().filter(|_| !leaves_index);
         context.writes.extend(entries.chain(archived.keys(&run.key)).map(|key| (key, None)));
     }
@@ -163,7 +164,8 @@ pub(super) fn delete(state: &mut State, stamp: &Stamp, mut run: Box<Run>, from: 
     }
 }
 
-/// Deletes the NodeRuns and WorkflowEvents at these positions. If the run continues as new, its followers get the steps.
+/// Deletes the NodeRuns and WorkflowEvents at these positions. If the run continues as new, the clients that follow its
+/// progress are sent the deleted steps, which they can no longer read.
 fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[NodeRunRef], effects: &mut Effects) {
     let id = run.id();
     let mut steps = Vec::new();
@@ -173,7 +175,7 @@ fn delete_records(state: &mut State, stamp: &Stamp, run: &mut Run, node_refs: &[
             continue;
         }
         let record = match run.nodes.remove(node_ref) {
-            // Its index entries are among those of the run.
+            // Its index entries are in `run.stored.index`, and are deleted with the run.
             Some(record) => *record,
             None => {
                 let key = key::node(&run.tenant, &id, *node_ref);
@@ -226,7 +228,7 @@ fn delete_workflow_event(state: &mut State, run: &mut Run, ordinal: i32) {
     let Some((definition, number)) = run.events.workflow_event_at(ordinal) else { return };
     let (definition, id) = (definition.to_owned(), run.id());
     if run.events.remove_workflow_event(&definition, number).is_some() {
-        // Its index entry is among those of the run.
+        // Its index entry is in `run.stored.index`, and is deleted with the run.
         return;
     }
     let key = key::workflow_event(&run.tenant, &id, &definition, number);
@@ -237,8 +239,8 @@ fn delete_workflow_event(state: &mut State, run: &mut Run, ordinal: i32) {
     state.pending_writes.insert(key, None);
 }
 
-/// Deletes the checkpoints of a NodeRun's tasks (04/TW-67), invalidates the queue entries of waiting ones (07/D-2), and
-/// returns the permits of all. A worker may still execute a task until its timeout: it keeps its permit so long (04/L-5).
+/// Deletes the checkpoints of a NodeRun's tasks (04/TW-67), voids their queue entries (07/D-2), and returns their
+/// permits. A worker may still execute a running task, so that task keeps its permit until its timeout (04/L-5).
 fn delete_tasks(state: &mut State, stamp: &Stamp, run: &Run, mut node: NodeRecord, effects: &mut Effects) {
     let id = run.id();
     for (at, task_run, task_state) in task_run_ref::all_mut(&mut node).filter(|(.., state)| state.limits.is_some()) {
@@ -259,7 +261,8 @@ fn delete_tasks(state: &mut State, stamp: &Stamp, run: &Run, mut node: NodeRecor
     }
 }
 
-/// Returns the time until a running task times out. After the first part of a deletion, the run has no deadlines.
+/// Returns the time until a running task times out. After the first part of a deletion, the run has lost its deadlines,
+/// so the whole timeout is assumed.
 fn remaining_ms(run: &Run, at: TaskRunRef, task_run: &pb::TaskRun, now_ms: i64) -> i64 {
     let is_timeout = |deadline: &&Deadline| {
         NodeRunRef::new(deadline.thread_run_number, deadline.position) == at.node_run

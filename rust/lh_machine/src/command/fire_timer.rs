@@ -42,8 +42,8 @@ impl CommandBehavior for internal::FireTimer {
         keys
     }
 
-    /// Processes the deadlines that are due and advances the run. A timer other than the armed one is stale and ignored. A
-    /// timer that fires before any deadline only arms the next one.
+    /// Processes the deadlines that are due and advances the run. A timer other than the armed one is stale and
+    /// ignored. A timer that fires before any deadline only arms the next one.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let Some(wf_run_id) = &self.wf_run_id else { return Ok(Reply::Done) };
         if let Some(pool) = permit_pool(self) {
@@ -100,11 +100,11 @@ fn permit_pool(command: &internal::FireTimer) -> Option<&str> {
     placement::permit_pool(&command.wf_run_id.as_ref()?.id)
 }
 
-/// Returns the time at which the command takes effect: that of the earliest deadline, however late it is
-/// processed (03/E-230), but not before the latest progress of the run and its ancestors. Later deadlines have
-/// timers of their own. Deadlines that only archive or delete data are ignored here, because they set no visible
-/// times; they are processed together. So is the next slice of a computation, during which time passes, and a
-/// reminder of heartbeats.
+/// Returns the time at which the command takes effect: that of the earliest deadline, however late it is processed
+/// (03/E-230), but not before the latest progress of the run and its ancestors. Later deadlines have timers of their
+/// own. Deadlines that only archive or delete data are ignored here, because they set no visible times; they are
+/// processed together. The deadlines of a computation's next slice, during which time passes, and of a heartbeat check
+/// are ignored too.
 fn command_time(state: &State, run: &Run, now_ms: i64) -> i64 {
     let mut advanced_ms = run.advanced_ms;
     let id = run.id();
@@ -142,7 +142,8 @@ fn is_still_retained(run: &Run, due_ms: i64, stamp: &Stamp) -> bool {
     due_ms > stamp.now_ms && !is_being_deleted && MachineVersion::from_stamp(stamp).is_at_least(RETENTION_DUE_CHECK)
 }
 
-/// Processes the deadlines of a record that is no run: events expire (05/E-27), and a schedule starts a run.
+/// Processes the deadlines of an auxiliary record, which is stored like a run but holds a schedule, a correlation key
+/// or events that were posted in advance: events expire (05/E-27), and a schedule starts a run.
 fn handle_auxiliary(
     state: &mut State,
     stamp: &Stamp,

@@ -1,5 +1,6 @@
-//! Executes MetaWrite: a compare-and-write on the metadata group. The changes go to every run
-//! shard through the outbox, in order.
+//! Executes MetaWrite: a compare-and-write on the metadata group.
+//!
+//! The changes go to every run shard through the outbox, in order.
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,

@@ -1,5 +1,7 @@
-//! Commands. Each kind has one file, which implements [`CommandBehavior`]; [`behavior`] is the only list of all kinds.
-//! A check that fails returns before the first change.
+//! Lists the kinds of commands, and defines what each kind must implement.
+//!
+//! Each kind has one file, which implements [`CommandBehavior`]; [`behavior`] is the only list of all kinds. A check
+//! that fails returns before the first change.
 
 pub mod apply_definitions;
 pub mod apply_migration_plan;

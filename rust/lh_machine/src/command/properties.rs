@@ -7,8 +7,8 @@ use crate::pb;
 pub struct CommandProperties<'a> {
     /// Name in logs.
     pub name: &'static str,
-    /// What it creates. When memory, time or disk space is short, commands that create work are refused before commands
-    /// for existing work.
+    /// What the command creates. When memory, time or disk space is short, commands that create work are refused before
+    /// commands for existing work.
     pub admission_class: AdmissionClass,
     /// Whether later commands may overtake it while its client waits, and whether a large one
     /// may go through the log in chunks.
@@ -34,7 +34,7 @@ pub enum AdmissionClass {
 /// The run that a command advances.
 #[derive(Clone, Copy, Debug)]
 pub enum AdvancedRun<'a> {
-    /// None, or none that a client waits for.
+    /// The command advances no run, or no run that a client waits for.
     None,
     /// A new run of this WfSpec.
     New(&'a str),

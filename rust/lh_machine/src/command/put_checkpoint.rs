@@ -1,5 +1,6 @@
 //! Executes PutCheckpoint: stores an intermediate result of a running attempt for later attempts (04 section 12).
-//! CompleteTaskInputs does the same for the defaults that it has computed (03/E-1762).
+//!
+//! CompleteTaskInputs stores the default arguments that an attempt has computed, also for later attempts (03/E-1762).
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
@@ -30,8 +31,8 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         run.into_iter().chain(task).collect()
     }
 
-    /// Stores the checkpoint in a record of its own and restarts the attempt's timeout (04/TW-50). The response tells an
-    /// attempt that is not the last one, or not running, to stop (04/TW-64). A repetition has no effect (04/E-1601).
+    /// Stores the checkpoint in a record of its own and restarts the attempt's timeout (04/TW-50). The response tells
+    /// an attempt that is not the last one, or not running, to stop (04/TW-64). A repetition has no effect (04/E-1601).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let id = self.task_run_id.as_ref();
         let unknown = || Rejection::invalid(format!("TaskRun {} does not exist.", id.map_or("", |id| &id.task_guid)));
@@ -48,6 +49,7 @@ impl CommandBehavior for pb::PutCheckpointRequest {
         };
         let serial = if MachineVersion::from_stamp(stamp).is_at_least(CHECKPOINT_SERIALS) { self.serial } else { 0 };
         let latest = node.and_then(|node| at.find_state(node)).map_or(0, |task_state| task_state.checkpoint_serial);
+        // Serial numbers only grow, so a number up to `latest` is a repeated request. 0 means "no serial".
         if (1..=latest).contains(&serial) {
             return Ok(reply(FlowControlContinue::ContinueTask, None));
         }
@@ -120,7 +122,8 @@ impl CommandBehavior for CompleteTaskInputsRequest {
     }
 }
 
-/// Returns the number of the next checkpoint; `Some(None)` = the attempt must stop, `None` = there is no such TaskRun.
+/// Returns the number of the next checkpoint. Returns `Some(None)` if the attempt is not the running one and must stop,
+/// and `None` if there is no such TaskRun.
 fn next_number(node: &NodeRecord, at: TaskRunRef, id: &pb::TaskRunId, attempt: i32) -> Option<Option<i32>> {
     let task_run = at.find(node).filter(|task_run| task_run.id.as_ref() == Some(id))?;
     let is_last = task_run.attempts.len() as i64 - 1 == i64::from(attempt);

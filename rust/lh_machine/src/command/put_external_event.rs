@@ -37,8 +37,8 @@ impl CommandBehavior for pb::PutExternalEventRequest {
     /// state after that (05/E-17, E-18).
     ///
     /// # Errors
-    /// In the order of 05 section 3.1: `INVALID_ARGUMENT` for an unknown definition, `ALREADY_EXISTS`, `INVALID_ARGUMENT`
-    /// for content of the wrong type.
+    /// In the order of 05 section 3.1: `INVALID_ARGUMENT` for an unknown definition, `ALREADY_EXISTS`,
+    /// `INVALID_ARGUMENT` for content of the wrong type.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let wf_run_id = wf_run_id(self)?;
         let run_key = key::run(tenant, wf_run_id);
@@ -103,7 +103,8 @@ pub(super) fn accept(
     require_depth(wf_run_id, version)?;
     let run_key = key::run(tenant, wf_run_id);
     if let Err(rejection) = check_new(state, &run_key, &id, request) {
-        // Content that the run's only version refuses repeats no event (03/E-1760).
+        // If the only version that the run has had refuses the content, this request cannot repeat the stored event.
+        // The caller then gets the error about the content instead (03/E-1760).
         let run = state.run(&run_key).filter(|run| run.wf_run.old_wf_spec_versions.is_empty());
         if let Some(run) = run.filter(|_| version.is_at_least(REPEATED_VALUE_CHECK)) {
             let content = request.content.clone().unwrap_or_default();

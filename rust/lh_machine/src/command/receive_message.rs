@@ -1,5 +1,6 @@
-//! Executes ReceiveMessage: applies a message from another shard's outbox. Messages are never
-//! rejected, and take effect once (05/E-85).
+//! Executes ReceiveMessage: applies a message from another shard's outbox.
+//!
+//! Messages are never rejected, and take effect once (05/E-85).
 
 use super::{correlated_event, rescue_thread_run, run_wf, scheduled_wf_run};
 use crate::{
@@ -195,14 +196,15 @@ fn recheck(state: &mut State, stamp: &Stamp, tenant: &str, id: &pb::WfRunId, eff
     state.put_back(run, related_runs);
 }
 
-/// Sends the check of a key back to its run, behind the events that the key has sent (03/E-2904).
+/// Returns a key check to its run. A run sends a check to the shard of a correlation key to learn that no earlier event
+/// is still in transit: messages keep their order, so the check arrives after those events (03/E-2904).
 fn return_check(state: &mut State, tenant: &str, check: &internal::KeyCheck, effects: &mut Effects) {
     let Some(id) = check.node_run_id.as_ref().and_then(|waiting| waiting.wf_run_id.as_ref()) else { return };
     let target_shard = state.slots.route(tenant, key::root_id(id));
     outbox::send(state, target_shard, tenant, Message::KeyChecked(check.clone()), effects);
 }
 
-/// Advances a run once all its checks have returned.
+/// Advances a run once all its key checks (see [`return_check`]) have returned.
 fn on_key_checked(state: &mut State, stamp: &Stamp, tenant: &str, check: &internal::KeyCheck, effects: &mut Effects) {
     let Some(waiting) = &check.node_run_id else { return };
     let Some(id) = &waiting.wf_run_id else { return };

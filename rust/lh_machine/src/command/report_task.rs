@@ -1,5 +1,4 @@
-//! Executes ReportTask, which processes a worker's report on its attempt (spec 04 section 6), and DescribeFailure, which
-//! may precede it.
+//! Executes ReportTask, a worker's report on its attempt (04 section 6), and DescribeFailure, which may precede it.
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
@@ -92,7 +91,7 @@ fn stored_bytes(report: &pb::ReportTaskRun) -> usize {
     prost::Message::encoded_len(report) - report.early_activation.len() - unread
 }
 
-/// Takes the report of an attempt that has timed out, if its run waits for the word of its worker (04/E-2810).
+/// Takes the report of an attempt that has timed out, if its run waits for a late report from the worker (04/E-2810).
 fn take_if_awaited(
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
     (run_key, at): (&[u8], TaskRunRef),
@@ -270,7 +269,7 @@ fn record_result(
 ) {
     let tenant = run.tenant.clone();
     let definitions = context.definitions.of(&tenant);
-    // The worker does not know that the node masks the output, so its error may quote that.
+    // The worker does not know that the node masks the output, so its error message may quote the output.
     let hides_error = reported.status == TaskStatus::TaskOutputSerdeError && masking::is_marked(run, at.node_run);
     let spec = run.spec_of(at.node_run.thread).clone();
     let Some((task_run, task_state)) = run.task_mut(at) else { return };
@@ -296,7 +295,7 @@ fn record_result(
         match accepted {
             Ok(output) => result = Some(task_attempt::Result::Output(output)),
             Err((failed, mut message)) => {
-                // The refusal of a schema quotes no value.
+                // A mismatch with a schema (`TaskFailed`) needs no masking, because its message quotes no value.
                 if masked && failed != TaskStatus::TaskFailed && context.machine_version.is_at_least(MASKED_REPORTS) {
                     message = value::mask::mask_operands(&message);
                 }

@@ -1,5 +1,7 @@
-//! Executes ScheduleWf and DeleteScheduledWfRun (spec 07 section 7). `change` executes ChangeSchedule, `timetable`
-//! computes the times of a schedule, and `starts` decides what happens at each.
+//! Executes ScheduleWf and DeleteScheduledWfRun (spec 07 section 7).
+//!
+//! `change` executes ChangeSchedule, `timetable` computes the times of a schedule, and `starts` decides what happens at
+//! each.
 //!
 //! A schedule has a record like that of a correlation key, in the shard given by the hash of its id, with a single
 //! deadline: its next time. When that is due, one command sends the start to the shard of the new WfRun, through the
@@ -94,7 +96,7 @@ pub fn details(schedule: &internal::Schedule, deadlines: &[internal::Deadline]) 
     let next_ms = deadlines.first().map(|deadline| deadline.due_ms);
     let refused = schedule.refused.as_ref();
     let mut starts = schedule.starts.clone();
-    // Older machine versions have recorded only this.
+    // Older machine versions recorded no starts, only the latest refusal. It is shown as a failed start.
     if let Some(refused) = refused.filter(|_| !starts.iter().any(starts::is_problem)) {
         let (reason, decided_ms) = (refused.reason.clone(), refused.scheduled_ms);
         let outcome = Outcome::Failed.into();
@@ -127,8 +129,9 @@ impl CommandBehavior for internal::ScheduleWf {
     /// Stores the schedule and arms its first minute. A repeated identical request has no effect (07/SC-10).
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for the id, the WfSpec, the variables and the cron expression (07/SC-2, SC-3); `ALREADY_EXISTS`
-    /// for another schedule with this id; `RESOURCE_EXHAUSTED` if it exceeds the maximum size of an object.
+    /// `INVALID_ARGUMENT` for the id, the WfSpec, the variables and the cron expression (07/SC-2, SC-3);
+    /// `ALREADY_EXISTS` for another schedule with this id; `RESOURCE_EXHAUSTED` if it exceeds the maximum size of an
+    /// object.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let request = self.request.as_ref().ok_or_else(|| Rejection::invalid("The request is empty."))?;
         let id = request.id.as_deref().unwrap_or_default();
@@ -180,8 +183,8 @@ fn new_record(tenant: &str, schedule: internal::Schedule) -> Box<Run> {
     record
 }
 
-/// Checks the request of a schedule against its WfSpec, and notes that and the masked variables. One that was masked
-/// before stays so. Returns the initial values of a run.
+/// Checks the request of a schedule against its WfSpec, and stores the WfSpec's id and the names of the masked
+/// variables in the schedule. A variable that was masked before stays masked. Returns the initial values of a run.
 fn bind_to_spec(
     schedule: &mut internal::Schedule,
     state: &State,
@@ -247,6 +250,7 @@ impl CommandBehavior for pb::DeleteScheduledWfRunRequest {
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let Some(id) = &self.id else { return Ok(Reply::Done) };
         let Some(mut record) = state.take_auxiliary(&record_key(tenant, &id.id)) else { return Ok(Reply::Done) };
+        // A record of this kind without events is empty, so `put_back_or_delete` deletes it.
         record.kind = TreeRecord::EarlyEvents;
         record.deadlines.clear();
         auxiliary_record::put_back_or_delete(state, stamp, record, effects);

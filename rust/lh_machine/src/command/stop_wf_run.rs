@@ -18,7 +18,7 @@ impl CommandBehavior for pb::StopWfRunRequest {
         ancestor_records(tenant, self.wf_run_id.as_ref())
     }
 
-    /// Halts the thread. One that has ended or is already halted manually does not change.
+    /// Halts the thread. A thread that has ended or is already halted manually does not change.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let mut run = take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
         let mut context = state.context_with_ancestors(tenant, &run.id(), stamp, effects);

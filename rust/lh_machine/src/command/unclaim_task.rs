@@ -1,5 +1,7 @@
-//! Executes UnclaimTask: reverts a claim whose poll disconnected before any byte of the task was sent (04/TW-23),
-//! and DeclineTask, which does so for a worker that does not fit the task (04/E-1300).
+//! Executes UnclaimTask and DeclineTask, which both revert a claim without using up the attempt.
+//!
+//! UnclaimTask is for a poll that disconnected before any byte of the task was sent (04/TW-23). DeclineTask is for a
+//! worker that cannot execute the task (04/E-1300).
 
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
@@ -47,7 +49,7 @@ impl CommandBehavior for internal::DeclineTask {
         self.claim.iter().flat_map(|claim| claim.records(state, tenant, claims_before)).collect()
     }
 
-    /// Does the same, but appends the attempt to a side queue.
+    /// Reverts the claim, and appends the attempt to a side queue (see `incompatible_tasks.rs`).
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let (Some(claim), Some(incompatibility), true) =
             (&self.claim, &self.misfit, MachineVersion::from_stamp(stamp).is_at_least(DECLINED_TASKS))
@@ -57,6 +59,7 @@ impl CommandBehavior for internal::DeclineTask {
         let run_id = claim.task_run_id.as_ref().and_then(|id| id.wf_run_id.as_ref());
         let at = claim.task_run_id.as_ref().and_then(|id| TaskRunRef::parse(&id.task_guid));
         let task_run = run_id.and_then(|id| state.run(&key::run(tenant, id))?.task(at?));
+        // A worker appends `+` to the key if it cannot execute this one task, as opposed to the whole version.
         let is_valid = |task_run: &pb::TaskRun| {
             task_run.id == claim.task_run_id
                 && task::task_def_name(task_run) != COMPUTING_TASK

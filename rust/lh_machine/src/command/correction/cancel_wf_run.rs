@@ -25,7 +25,7 @@ impl CommandBehavior for internal::CancelWfRun {
         family_records(state, tenant, self.wf_run_id.as_ref())
     }
 
-    /// Cancels the run. One that was cancelled or replaced before keeps its first reason.
+    /// Cancels the run. A run that was cancelled or replaced before keeps its first reason.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let refused = |text: String| Rejection::new(RejectionCode::FailedPrecondition, text);
         if MachineVersion::from_stamp(stamp).is_before(RUN_CANCELLATION) {

@@ -1,4 +1,15 @@
 //! Finds completed work that a rerun may repeat or forget, although its caller has not chosen that (03/E-1570, E-4410).
+//!
+//! A rerun keeps the results from before a chosen step, and executes the rest again. That is unsafe in three cases.
+//! Each has a function that returns the sentence for the refusal, or `None` if the rerun is safe:
+//!
+//! * [`of_reruns`]: an earlier rerun has already done the work.
+//! * [`of_steps`]: other threads have completed work since that step, which would be repeated.
+//! * [`of_cleanup`]: the run has undone earlier work. After `charge`, a failed `ship` and `refund`, a rerun from `ship`
+//!   would keep the result of `charge` although the money was returned.
+//!
+//! A `Moment` is the state of the run when it entered the chosen step. The *arrival* of a NodeRun is its number among
+//! all NodeRuns of the run, in the order in which they began.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +33,7 @@ use crate::{
 /// Maximum number of steps that a refusal names.
 const NAMES_MAX: usize = 10;
 
-/// Returns the reason against another rerun, unless all earlier ones have failed without completing anything.
+/// Returns the reason against another rerun, unless all earlier reruns have failed without completing anything.
 pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
     let mut pending: Vec<_> = run.history.reruns.iter().map(|id| (id, Some(run.id()))).collect();
     pending.extend(run.history.taken_over_by.as_deref().map(|id| (id, None)));
@@ -43,7 +54,8 @@ pub(super) fn of_reruns(state: &State, run: &Run) -> Option<String> {
     None
 }
 
-/// Returns the reason against a rerun from a `failed` step that does not keep the work of other threads, or of a retry.
+/// Returns the reason against a rerun from a `failed` step, if the rerun would lose the completed work of other
+/// threads, or a successful retry of that step.
 pub(super) fn of_steps(
     state: &State,
     run: &Run,
@@ -87,7 +99,8 @@ pub(super) fn of_cleanup(
         interventions.filter(|it| matches!(it.action, Some(Action::Cancellation(_)))).map(|it| it.time_ms).max();
     let setback_at = run.spec.is_resumable.then(|| arrival_of_setback(nodes, step)).flatten();
     let failed_at = arrival_of_failure(run, nodes, step).into_iter().chain(setback_at).min();
-    // Shortcuts, graphs and earlier workers mark no steps, so whatever follows a failure or a cancellation counts too.
+    // Shortcuts, WfSpecs without activations and workers of earlier releases do not mark steps as cleanup. So every
+    // step that follows a failure or a cancellation counts as cleanup too.
     let is_reaction = |at: NodeRunRef, record: &NodeRecord| {
         let began_ms = record.node_run.as_ref().and_then(|node_run| node_run.arrival_time.as_ref()).map(milliseconds);
         failed_at.is_some_and(|failed_at| history::arrival(at, record) > failed_at)
@@ -106,8 +119,8 @@ pub(super) fn of_cleanup(
     of_dropped_work(nodes, moment, |at, record| (is_marked(at, record) || is_reaction(at, record)) && !is_chosen(at))
 }
 
-/// Returns whether a task follows another step of a `try` statement in a standalone WfSpec, which does not say where
-/// the body ends and the `finally` block begins.
+/// Returns whether a task of a standalone WfSpec may be in a `finally` block. Such a WfSpec does not say where the body
+/// of a `try` statement ends, so this is true of every task in the statement that follows another step of it.
 fn may_be_in_finally(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, at: NodeRunRef) -> bool {
     let is_guarded = |position: i32| {
         let node_run = nodes.get(&NodeRunRef::new(at.thread, position)).and_then(|record| record.node_run.as_ref());
@@ -118,7 +131,7 @@ fn may_be_in_finally(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, at: No
     run.spec.is_standalone && is_task && is_guarded(at.position) && is_guarded(at.position - 1)
 }
 
-/// Returns the place among the NodeRuns of a failed run after which it may have reacted to its failure.
+/// Returns the arrival after which the NodeRuns of a failed run may be reactions to its failure.
 fn arrival_of_failure(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<u64> {
     let failed = targets::failed_node(run, targets::failed_thread(run)).filter(|_| has_failed(run))?;
     // As in `await refund(); raise Rejected`, a workflow may undo its work anywhere before its own exception.
@@ -129,8 +142,9 @@ fn arrival_of_failure(run: &Run, nodes: &BTreeMap<NodeRunRef, NodeRecord>, step:
     Some(history::arrival(last_ordinary, nodes.get(&last_ordinary)?))
 }
 
-/// Returns the place of the first call from `step` on that has failed or was given up, and has not succeeded since.
-/// A workflow may note that in a variable, undo its work anywhere later, and complete.
+/// Returns the arrival of the first call from `step` on that has failed or was given up, and has not succeeded since.
+/// Such a call matters even in a completed run: a workflow may note the failure in a variable, undo its work anywhere
+/// later, and complete.
 fn arrival_of_setback(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<u64> {
     let start = history::arrival(step, nodes.get(&step)?);
     let mut latest_success: BTreeMap<&str, u64> = BTreeMap::new();
@@ -150,7 +164,7 @@ fn arrival_of_setback(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef
     setbacks.into_iter().map(|(arrival, _)| arrival).min()
 }
 
-/// Stands for [`of_cleanup`] in old logs, which check only a rerun from the step that has `failed` its run.
+/// Replaces [`of_cleanup`] for old logs, which check only a rerun from the step that has `failed` its run.
 pub(super) fn of_compensation(
     run: &Run,
     nodes: &BTreeMap<NodeRunRef, NodeRecord>,
@@ -164,7 +178,8 @@ pub(super) fn of_compensation(
     of_dropped_work(nodes, moment, |at, record| history::arrival(at, record) > arrival)
 }
 
-/// Names the completed work that a rerun drops and that `may_undo` other work, unless the rerun keeps none.
+/// Returns a sentence that names the completed steps that a rerun drops and that `may_undo` earlier steps. Returns
+/// `None` if there are no such steps, or if the rerun keeps no completed step.
 fn of_dropped_work(
     nodes: &BTreeMap<NodeRunRef, NodeRecord>,
     moment: &Moment,
@@ -198,7 +213,7 @@ fn listed(counts: &BTreeMap<&str, usize>) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Returns the NodeRuns that a rerun has, and does not begin again.
+/// Returns the NodeRuns that a rerun takes over from the original run and does not execute again.
 fn kept_nodes(moment: &Moment) -> BTreeSet<NodeRunRef> {
     let ids = moment.record.nodes.iter().filter_map(|record| record.node_run.as_ref()?.id.as_ref());
     let mut kept: BTreeSet<_> = ids.map(|id| NodeRunRef::new(id.thread_run_number, id.position)).collect();
@@ -222,7 +237,8 @@ fn awaited_child(record: &NodeRecord) -> Option<&pb::WfRunId> {
     }
 }
 
-/// Returns whether a run has completed work since its start. A NodeRun that a flush may spill counts as such.
+/// Returns whether a run has completed work since its start. A NodeRun that a flush may have spilled cannot be
+/// inspected, so it counts as completed work.
 fn has_worked(run: &Run) -> bool {
     let start_ms = run.wf_run.start_time.as_ref().map_or(0, milliseconds);
     all_node_refs(run).any(|at| run.resident_node(at).is_none_or(|record| completion_ms(record) >= Some(start_ms)))
@@ -240,7 +256,7 @@ fn completion_ms(record: &NodeRecord) -> Option<i64> {
         NodeType::WaitForChildWf(_) | NodeType::ThrowEvent(_) | NodeType::UserTask(_) => {
             node_run.end_time.filter(|_| node_run.status() == LhStatus::Completed)
         }
-        // No node waits for a run that is not a child.
+        // No node waits for a run that was started without a parent, so the start itself counts as the work.
         NodeType::RunChildWf(it) if it.child_wf_run_id.as_ref()?.parent_wf_run_id.is_none() => node_run.end_time,
         _ => None,
     };

@@ -1,5 +1,8 @@
-//! Keeps the series of events of a key that a Python workflow waits for, and finds each run's place in it (05 section
-//! 6.7, decision 054).
+//! Keeps the series of events of a correlation key, and finds the next event for each run (05 section 6.7).
+//!
+//! In the contract, a key has a single event. A Python workflow may wait for the same key repeatedly, so its key keeps
+//! a *series*: all events in the order of their arrival (decision 054). A waiting NodeRun says which events its run has
+//! received, and gets the event after them.
 //!
 //! The newest event is the key's CorrelatedEvent. Events leave a series at its old end only.
 
@@ -89,7 +92,8 @@ pub(super) fn push(correlation: &mut Correlation, event: pb::CorrelatedEvent, ev
     correlation.sent.clear();
 }
 
-/// Removes the earlier events whose time to live has ended. The newest one has a timer, which removes all.
+/// Removes the earlier events whose time to live has ended. The newest event has a timer instead, which removes the
+/// whole series.
 pub(super) fn remove_expired(correlation: &mut Correlation, ttl_seconds: Option<i64>, now_ms: i64) {
     let Some(seconds) = ttl_seconds else { return };
     let is_expired = |event: &pb::CorrelatedEvent| now_ms - created_ms(event) >= seconds.saturating_mul(1000);
@@ -106,8 +110,9 @@ pub(super) fn event_mut(correlation: &mut Correlation, index: usize) -> Option<&
     }
 }
 
-/// Returns the index of the next event for each waiting NodeRun; `None` if there is none. NodeRuns before `first_new`
-/// that have received events are known to have all of them.
+/// Returns the index of the next event for each waiting NodeRun; `None` if there is none. `first_new` is the index of
+/// the first NodeRun that this command has registered. An earlier NodeRun that has received events is skipped, because
+/// it has already got the whole series.
 pub(super) fn next_indexes(correlation: &Correlation, first_new: usize) -> Vec<Option<usize>> {
     let new_guids = correlation.received.iter().skip(first_new).flat_map(|received| &received.guids);
     // If the series has none of a run's events, they have left it, and all that remain are newer.

@@ -1,4 +1,8 @@
-//! Prepares a forced rescue: reopens the runs that it continues, and closes those again that stay failed (03/E-2402).
+//! Prepares a forced rescue: reopens the runs that it continues, and restores the runs that stay failed (03/E-2402).
+//!
+//! An ordinary rescue is refused once a workflow has reacted to its failure, for example in an `except` block. A
+//! *forced* rescue first *reopens* the run: it restores the savepoint, the state from before that reaction, so that an
+//! ordinary rescue can follow. `run/activation/forced/mod.rs` has an example.
 
 use super::{failed_precondition, targets};
 use crate::{
@@ -7,8 +11,9 @@ use crate::{
     run::{Run, activation::forced},
 };
 
-/// Replaces a run, and the failed ones below it that its rescue continues, by their reopened forms. Returns the runs as
-/// they were. A supplied result is addressed to the run of its task, so it also reopens those above that run.
+/// Replaces a run, and the failed runs below it that its rescue continues, by their reopened forms. Returns the runs as
+/// they were. `has_result` means that the operator supplies the result of the failed task. Such a request names the run
+/// of that task, so the ancestors that have failed because of it are reopened too.
 ///
 /// # Errors
 /// A worker still has a task that has begun since the failure. Nothing has changed then.
@@ -40,7 +45,8 @@ pub(super) fn reopen_tree(
     Ok(originals)
 }
 
-/// Returns the reopened forms of the ancestors that have failed because of a run, as far as they need one.
+/// Returns the reopened forms of the ancestors that have failed because of a run, except for ancestors that need no
+/// reopening.
 fn reopened_ancestors(state: &State, tenant: &str, id: &pb::WfRunId) -> Vec<Run> {
     let mut reopened_runs = Vec::new();
     let mut below = id;

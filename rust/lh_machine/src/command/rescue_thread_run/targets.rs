@@ -25,7 +25,7 @@ pub(crate) fn failed_thread(run: &Run) -> i32 {
 
 /// Returns the number of the threads that need a rescue of their own before a run without activations can continue.
 pub(crate) fn failed_thread_count(run: &Run) -> usize {
-    // A halted thread gets the error of its task when it resumes.
+    // A halted thread whose task has failed counts too, because it gets that error when it resumes.
     let has_error = |thread: &pb::ThreadRun| {
         let task = run.task(TaskRunRef::node(NodeRunRef::current(thread))).map(pb::TaskRun::status);
         thread.status() == LhStatus::Error
@@ -47,7 +47,7 @@ pub(crate) fn failed_node(run: &Run, thread: i32) -> Option<NodeRunRef> {
     raised.or_else(|| run.current_node_ref(thread))
 }
 
-/// Returns the child run for which that NodeRun has waited.
+/// Returns the child run for which the NodeRun of [`failed_node`] has waited.
 pub(crate) fn failed_child(run: &Run, thread: i32) -> Option<pb::WfRunId> {
     if rescue::applies(run) {
         return rescue::causing_child(run);
@@ -75,8 +75,9 @@ pub(crate) fn failed_children(run: &Run) -> Vec<pb::WfRunId> {
     children
 }
 
-/// Returns the runs and threads whose rescues let a run with activations continue: first the origin of its failure, then
-/// those of the other failed children that it waits for, if they have activations too. The runs must be in memory.
+/// Returns the runs and threads whose rescues let a run with activations continue: first the origin of its failure,
+/// then the origins in the other failed children that it waits for, if they have activations too. The runs must be in
+/// memory.
 pub(super) fn all(state: &State, top: &Run) -> Vec<(pb::WfRunId, i32)> {
     let failed = |id: &pb::WfRunId| {
         state
@@ -85,7 +86,8 @@ pub(super) fn all(state: &State, top: &Run) -> Vec<(pb::WfRunId, i32)> {
     };
     let (mut found, mut pending) = (Vec::new(), VecDeque::from([top]));
     while let Some(mut run) = pending.pop_front() {
-        // Only a plan can tell whether the rescue of another kind of run is exact, and it follows the first failure.
+        // A run without activations is entered only on the path of the first failure. Only a rescue plan
+        // (`read/rescue_plan.rs`) can tell whether its rescue is exact, and the plan follows that path.
         while found.is_empty() || rescue::applies(run) {
             let thread = failed_thread(run);
             let child = failed_child(run, thread);

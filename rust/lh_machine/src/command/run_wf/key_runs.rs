@@ -1,8 +1,13 @@
-//! Records which runs a key has had, and which requests have arrived for it (03/E-1661).
+//! Records which runs a run key has had, and which requests have arrived for it (03/E-1661).
 //!
-//! The first run of a key has the key as its id; later ones and reruns have other ids of the same slot. The record is an
-//! entry among the children of the key's id. So every start has it without another read, and it outlives the first
-//! run. It is removed with the latest run, which is the only one that can be open.
+//! A *key* here is a name that the caller of a start chooses, such as `order-17`, and under which several runs may
+//! follow each other. (`record_key`, `run_key` and the module `key` refer to keys of the store instead.) The key
+//! remembers its latest starts and events, so that a repeated request finds the run that the first request reached.
+//!
+//! The first run of a key has the key as its id; later runs and reruns have other ids of the same slot. The requests
+//! are stored as a pseudo child, with the id `/`, in the record of that first id. Every start reads this record anyway,
+//! and its list of children outlives the first run. The pseudo child is removed with the latest run, which is the only
+//! run of the key that can be open.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +20,7 @@ use crate::{
     run::{Run, activation::unfinished_events, control::cancellation, early_events, related_runs::Children},
 };
 
-/// Id of the entry. No run has an id with a slash.
+/// Id of the pseudo child. No run has an id with a slash.
 const ENTRY: &str = "/";
 
 /// Number of the latest starts that a key remembers, and of the latest events that have found a run.
@@ -26,7 +31,7 @@ pub(super) fn root(id: &str) -> WfRunId {
     WfRunId { id: id.to_owned(), parent_wf_run_id: None }
 }
 
-/// Returns the requests that a key remembers, the oldest first. `record_key` is that of the key's id.
+/// Returns the requests that a key remembers, the oldest first. `record_key` is the store key of the first run.
 pub(super) fn requests<'a>(state: &'a State, record_key: &[u8]) -> &'a [KeyRequest] {
     state.children(record_key).and_then(|children| children.get(ENTRY)).map_or(&[], |entry| &entry.key_requests)
 }
@@ -47,7 +52,7 @@ pub(crate) fn rerun_id(state: &State, tenant: &str, id: &WfRunId) -> WfRunId {
     if requests(state, &key::run(tenant, id)).iter().any(is_other) { id.clone() } else { latest_id(state, tenant, id) }
 }
 
-/// Returns the ids of the runs that were started for the key with these children, the oldest first.
+/// Returns the ids of the runs that were started for a key, the oldest first. `children` are those of its first run.
 pub(crate) fn ids<'a>(children: impl IntoIterator<Item = &'a ChildRun>) -> Vec<WfRunId> {
     let requests = children.into_iter().flat_map(|child| &child.key_requests);
     requests.filter(|it| it.is_start).map(|it| root(&it.wf_run_id)).collect()
@@ -56,6 +61,7 @@ pub(crate) fn ids<'a>(children: impl IntoIterator<Item = &'a ChildRun>) -> Vec<W
 /// Adds a request, and forgets the oldest one of its kind if there are too many.
 pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
     change(state, record_key, |children| {
+        // `is_deleted` keeps other code from treating the pseudo child as a child run that exists.
         let entry = || ChildRun { id: ENTRY.to_owned(), is_deleted: true, ..Default::default() };
         let requests = &mut children.entry(ENTRY.to_owned()).or_insert_with(entry).key_requests;
         let same_kind: Vec<usize> =
@@ -67,7 +73,8 @@ pub(super) fn add(state: &mut State, record_key: &[u8], request: KeyRequest) {
     });
 }
 
-/// Marks the requests with these ids that have led to a run, which is replaced before it has read their events.
+/// Marks events as lost, because the run `wf_run_id` is replaced before it has read them. `ids` are the ids of their
+/// requests. A repetition of such a request may then reach a later run of the key.
 pub(super) fn mark_lost(state: &mut State, record_key: &[u8], wf_run_id: &str, ids: &[String]) {
     let is_lost = |request: &KeyRequest| request.wf_run_id == wf_run_id && ids.contains(&request.id);
     if requests(state, record_key).iter().any(is_lost) {
@@ -83,7 +90,8 @@ pub(super) fn key_of(run: &Run) -> WfRunId {
     if run.history.key.is_empty() { run.id() } else { root(&run.history.key) }
 }
 
-/// Returns the requests whose events a run has not taken and its `successor` has inherited, so that they lead there.
+/// Returns new requests for the events that the earlier run has not taken and that `successor` has inherited. They name
+/// `successor`, so that a repetition of such an event finds that run.
 pub(super) fn inherited_requests(
     state: &State,
     record_key: &[u8],
@@ -127,8 +135,10 @@ pub(crate) fn records_of(state: &State, run_key: Option<&Vec<u8>>) -> Vec<Vec<u8
     first.into_iter().chain(holder).collect()
 }
 
-/// Frees the key of a run that has been deleted, unless the key has a later one. A rerun that has ended for good does
-/// not keep an id in use for which no start had options.
+/// Makes a key forget its requests when its latest run is deleted.
+///
+/// The key also forgets them when its first run is deleted, if it remembers only reruns and the latest rerun has ended
+/// for good. No caller has then used the id as a key, so the id must become free like that of any deleted run.
 pub(crate) fn on_deleted(state: &mut State, run: &Run) {
     let first = key_of(run);
     let (record_key, holder) = (key::run(&run.tenant, &first), latest_id(state, &run.tenant, &first));

@@ -1,4 +1,7 @@
 //! Executes `PutEventByKey`: posts an event to a run, unless another run of its key has got it (03/E-1810).
+//!
+//! Several runs may follow each other under one key (see `key_runs.rs`). Without this check, a sender that repeats an
+//! event after the next run has started would deliver it twice.
 
 use super::{key_runs, start_wf_run::event_name};
 use crate::{
@@ -48,7 +51,8 @@ impl CommandBehavior for PutEventByKey {
             return Err(Rejection::new(RejectionCode::AlreadyExists, text).because("SENT_BEFORE", &[("run", earlier)]));
         }
         let reply = request.apply(state, stamp, tenant, effects)?;
-        // The event may have ended a run that is deleted at once, and nothing else would remove the entry.
+        // The event may have ended a run that was deleted at once. The key must then not remember the request, because
+        // only the deletion of a run removes what its key remembers.
         if state.run(&key::run(tenant, &key_runs::root(&wf_run_id))).is_some() {
             key_runs::add(state, &record_key, KeyRequest { id, wf_run_id, ..Default::default() });
         }

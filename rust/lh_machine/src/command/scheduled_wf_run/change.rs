@@ -89,7 +89,8 @@ fn check(
         return Err(Rejection::invalid("A new schedule needs a cron expression or an interval."));
     }
     let mut new = changed(change, known, stamp.now_ms);
-    // A program that sets the same expression at each start keeps its times.
+    // Only a changed expression gets the current cron dialect. A program that sets the same expression whenever it
+    // starts must keep its times.
     if known.is_none_or(|known| cron_text(known) != cron_text(&new)) {
         new.has_debian_dialect = version.is_at_least(CALENDAR_SCHEDULES);
     }

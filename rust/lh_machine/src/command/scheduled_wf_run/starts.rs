@@ -1,7 +1,7 @@
 //! Decides what becomes of each time of a schedule, and records it (07/SC-7, SC-9, E-1704, E-1705).
 //!
-//! A start that must not overlap waits while the schedule asks the shard of its latest run whether that is open. The
-//! schedule keeps no status of the run, so rescues, deletions and changes of the policy need no further messages.
+//! A start that must not overlap waits while the schedule asks the shard of its latest run whether that run is open.
+//! The schedule keeps no status of the run, so rescues, deletions and changes of the policy need no further messages.
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -45,12 +45,13 @@ const WAITING_STARTS_MAX: usize = MISSED_STARTS_WITHOUT_SERVER_MAX as usize;
 /// Number of the latest starts with a run, and of those without one, that the record keeps. Each start rewrites it.
 const KEPT_STARTS_MAX: usize = 10;
 
-/// Maximum length of the reason of each.
+/// Maximum length of the reason that is kept with a start, in bytes.
 const REASON_BYTES_MAX: usize = 1000;
 
 const STILL_OPEN: &str = "the previous run is still open";
 
-/// The reason of a start that waits whatever the policy for overlaps is (07/E-1882).
+/// The reason of a start that was waiting when the policy for overlaps changed. It also serves as a mark: such a start
+/// continues to wait, whatever the new policy is (07/E-1882).
 const KEPT: &str = "the previous run is still open, and the start was waiting when the policy changed";
 
 /// Returns whether a start has no run and will get none.
@@ -104,7 +105,8 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         }
         self.add(self.start_at(due_ms, None));
         let next = self.timetable.next(due_ms);
-        // A short interval would reach the limit during a delay of seconds.
+        // With a short interval, a delay of seconds would reach the maximum of missed starts. So for an interval, only
+        // starts that are `MISSED_AFTER_MS` late count as missed.
         let missed_until_ms = if self.options.every_ms == 0 { now_ms } else { now_ms - MISSED_AFTER_MS };
         let Some(missed_ms) = next.filter(|next| *next <= missed_until_ms && version.is_at_least(MISSED_START_LIMIT))
         else {
@@ -156,7 +158,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         self.schedule.starts.iter().enumerate().filter(|(_, it)| waits(it)).map(|(index, _)| index).collect()
     }
 
-    /// Returns the positions of those to which the present policy for overlaps applies.
+    /// Returns the positions of the waiting starts to which the present policy for overlaps applies.
     fn under_policy(&self) -> Vec<usize> {
         self.waiting().into_iter().filter(|index| self.schedule.starts[*index].reason != KEPT).collect()
     }
@@ -172,13 +174,15 @@ impl<'a, 'b> Scheduler<'a, 'b> {
             if let Some(id) = self.schedule.latest_run.clone().filter(|_| may_be_open) {
                 return self.watch(id);
             }
-            // A shard that was restored from a backup may have sent this id before.
+            // The id does not count as newly generated, because a shard that was restored from a backup may have sent
+            // it before.
             let Some(start) = self.take_waiting() else { return };
             self.send(start, false);
         }
     }
 
-    /// Asks whether the latest run is open. After a move of the schedule, the question must not overtake the start.
+    /// Asks the shard of the latest run whether that run is open. If the schedule has moved to another shard since it
+    /// sent the start, the question is relayed through the former shard, so that it cannot overtake the start.
     fn watch(&mut self, id: pb::WfRunId) {
         let relay = self.schedule.latest_start_shard.filter(|shard| *shard != self.context.shard);
         let target_shard = relay.unwrap_or_else(|| self.context.slots.route(self.tenant, key::root_id(&id)));
@@ -189,8 +193,10 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         self.context.effects.pending_messages.push(PendingMessage { target_shard, tenant, message });
     }
 
-    /// Adds the start that a client has requested, unless it is recorded. If it may cancel a run, the shard of its id must
-    /// have said that this is free (07/E-1803).
+    /// Adds the start that a client has requested, unless the start is recorded already.
+    ///
+    /// If the start may replace an open run, the schedule first asks the shard of `id` whether that id is free
+    /// (07/E-1803). `is_used` is the answer, or `None` before the question.
     fn request(&mut self, id: &str, is_used: Option<bool>) {
         // A start that has got no run is tried again.
         self.schedule.starts.retain(|it| !(is_problem(it) && has_run_id(it, id)));
@@ -211,7 +217,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         }
     }
 
-    /// Applies the policy for overlaps to the waiting starts.
+    /// Applies the policy for overlaps to the waiting starts, after the answer that the latest run `id` is open.
     fn on_open(&mut self, id: &pb::WfRunId) {
         let (skipped, reason) = match self.options.overlap() {
             Overlap::Skip => (self.under_policy().len(), STILL_OPEN),
@@ -274,7 +280,8 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         self.give_up(self.start_at(time_ms, None), Outcome::Missed, reason);
     }
 
-    /// Records a start without a run. The server logs each outage, and other reasons once in a row (07/SC-3).
+    /// Records a start without a run. The server logs every missed start, but any other reason only if it differs from
+    /// the previous reason (07/SC-3).
     fn give_up(&mut self, start: ScheduleStart, outcome: Outcome, reason: &str) {
         let schedule_id = id_of(self.schedule).to_owned();
         let refused = StartRefused {
@@ -320,7 +327,7 @@ impl<'a, 'b> Scheduler<'a, 'b> {
         let start = match self.schedule.starts.iter().rposition(is_it) {
             Some(index) => self.schedule.starts.remove(index),
             None if self.schedule.created_ms < refused.scheduled_ms => self.start_at(refused.scheduled_ms, None),
-            // The id was reused for another schedule.
+            // The start is older than the schedule, so it belongs to a deleted schedule with the same id.
             None => return,
         };
         self.give_up(start, Outcome::Failed, &refused.reason);
@@ -352,7 +359,7 @@ pub(super) fn on_changed(record: &mut Run, run_id: Option<&str>, context: &mut C
     }
 }
 
-/// Applies a message to a schedule, unless that was deleted.
+/// Applies a message to a schedule, unless the schedule was deleted.
 fn receive(
     state: &mut State,
     stamp: &Stamp,
@@ -412,7 +419,7 @@ pub(crate) fn send_refusal(state: &State, tenant: &str, run_wf: &RunWf, refused:
         return;
     }
     let (schedule_id, scheduled_ms) = (run_wf.schedule_id.clone(), run_wf.scheduled_ms);
-    // Only starts from machine version 14 on have their time.
+    // Only starts from machine version 14 on have `scheduled`. Older starts are reported without a run id.
     let request = run_wf.request.as_ref().filter(|_| run_wf.scheduled.is_some());
     let run_id = request.map_or("", pb::RunWfRequest::id).to_owned();
     let message = Message::StartRefused(StartRefused { schedule_id, scheduled_ms, reason: refused.message, run_id });

@@ -1,4 +1,7 @@
 //! Computes the times of a schedule, by the rules of its time zone that commands have brought (07/E-1707).
+//!
+//! Servers may have different versions of the time zone database, but all replicas must compute the same times. So a
+//! schedule stores the rules of its zone, and the leader adds its own rules to a command if they differ.
 
 use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
 
@@ -95,7 +98,8 @@ impl Timetable {
         }
     }
 
-    /// Returns the last time up to `until_ms`, given an earlier one. It bisects, because there may be millions.
+    /// Returns the schedule's last time up to `until_ms`, given its earlier time `known_ms`. It bisects, because there
+    /// may be millions of times in between.
     pub fn last(&self, mut known_ms: i64, until_ms: i64) -> i64 {
         let mut bound_ms = until_ms;
         while known_ms < bound_ms {
@@ -177,8 +181,8 @@ pub(crate) fn reschedule(record: &mut Run, stamp: &Stamp) -> bool {
     true
 }
 
-/// Adds this server's rules to a command about a schedule in memory that has other ones. The leader calls it before it
-/// writes the command to the log.
+/// Adds this server's time zone rules to a command, if the command's schedule is in memory and has different rules. The
+/// leader calls this function before it writes the command to the log.
 pub fn add_leader_zone(state: &State, command: &mut Command) {
     let (key, leader_zone) = match &mut command.kind {
         Some(Kind::FireTimer(timer)) => {

@@ -27,7 +27,7 @@ struct ImportedRun {
     run: Option<Box<Run>>,
     key: Vec<u8>,
     children: Children,
-    /// Its archived parts, and the index entries of its own record and of these.
+    /// Its archived parts, and the index entries of its own record and of those parts.
     writes: Vec<(Vec<u8>, Vec<u8>)>,
     /// Its other records, and their index entries.
     separate_writes: Vec<(Vec<u8>, Vec<u8>)>,
@@ -38,7 +38,8 @@ impl CommandBehavior for ImportTrees {
         CommandProperties::new("ImportTrees", AdmissionClass::Removal).deferrable()
     }
 
-    /// Adds the trees. They are active at once: their timers run, and their tasks are queued. A repetition has no effect.
+    /// Adds the trees. They are active at once: their timers run, and their tasks are queued. A repetition has no
+    /// effect.
     fn apply(
         &self,
         state: &mut State,
@@ -112,13 +113,13 @@ impl ImportedRun {
             return Ok(Self { run: None, key: key.to_vec(), children, writes: parts, separate_writes: Vec::new() });
         }
         let mut run = Box::new(state.bind(key, record, bytes)?);
-        // Before its parts are set, the run has the index entries of all its data.
+        // This must precede `set_archived_parts`, after which `of_run` omits the index entries of the parts.
         let writes = parts.into_iter().chain(index::of_run(&run)).collect();
         run.set_archived_parts(archived);
         Ok(Self { run: Some(run), key: key.to_vec(), children: Children::new(), writes, separate_writes: Vec::new() })
     }
 
-    /// Adds another record of the run. `whole` is the same with its large values.
+    /// Adds another record of the run. `whole` is `value` with its large values inserted.
     fn add_record(&mut self, key: &[u8], value: &[u8], whole: &[u8]) -> Result<(), CorruptRecord> {
         if let Some(run) = &self.run {
             if key::is_node(key) {
@@ -171,11 +172,11 @@ fn add(state: &mut State, stamp: &Stamp, imported: ImportedRun, effects: &mut Ef
     let ImportedRun { run, key, children, writes, separate_writes } = imported;
     write(state, writes);
     write(state, separate_writes);
-    // Until the store has the run, it must be in memory.
+    // Only the children of a deleted run have arrived. They stay in memory until the store has them.
     let Some(mut run) = run else { return state.mark_deleted(&key, children) };
     state.count_changes.change(None, run.stored.counted.as_ref());
     if let Some(correlation) = run.kind.correlation_mut() {
-        // These messages of the former shard were delivered before the tree left it.
+        // These messages of the former shard were delivered before the tree left it, so their numbers are reset.
         correlation.sent.iter_mut().for_each(|sent| *sent = correlation::Message::default());
     }
     run.armed_ms = 0;

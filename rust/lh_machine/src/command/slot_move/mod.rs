@@ -1,5 +1,8 @@
-//! Executes FreezeTrees and ReleaseTrees at the source of a SlotMove, and ImportTrees and InstallDefinitions at its
-//! target.
+//! Executes the commands that move trees from one shard, the source, to another, the target (decision 036).
+//!
+//! Trees move in parts, in the order of their keys. For each part, FreezeTrees stops all changes at the source,
+//! ImportTrees adds the records at the target, and ReleaseTrees deletes them at the source. InstallDefinitions gives a
+//! new target its definitions beforehand.
 
 mod import_trees;
 mod install_definitions;
@@ -30,7 +33,7 @@ impl CommandBehavior for FreezeTrees {
         CommandProperties::new("FreezeTrees", AdmissionClass::Removal)
     }
 
-    /// Freezes the trees of the moving slots from the last released one up to a key. A repetition has no effect.
+    /// Freezes the trees of the moving slots from the last released tree up to a key. A repetition has no effect.
     fn apply(
         &self,
         state: &mut State,
@@ -52,7 +55,7 @@ impl CommandBehavior for ReleaseTrees {
     }
 
     fn records(&self, state: &State, _tenant: &str, _claims_before: usize) -> Vec<Vec<u8>> {
-        // All others are deleted without being read.
+        // Only runs and their spilled records are needed. All other records are deleted without being read.
         let runs = self.keys.iter().filter(|key| key::is_run(key));
         runs.clone().filter_map(|key| state.record(key)).flat_map(all_spilled_keys).chain(runs.cloned()).collect()
     }
@@ -88,8 +91,9 @@ impl CommandBehavior for ReleaseTrees {
     }
 }
 
-/// Deletes the records that a run has apart from its own, with their index entries. The command names those of the
-/// replica that was read, but each replica divides a run by the moments of its own flushes.
+/// Deletes the records that a run has besides its own record, with their index entries. The keys in the command are not
+/// sufficient: they were read from one replica, and each replica spills different records, depending on when it
+/// flushes.
 fn delete_separate_records(state: &mut State, run: &Run) {
     let mut keys = all_spilled_keys(run);
     let mut entries = Vec::new();
@@ -112,7 +116,7 @@ fn delete_run(state: &mut State, stamp: &Stamp, mut run: Box<Run>, effects: &mut
         state.queues.invalidate(&run.tenant, &queue, sequence, &mut state.pending_writes);
     }
     deadline::cancel_timer(&mut run, &mut state.context(stamp, effects));
-    // Without its archived parts, the run has the index entries of all its data.
+    // `of_run` omits the index entries of archived parts. Once the list of parts is empty, it returns all entries.
     run.stored.archived = Default::default();
     let entries = index::of_run(&run).into_keys().chain(std::mem::take(&mut run.stored.index));
     state.pending_writes.extend(entries.map(|key| (key, None)));

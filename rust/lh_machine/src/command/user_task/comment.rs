@@ -1,5 +1,6 @@
-//! Adds, edits and deletes comments on a UserTaskRun: entries of its audit log, allowed
-//! in every status (06 section 5.5).
+//! Adds, edits and deletes comments on a UserTaskRun (06 section 5.5).
+//!
+//! Comments are entries of the task's audit log, and are allowed in every status.
 
 use super::{failed_precondition, is_blank, user_task};
 use crate::{
