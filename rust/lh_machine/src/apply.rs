@@ -1,5 +1,7 @@
-//! Applies one command to the state. [`apply`] is the machine's only entry point and deterministic: it never awaits,
-//! reads no clock and does no I/O, so that the same state, stamp and command always give the same effects.
+//! Applies one command to the state.
+//!
+//! [`apply`] is the machine's only entry point and deterministic: it never awaits, reads no clock and does no I/O, so
+//! that the same state, stamp and command always give the same effects.
 
 use crate::{
     Command, Effects, MachineVersion, Rejection, Reply, Stamp, State, change_feed, command, outbox,

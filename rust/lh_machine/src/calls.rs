@@ -1,7 +1,7 @@
 //! Carries how a Python call was written, beside the inputs of the contract (04/E-3300 to E-3303, decision 076).
 //!
-//! An omitted argument has a mark in place of its type notes. The rest is the *argument binding*: an object that says which
-//! arguments had keywords, and holds those for which the TaskDef has no input. Only Python reads it.
+//! An omitted argument has a mark in place of its type notes. The rest is the *argument binding*: an object that says
+//! which arguments had keywords, and holds those for which the TaskDef has no input. Only Python reads it.
 
 use crate::{
     pb::{self, variable_assignment::Source, variable_value::Value},
@@ -26,8 +26,8 @@ fn is_binding(assignment: &pb::VariableAssignment) -> bool {
     matches!(&assignment.source, Some(Source::FormatString(call)) if functions::name_of(call) == Some(BINDING_FUNCTION))
 }
 
-/// Adds the argument binding to the inputs of a task, unless they alone describe the call. A task with an omitted argument always
-/// gets an argument binding, so that workers need to look for marks only then.
+/// Adds the argument binding to the inputs of a task, unless they alone describe the call. A task with an omitted
+/// argument always gets an argument binding, so that workers need to look for marks only then.
 pub fn add_binding(inputs: &mut Vec<pb::VarNameAndVal>, binding: pb::VariableValue, masked: bool) {
     let is_usual = match &binding.value {
         Some(Value::JsonObj(text)) => text == "{}",
@@ -38,7 +38,7 @@ pub fn add_binding(inputs: &mut Vec<pb::VarNameAndVal>, binding: pb::VariableVal
     }
 }
 
-/// Returns whether only a worker that reads argument bindings makes the right call.
+/// Returns whether a task has an argument binding, so that a worker that ignores it would make the wrong call.
 pub fn has_binding(task_run: &pb::TaskRun) -> bool {
     type_notes::keeps_calls() && task_run.input_variables.last().is_some_and(|input| input.var_name == BINDING_INPUT)
 }

@@ -22,7 +22,7 @@ static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundl
 struct Field {
     name: &'static str,
     range: RangeInclusive<u32>,
-    /// The greatest distinct value; greater ones are other spellings of earlier ones.
+    /// The greatest distinct value. A greater value in `range` is an alias, as 7 is for Sunday.
     last: u32,
     /// Names of the values, beginning with the first of the range.
     names: &'static [&'static str],
@@ -214,7 +214,7 @@ impl RelativeDays {
         true
     }
 
-    /// Does the same for the day of the week.
+    /// Adds a part of the field for the day of the week, such as `5L` or `5#2`; returns false for any other part.
     fn add_weekday(&mut self, part: &str) -> bool {
         let (weekday, set) = if let Some(weekday) = part.strip_suffix(['L', 'l']) {
             (weekday, &mut self.last_weekdays)
@@ -282,7 +282,7 @@ impl Field {
             }
         };
         if first > last && last == 0 && self.last < *self.range.end() {
-            // The other number of Sunday.
+            // A range such as `SAT-SUN` ascends only if Sunday counts as 7 instead of 0.
             last = *self.range.end();
             findings.ends_on_sunday = true;
         }

@@ -24,9 +24,10 @@ pub struct Effects {
     pub thrown_events: Vec<ThrownEvent>,
     /// Keys of runs with a running attempt that is no longer needed, for the workers that watch them.
     pub stopped_runs: Vec<Vec<u8>>,
-    /// Keys of runs that the command has ended or deleted, or changed after their end, for the calls that wait for them.
+    /// Keys of runs that the command has ended or deleted, or changed after their end, for the calls that wait for
+    /// them.
     pub ended_runs: Vec<Vec<u8>>,
-    /// Steps of runs that continue as new, by the key of the run, for their followers.
+    /// Deleted steps of runs that continue as new, by the key of the run, for the clients that follow its progress.
     pub removed_steps: Vec<(Vec<u8>, Vec<RemovedStep>)>,
     /// Runs that the command has ended, for the server's metrics.
     pub run_ends: Vec<RunEnd>,
@@ -100,7 +101,7 @@ pub struct ThrownEvent {
     pub event: pb::WorkflowEvent,
 }
 
-/// A schedule that could not start a run, for another reason than the time before.
+/// A schedule that could not start a run, if the start was missed or the reason is new.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RefusedStart {
     /// Tenant of the schedule.
@@ -129,8 +130,8 @@ pub struct OutboxMessage {
 }
 
 impl OutboxMessage {
-    /// Returns whether the reply to the command waits until the target has applied the message, because the caller could
-    /// miss its effect. Permits only change when tasks start.
+    /// Returns whether the reply to the command waits until the target has applied the message, because the caller
+    /// could miss its effect. Messages about permits are not awaited, because they only affect when work starts.
     pub fn is_awaited(&self) -> bool {
         use internal::{command::Kind, receive_message::Message};
         let Some(Kind::ReceiveMessage(message)) = &self.command.kind else { return true };

@@ -1,6 +1,9 @@
 //! Defines the names by which a WfSpec requests behaviour that the contract lacks (03 section 13).
 //!
 //! `python/littlehorse/definitions/spec_extensions.py` has the same names.
+//!
+//! A *mark* is a failure handler whose failure name is a constant such as [`AWAITED`]. It handles nothing, and only
+//! attaches a flag to its node, for which the contract has no field.
 
 use crate::pb::{self, failure_handler_def::FailureToCatch};
 
@@ -25,7 +28,7 @@ pub const INDEX_VARIABLE: &str = "_@index";
 /// Variable with the seconds within which a worker must take each task of the run; 0 = no limit (04/E-1635).
 pub const EXPIRES: &str = "_@expires";
 
-/// End of the names of TaskDefs whose output is masked if an input is, because they only compute (03/E-1004).
+/// End of the names of TaskDefs that only compute a value. Their output is masked if an input is (03/E-1004).
 pub const COMPUTING_TASK: &str = "python-step";
 
 /// Name of the TASK node at which a worker executes the workflow's code. A WfSpec with Python rules whose entrypoint
@@ -38,8 +41,8 @@ pub const END_NODE: &str = "@end";
 /// Key among the fields of a failure: the file, the line and the function of each frame in the workflow (03/E-1141).
 pub const WORKFLOW_FRAMES: &str = "_@workflow-frames";
 
-/// Variable in which shortcuts get the failure of their node, and leave the one that they raise. A resumable WfSpec that
-/// has it is *standalone* (03/E-1190).
+/// Variable in which shortcuts get the failure of their node, and leave the failure that they raise. A resumable WfSpec
+/// that has it is *standalone* (03/E-1190).
 pub const EXCEPTION: &str = "_@exception";
 
 /// Variable that is 0 if shortcuts must cancel the next await, and greater inside later handlers (03/E-1192).

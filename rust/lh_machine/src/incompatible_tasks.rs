@@ -1,7 +1,8 @@
 //! Keeps tasks from the workers that cannot execute them (04/E-1300 to E-1303, decision 060).
 //!
-//! Only a worker can tell whether it fits a task. It declines one under a *key*, and its polls then list that key. Such
-//! attempts wait in the *side queue* `TASK@KEY`, which serves only the polls that do not list it.
+//! Only a worker can tell whether it can execute a task. It declines a task under a *key*, usually the WfSpec version
+//! that has scheduled it, such as `order/2.0`, and its polls then list that key in their `WorkerFit`. Such attempts
+//! wait in the *side queue* `TASK@KEY`, which serves only the polls that do not list the key.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,8 @@ use crate::{
 /// Separates the TaskDef from the key in the name of a side queue. No TaskDef has it in its name.
 const SEPARATOR: char = '@';
 
-/// The key of the tasks with values that depend on their type notes. No version has it, since it has no `/`.
+/// The key of the tasks with values that depend on their type notes. It cannot collide with the key of a WfSpec
+/// version, which contains a `/`.
 const TYPE_NOTES_KEY: &str = "type-notes";
 
 /// The key of the tasks with an argument binding or an omitted argument.
@@ -39,7 +41,8 @@ pub fn parts_of(queue: &str) -> Option<(&str, &str)> {
     queue.split_once(SEPARATOR)
 }
 
-/// Returns what a poll says about its worker. Another client may use the number of the field for something else.
+/// Returns what a poll says about its worker. Bytes that cannot be decoded are ignored, because a foreign client may
+/// use the number of that field for something else.
 pub(crate) fn decode(fit: &[u8]) -> WorkerFit {
     WorkerFit::decode(fit).unwrap_or_default()
 }
@@ -63,7 +66,7 @@ pub(crate) fn unread_call(run: &Run, at: TaskRunRef, fit: &WorkerFit) -> Option<
 }
 
 /// Returns why a worker of an earlier release must not get a task, if it would misread a value (04/E-2206). A worker
-/// without schemas takes the contract's values as they are, like a published one.
+/// without schemas takes the contract's values as they are, like the workers of the published SDKs.
 pub(crate) fn unread_type_notes(run: &Run, at: TaskRunRef, fit: &WorkerFit) -> Option<Misfit> {
     if fit.reads_type_notes {
         return None;
@@ -83,12 +86,13 @@ fn version_of(task_run: &pb::TaskRun) -> Option<&pb::WfSpecId> {
     task_run.source.as_ref()?.wf_spec_id.as_ref()
 }
 
-/// Returns the key of all tasks of the version that has scheduled this one.
+/// Returns the key under which a task is declined: the WfSpec version that has scheduled it.
 pub(crate) fn key_of(task_run: &pb::TaskRun) -> String {
     version_of(task_run).map_or_else(String::new, |id| format!("{}/{}.{}", id.name, id.major_version, id.revision))
 }
 
-/// Assigns the last attempt, which is in no queue, to a side queue. It shows the reason until it is claimed.
+/// Assigns the last attempt, which is in no queue, to a side queue. The attempt shows the reason as its error until it
+/// is claimed.
 pub(crate) fn set_aside(task_run: &mut pb::TaskRun, state: &mut TaskState, incompatibility: &Misfit) {
     state.misfit_key.clone_from(&incompatibility.key);
     let message = match incompatibility.reason.as_str() {
@@ -131,8 +135,8 @@ fn expected_schemas(wf_spec: &pb::WfSpec) -> BTreeMap<String, TaskSchemas> {
         .collect()
 }
 
-/// Returns the schemas that the version of a task expects, or else those of its TaskDef, if the worker has others. The
-/// run may have migrated since.
+/// Returns the schemas that a task's WfSpec version expects, or else the schemas of its TaskDef. Returns `None` if the
+/// worker has the same schemas (`own_id`) or none. The version is that of the task, because its run may have migrated.
 pub(crate) fn other_schemas(
     run: &Run,
     task_run: &pb::TaskRun,

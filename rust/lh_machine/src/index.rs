@@ -92,11 +92,11 @@ pub fn run_path_of(key: &[u8]) -> Option<Vec<String>> {
     Some(path)
 }
 
-/// Value of the entry of a TaskRun. Its key contains all data, and there are more of these
-/// entries than of all others together.
+/// Value of the index entry of a TaskRun. It has no content, because the key contains all data, and because there are
+/// more of these entries than of all other kinds together.
 const EMPTY_VALUE: &[u8] = &[key::FORMAT_SHORT];
 
-/// Returns the value under this key in the form for servers that cannot read short records.
+/// Replaces [`EMPTY_VALUE`] by the complete entry, for servers of earlier releases that cannot read the short form.
 pub fn expand_value(key: &[u8], value: Vec<u8>) -> Vec<u8> {
     let entry_key = (value == EMPTY_VALUE).then(|| key::parse_index(key)).flatten();
     let Some((time_ms, id_text)) = entry_key.map(|(_, time_ms, id_text)| (time_ms, id_text)) else { return value };
@@ -165,7 +165,8 @@ pub fn of_run(run: &Run) -> BTreeMap<Vec<u8>, Vec<u8>> {
 fn of_failed_handlers(run: &Run, id_text: &str) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
     failed_handlers::public(&run.history, run.wf_run.status()).map(move |handler| {
         let components = [if handler.is_held { "true" } else { "false" }];
-        // A migration may change the WfSpec, and a value is only written together with a new key.
+        // The name of the WfSpec is part of the key, because a migration may change it, and a flush writes an entry
+        // only if its key is new.
         let wf_spec = run.spec.id.name.clone();
         let text = format!("{id_text}/{}/{wf_spec}", handler.event);
         let key = key::index(&run.tenant, IndexKind::FailedHandler, &components, handler.failed_ms, &text);

@@ -15,7 +15,7 @@ use crate::{
 pub fn missing_records(state: &State, command: &Command, claims_before: usize) -> Vec<Vec<u8>> {
     let Some(kind) = &command.kind else { return Vec::new() };
     let mut keys = command::behavior(kind).records(state, &command.tenant, claims_before);
-    // Only keys of runs have any.
+    // Events that were posted in advance to a run's future children are needed too. Other keys yield nothing here.
     let early_events: Vec<_> = keys.iter().flat_map(|key| state.early_event_keys(key)).collect();
     keys.extend(early_events);
     keys.retain(|key| !state.is_known(key));
@@ -87,8 +87,8 @@ pub(crate) fn descendants(state: &State, tenant: &str, id: &pb::WfRunId) -> Vec<
     found
 }
 
-/// Returns the children of a run. Those of a deleted one count as well: an earlier command of the batch may start a run
-/// with its id, which adopts them (03/E-485).
+/// Returns the children of a run. The children of a deleted run count as well: an earlier command of the batch may
+/// start a run with its id, which adopts them (03/E-485).
 fn children<'a>(state: &'a State, tenant: &str, id: &pb::WfRunId) -> Vec<&'a ChildRun> {
     let run_key = key::run(tenant, id);
     match id.parent_wf_run_id.as_deref().filter(|_| !state.has_run(&run_key)) {
@@ -105,7 +105,7 @@ pub(crate) fn spilled_node_record(run: Option<&Run>, node_ref: NodeRunRef) -> Op
     run.filter(|run| run.has_spilled(node_ref)).map(|run| run.node_key(node_ref))
 }
 
-/// Returns the same for the NodeRun of a task.
+/// Returns the key of the record of a task's NodeRun; `None` while the NodeRun is in the record of its run.
 pub(crate) fn spilled_task(state: &State, run_key: Option<&Vec<u8>>, id: Option<&pb::TaskRunId>) -> Option<Vec<u8>> {
     spilled_node_record(state.run(run_key?), TaskRunRef::parse(&id?.task_guid)?.node_run)
 }

@@ -1,5 +1,6 @@
-//! Defines deliberate bugs that tests switch on, to prove that their checkers find them. Builds without
-//! debug assertions, such as wheels and `make release`, contain none of them.
+//! Defines deliberate bugs that tests switch on, to prove that their checkers find them.
+//!
+//! Builds without debug assertions, such as wheels and `make release`, contain none of them.
 
 /// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,9 +49,9 @@ pub enum Mutant {
     HeartbeatIgnored,
     /// The claims in the store are lost at a restart, so that their workers cannot reconcile them.
     ClaimsLostAtRestart,
-    /// A late settlement applies to the next claim of its attempt.
+    /// A delayed reconciliation of a claim applies to the next claim of its attempt.
     LaterClaimReconciled,
-    /// A late result counts as the word that its attempt never began.
+    /// A late result is taken for a report that its attempt never began.
     LateResultTakenForNeverBegun,
     /// The task that a rescue creates does not get the late result of the task that it replaces.
     LateResultLostByRescue,
@@ -287,8 +288,8 @@ impl Mutant {
         Self::QueueLostByMove,
     ];
 
-    /// Mutants in `run/activation/`, which are tested with scripted workflows. `tests/machine/control/activations` finds
-    /// them all.
+    /// Mutants in `run/activation/`, which are tested with scripted workflows. `tests/machine/control/activations`
+    /// finds them all.
     pub const OF_ACTIVATIONS: [Self; 7] = [
         Self::EarlyActivationUnchecked,
         Self::LateOutcomeDropped,

@@ -1,5 +1,7 @@
-//! Limits the nesting of requests, so that they can be decoded again: log entries, records and responses enclose a
-//! request in further messages, and decoders accept only 100 nested messages.
+//! Limits the nesting of requests, so that they can be decoded again.
+//!
+//! Log entries, records and responses enclose a request in further messages, and decoders accept only 100 nested
+//! messages.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,7 @@
 //! Stores messages to other shards until the target has applied them (decision 013).
+//!
+//! A message to a tree that is moving between shards is *parked*: it is stored under the pseudo shard [`PARKED`], and
+//! sent once the tree can be reached again.
 
 use prost::Message as _;
 

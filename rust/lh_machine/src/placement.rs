@@ -102,7 +102,8 @@ pub fn correlation_root(definition: &str, correlation_key: &str) -> String {
     format!("{definition}/{correlation_key}")
 }
 
-/// Returns the text that stands for the root id in the keys of a ScheduledWfRun. No ExternalEventDef has an empty name.
+/// Returns the text that stands for the root id in the keys of a ScheduledWfRun. It differs from the root id of every
+/// correlation key, because no ExternalEventDef has an empty name.
 pub fn schedule_root(id: &str) -> String {
     format!("/{id}")
 }
@@ -112,7 +113,8 @@ pub fn is_schedule(root: &str) -> bool {
     root.starts_with('/') && permit_pool(root).is_none()
 }
 
-/// Returns the text that stands for the root id in the keys of a permit pool. No ScheduledWfRun has an id with a slash.
+/// Returns the text that stands for the root id in the keys of a permit pool. It differs from the root id of every
+/// ScheduledWfRun, because their ids contain no slash.
 pub fn permit_root(pool: &str) -> String {
     format!("//{pool}")
 }

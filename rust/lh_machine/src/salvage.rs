@@ -1,6 +1,7 @@
-//! Selects the entries of a damaged store that a new one can take over: every run that can still be read, with the
-//! index entries, queue entries and timers derived from it. The old entries of those tables are not copied, so that the
-//! new store is consistent.
+//! Selects the entries of a damaged store that a new store can take over.
+//!
+//! These are all runs that can still be read, with the index entries, queue entries and timers derived from them. The
+//! old entries of those tables are not copied, so that the new store is consistent.
 //!
 //! The caller passes every readable entry, in key order, to [`Salvage::entry`], and then all of them again to
 //! [`Salvage::lost`]: an index entry that no saved run has belongs to a lost object.
@@ -33,12 +34,13 @@ impl<'a> Salvage<'a> {
         Self { state, run: None, parts: PrecedingParts::default(), unmatched: UnmatchedEntries::new() }
     }
 
-    /// Processes the next entry of the damaged store, and passes the resulting entries of the new one to `keep`. `whole` is
-    /// the value with its large values (`run/encoding/large_values/`).
+    /// Processes the next entry of the damaged store, and passes the resulting entries of the new one to `keep`.
+    /// `whole` is the value with its large values (`run/encoding/large_values/`).
     pub fn entry(&mut self, key: &[u8], value: &[u8], whole: &[u8], keep: &mut dyn FnMut(Vec<u8>, Vec<u8>)) {
         match key.first() {
             Some(&key::TABLE_INDEX) => self.toggle(fingerprint(key, index::normalized_value(key, value))),
-            // The saved runs are counted again when the new store is opened.
+            // The timer of a permit pool belongs to no run, so it is copied. The entries in the next arm are derived
+            // again, and the saved runs are counted when the new store is opened.
             Some(&key::TABLE_TIMER) if key::permit_pool_of_timer(key).is_some() => keep(key.to_vec(), value.to_vec()),
             Some(&key::TABLE_QUEUE | &key::TABLE_TIMER | &key::TABLE_COUNT | &key::TABLE_CLAIM) => {}
             Some(&key::TABLE_APPLIED) => {
@@ -98,7 +100,7 @@ impl<'a> Salvage<'a> {
         Some(derived)
     }
 
-    /// Returns the same for a record that belongs to the preceding run.
+    /// Returns the entries derived from a further record of the preceding run; `None` if the record is unusable.
     fn part(&self, key: &[u8], value: &[u8]) -> Option<Vec<(Vec<u8>, Vec<u8>)>> {
         let run = self.run.as_ref().filter(|run| key::belongs_to_run(key, &run.key))?;
         if key::is_node(key) {
@@ -112,6 +114,7 @@ impl<'a> Salvage<'a> {
         Some(Vec::new())
     }
 
+    /// Notes that an index entry was found or derived. The two cancel out, so only entries without a match remain.
     fn toggle(&mut self, fingerprint: u128) {
         if !self.unmatched.remove(&fingerprint) {
             self.unmatched.insert(fingerprint);
@@ -122,7 +125,7 @@ impl<'a> Salvage<'a> {
 /// Prefix of the name of data that a saved run has lost.
 const PARTS: &str = "parts of WfRun ";
 
-/// Removes the parts of runs that are lost entirely.
+/// Removes the names "parts of WfRun X" from `lost` if it also names the whole run X.
 pub fn without_parts_of_lost_runs(mut lost: BTreeSet<String>) -> BTreeSet<String> {
     let whole: BTreeSet<String> =
         lost.iter().filter_map(|name| Some(name.strip_prefix("WfRun ")?.to_owned())).collect();

@@ -54,7 +54,7 @@ pub struct CompiledWfSpec {
     pub is_resumable: bool,
     /// Whether its shortcuts also handle exceptions, cancellations and timeouts (03/E-1190).
     pub is_standalone: bool,
-    /// What it expects of the tasks of its own program, by their TaskDefs; read at the first claim.
+    /// The schemas that it expects of the tasks of its own program, by their TaskDefs; read at the first claim.
     pub task_schemas: OnceLock<BTreeMap<String, TaskSchemas>>,
     /// Whether the exceptions behind its failures may be read.
     pub reads_failures: bool,

@@ -1,5 +1,6 @@
-//! Shares compiled WfSpecs between the shards of a process. Each shard receives all definitions, and without the
-//! registry each would have its own copy.
+//! Shares compiled WfSpecs between the shards of a process.
+//!
+//! Each shard receives all definitions, and without the registry each would have its own copy.
 
 use std::{
     collections::BTreeMap,
@@ -17,8 +18,8 @@ type SpecKey = (u64, u128);
 #[derive(Default)]
 struct Registry {
     specs: BTreeMap<SpecKey, Weak<CompiledWfSpec>>,
-    /// Number of entries at which those without a user are removed. It doubles, so that removal costs a constant time
-    /// per entry.
+    /// Number of entries at which the entries of WfSpecs that no shard uses any more are removed. It doubles, so that
+    /// removal costs a constant time per entry.
     cleanup_len: usize,
 }
 
@@ -27,7 +28,7 @@ struct Registry {
 #[expect(clippy::disallowed_types, reason = "shards on several threads share these immutable values")]
 static REGISTRY: LazyLock<std::sync::Mutex<Registry>> = LazyLock::new(Default::default);
 
-/// Returns the compiled form of a stored WfSpec: that of another shard, if there is one.
+/// Compiles a stored WfSpec, or returns the result that another shard already has.
 ///
 /// # Errors
 /// The bytes are not a WfSpec.

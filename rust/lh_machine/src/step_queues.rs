@@ -1,8 +1,9 @@
 //! Confines the built-in steps of Python workflows to their own runs and workers (04/TW-78 to TW-80).
 //!
-//! All workflows share the TaskDef `python-step`, but each has its own queue for it, `python-step/WORKFLOW`. A poll that
-//! names a workflow is served from that queue, and any other poll from all of them. The queue `python-step` has only
-//! attempts that were scheduled before machine version 11. A claim moves them to the queue of their workflow.
+//! A *built-in step* is a task by which a worker executes a workflow's own code. All workflows share its TaskDef,
+//! `python-step`, but each has its own queue for it, `python-step/WORKFLOW`. A poll that names a workflow is served
+//! from that queue, and any other poll from all of them. The queue `python-step` has only attempts that were scheduled
+//! before machine version 11. A claim moves them to the queue of their workflow.
 
 use std::borrow::Cow;
 
@@ -44,8 +45,8 @@ pub fn is_step_queue(queue: &str) -> bool {
     task_def_of(queue) == COMPUTING_TASK
 }
 
-/// Returns whether a TaskDef is a built-in step that this WfSpec must not schedule. A task of the user with such a name
-/// has other inputs.
+/// Returns whether a TaskDef is a built-in step that this WfSpec must not schedule. A user's own task may have such a
+/// name too, so the names of the inputs are checked as well.
 pub(crate) fn is_foreign_step(task_def: &pb::TaskDef, spec: &CompiledWfSpec) -> bool {
     let Some(prefix) = task_def.id.as_ref().and_then(|id| id.name.strip_suffix(COMPUTING_TASK)) else { return false };
     let is_step = (prefix.is_empty() || prefix.ends_with('-'))

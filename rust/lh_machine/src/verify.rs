@@ -1,5 +1,4 @@
-//! Checks the consistency of a store: each index entry, queue entry and timer must
-//! match its run, and the reverse (I18).
+//! Checks that each index entry, queue entry and timer of a store matches its run, and the reverse (I18).
 //!
 //! The caller passes every entry of the store, in key order, to [`StoreVerifier::entry`].
 //! [`StoreVerifier::unmatched`] then returns fingerprints of the entries that do not match. A second pass,
@@ -114,7 +113,7 @@ impl<'a> StoreVerifier<'a> {
                 self.found(key, value);
             }
             Some(&key::TABLE_CLAIM) => self.found(key, value),
-            // That of a permit pool, which belongs to no run.
+            // The timer of a permit pool belongs to no run, so there is nothing to match it with.
             Some(&key::TABLE_TIMER) if key::permit_pool_of_timer(key).is_some() => self.counts.timers += 1,
             Some(&key::TABLE_TIMER) => {
                 self.counts.timers += 1;
@@ -291,6 +290,7 @@ impl<'a> StoreVerifier<'a> {
         self.toggle(fingerprint);
     }
 
+    /// Notes that an entry was expected or found. The two cancel out, so only entries without a match remain.
     fn toggle(&mut self, fingerprint: u128) {
         if self.to_name.is_none() && !self.unmatched.remove(&fingerprint) {
             self.unmatched.insert(fingerprint);

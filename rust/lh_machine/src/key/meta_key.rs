@@ -50,7 +50,7 @@ pub enum MetaKind {
     SlotTable = 20,
     /// Where the servers archive their logs: a single entry without a name.
     Archive = 22,
-    /// The program of a WfSpec: the same key as that one. Run shards do not get it.
+    /// The source code of a WfSpec, with the components of that WfSpec's key. Run shards do not get it.
     WfSpecSource = 23,
     /// The frozen code of a WfSpec, with the same key. Run shards do not get it either.
     WfSpecCode = 24,
