@@ -16,7 +16,8 @@ const LOSSES_BEFORE_QUARANTINE: u32 = 2;
 /// Maximum number of a task's losses that use no retry. Each needs space in the record of the TaskRun.
 const EXCUSED_LOSSES_MAX: u32 = 50;
 
-/// Returns whether an attempt with this claim is quarantined. Workers that reconcile no claims cannot do that.
+/// Returns whether an attempt with this claim is quarantined. Only workers that reconcile their claims support
+/// quarantine.
 pub(crate) fn is_quarantined(task: &TaskState, claim: ClaimState) -> bool {
     task.losses_in_a_row >= LOSSES_BEFORE_QUARANTINE && is_reconciled_by_worker(claim)
 }
@@ -25,9 +26,11 @@ fn is_reconciled_by_worker(claim: ClaimState) -> bool {
     claim.origin.is_some_and(|origin| origin.worker != 0)
 }
 
-/// Records that the worker of a running attempt is gone, before the attempt times out. `evidence` begins its error.
+/// Records that the worker of a running attempt is gone, before the attempt times out. `evidence` is the start of the
+/// attempt's error message.
 pub(crate) fn record_loss(run: &mut Run, at: TaskRunRef, claim: ClaimState, evidence: &str) {
     let Some((task_run, task)) = run.task_mut(at) else { return };
+    // A quarantined attempt that has not announced its start was only waiting, so it cannot have killed the worker.
     let has_waited = is_quarantined(task, claim) && !claim.has_begun_apart;
     if !has_waited {
         task.losses_in_a_row += 1;

@@ -1,8 +1,8 @@
 //! Tracks the claims of running attempts, so that a fault between server and worker costs no retry (decision 069).
 //!
-//! `table` finds the claims of a worker · `reconcile` executes what a worker says about a claim · `lost_attempts` decides
-//! what follows when a worker dies with an attempt · `outages` postpones timeouts · `late_reports` lets a worker reconcile
-//! an attempt that has timed out
+//! `table` finds the claims of a worker · `reconcile` executes what a worker says about a claim · `lost_attempts`
+//! decides what follows when a worker dies with an attempt · `outages` postpones timeouts · `late_reports` lets a
+//! worker reconcile an attempt that has timed out
 //!
 //! The state of a claim is part of its attempt's timeout deadline, which exists exactly as long as the attempt runs.
 
@@ -34,12 +34,12 @@ pub(crate) fn state_of(run: &Run, at: TaskRunRef) -> Option<ClaimState> {
     state_in(&run.deadlines, at)
 }
 
-/// Does the same with only the deadlines of the run.
+/// Returns the state of that claim like [`state_of`], given only the deadlines of the run.
 pub(crate) fn state_in(deadlines: &[Deadline], at: TaskRunRef) -> Option<ClaimState> {
     deadlines.iter().filter_map(of_deadline).find(|(task_run, _)| *task_run == at).map(|(_, state)| state)
 }
 
-/// Replaces that state.
+/// Replaces the state of the claim of a TaskRun's running attempt.
 fn set_state(run: &mut Run, at: TaskRunRef, state: ClaimState) {
     for deadline in &mut run.deadlines {
         let is_meant = of_deadline(deadline).is_some_and(|(task_run, _)| task_run == at);
@@ -63,7 +63,7 @@ pub(crate) fn describe(run: &Run, at: TaskRunRef, state: ClaimState) -> Option<T
     })
 }
 
-/// Returns the claims of all running attempts of a run, and those that a late report could still reconcile.
+/// Returns the claims of all running attempts of a run, and the claims that a late report could still reconcile.
 fn of_run(run: &Run) -> impl Iterator<Item = TaskClaim> {
     let running = run.deadlines.iter().filter_map(of_deadline).filter_map(|(at, state)| describe(run, at, state));
     running.chain(late_reports::listed_claims(run).cloned())

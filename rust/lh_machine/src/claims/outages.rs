@@ -1,7 +1,7 @@
 //! Postpones the timeouts of running attempts by the time for which their shard had no leader (04/E-2800).
 //!
-//! Replicas note outages in memory. The leader adds them to the next timer of a run, so an outage costs nothing for the
-//! attempts that are reported before that.
+//! Workers cannot report during such an *outage*. Replicas note outages in memory. The leader adds them to the next
+//! timer of a run, so an outage costs nothing for the attempts that are reported before the timer fires.
 
 use crate::{
     Command, State,
@@ -46,6 +46,7 @@ fn postponed_ms(run: &Run, deadline: &Deadline, outage: &Outage) -> Option<i64> 
     if lost_ms <= 0 || deadline.due_ms <= outage.from_ms {
         return None;
     }
+    // However little time the attempt had left, its worker must be able to reconnect and repeat its report.
     let reconciled_ms = outage.to_ms.saturating_add(lost_ms.min(RECONNECT_MAX_MS) + REPORT_INTERVAL_MS);
     Some(deadline.due_ms.saturating_add(lost_ms).max(reconciled_ms))
 }

@@ -1,4 +1,8 @@
 //! Executes ClaimSettlement, which says what has become of a claim (04/E-2301, E-2310, E-2311).
+//!
+//! A worker may say that the attempt never arrived (`Missing`), that it leaves the attempt for later (`Deferred`), that
+//! it still has the attempt (`Held`), or that it begins a quarantined attempt (`BeginsApart`). `Disconnected` means
+//! that the server has lost contact with the worker.
 
 use super::late_reports;
 use crate::{

@@ -1,4 +1,8 @@
 //! Ends the next attempt of a call with a late result, so that finished work is not done again (04/E-2811).
+//!
+//! A *call* is a task together with all its retries and rescues. A *late result* is the result that a worker reports
+//! after its attempt has timed out. If the call has a further attempt that no worker has yet, that attempt *adopts* the
+//! result and ends at once.
 
 use super::{attempt_mut, error_result, has_late_report, task_of};
 use crate::{
@@ -16,7 +20,8 @@ use crate::{
 /// Stands for the worker in an attempt that has the result of an earlier one.
 const ADOPTING_WORKER: &str = "late report";
 
-/// Applies the reports whose calls have an attempt that no worker has yet. Returns whether a task has ended by that.
+/// Applies the reports whose calls have an attempt that no worker has yet. Returns whether any task has ended as a
+/// result.
 pub(crate) fn adopt_results(run: &mut Run, context: &mut Context<'_>) -> bool {
     if !has_late_report(run) {
         return false;

@@ -1,7 +1,8 @@
 //! Lets a worker reconcile an attempt that has timed out (04/E-2810 to E-2813, decision 080).
 //!
-//! A timeout says only that the server has heard nothing. The worker's *late report* says that the function has finished,
-//! or that it never began. This file stores the report with its attempt, whose status stays. Two rules give it effect:
+//! A timeout says only that the server has heard nothing. The worker's *late report* says that the function has
+//! finished, or that it never began. This file stores the report with its attempt, whose status stays. Two rules give
+//! it effect:
 //!
 //! * `reopening` gives the call another attempt, unless the workflow has reacted to the timeout.
 //! * `adoption` ends the next attempt of the call with the late result, before any worker gets it. That attempt may
@@ -51,7 +52,8 @@ fn error_result(kind: pb::LhErrorType, message: &str) -> task_attempt::Result {
 
 /// Begins to wait for the late report about an attempt that has just timed out.
 ///
-/// Published workers keep the contract's rules. An activation has no effects, and nothing waits for a reminder.
+/// No report is awaited from the workers of the published SDKs, which keep the contract's rules. Nor is it awaited for
+/// an activation, which has no effects, or for the reminder of a user task, for which nothing waits.
 pub(crate) fn await_late_report(run: &mut Run, at: TaskRunRef, claim: TaskClaim, context: &Context<'_>) {
     let is_task = at.reminder.is_none() && run.nodes.get(&at.node_run).is_some_and(|it| it.activation.is_none());
     let is_ours = claim.origin.is_some_and(|origin| origin.worker != 0);
@@ -64,7 +66,8 @@ pub(crate) fn await_late_report(run: &mut Run, at: TaskRunRef, claim: TaskClaim,
         entry.word() == Word::Finished || context.now_ms - ended_ms < AWAITED_MAX_MS
     });
     if entries.len() >= ATTEMPTS_MAX {
-        // A rescue that waits for a permit may depend on a late report that has arrived.
+        // An entry without a report is dropped first, because a rescue that waits for a permit may depend on a late
+        // report that has arrived.
         entries.remove(entries.iter().position(|entry| entry.word() == Word::Awaited).unwrap_or(0));
     }
     let was_silent = claim.is_disconnected;
@@ -117,7 +120,7 @@ pub(crate) fn describe_failure(run: &mut Run, index: usize, mut cause: FailureCa
     run.history.timed_out_attempts[index].cause = Some(cause);
 }
 
-/// Has `store` add a late report to a run, and continues the run as far as the report allows.
+/// Calls `store` to add a late report to a run, and continues the run as far as the report allows.
 pub(crate) fn take_late_report(
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
     run_key: &[u8],
@@ -132,7 +135,8 @@ pub(crate) fn take_late_report(
     reopening::continue_failed_run(state, stamp, run_key, effects);
 }
 
-/// Stores the report that an attempt never began. Like one that was handed back, it then uses no retry (04/TW-55a).
+/// Stores the report that an attempt never began. Like an attempt that was handed back, it then uses no retry
+/// (04/TW-55a).
 pub(crate) fn store_never_began(run: &mut Run, index: usize, context: &mut Context<'_>) {
     let entry = &mut run.history.timed_out_attempts[index];
     entry.set_word(Word::NeverBegan);
@@ -149,7 +153,7 @@ pub(crate) fn store_never_began(run: &mut Run, index: usize, context: &mut Conte
     reopening::reopen_call(run, &entry, context);
 }
 
-/// Stores a late report. `record` checks and masks it, and writes it to its attempt, as for a running one.
+/// Stores a late report. `record` checks and masks it, and writes it to its attempt, as for a running attempt.
 pub(crate) fn store_report(
     run: &mut Run,
     index: usize,

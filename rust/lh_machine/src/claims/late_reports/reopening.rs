@@ -5,6 +5,9 @@
 //! | the task has ended, but its thread is halted | the task gets another attempt |
 //! | the failure waits for an activation | it is void, and its step begins again |
 //! | the run has failed | it is rescued, together with the runs that have failed because of it |
+//!
+//! A timeout that is taken back is *overruled*. That applies only if the server had lost contact with the worker
+//! (`was_silent`), not if the function took too long.
 
 use super::{has_late_report, number_of, task_of};
 use crate::{
@@ -24,7 +27,8 @@ use crate::{
     state::Context,
 };
 
-/// Returns whether a late report overrules its timeout: silence has caused that, and no other attempt has begun since.
+/// Returns whether a late report overrules its timeout: lost contact has caused the timeout, and no other attempt has
+/// begun since.
 pub(super) fn counts(run: &Run, entry: &TimedOutAttempt) -> bool {
     let Some(task_run) = run.task(task_of(entry)) else { return false };
     let has_other = task_run.attempts.iter().skip(number_of(entry) + 1).any(|attempt| attempt.start_time.is_some());
@@ -38,7 +42,8 @@ fn is_cancelled(run: &Run) -> bool {
 
 /// Returns whether the failure of a NodeRun is overruled, so that its step must begin again.
 ///
-/// After a correction or a move to another version, that might be another call, which a worker would execute.
+/// It is not overruled after a correction or a migration. The step might then make a different call, to which the late
+/// report does not apply.
 fn is_overruled_at(run: &Run, node_ref: NodeRunRef) -> bool {
     let mut reports = run.history.timed_out_attempts.iter().filter(|entry| task_of(entry).node_run == node_ref);
     let mut written = run.history.activations.iter().flat_map(|activations| activations.written.values());
@@ -48,12 +53,13 @@ fn is_overruled_at(run: &Run, node_ref: NodeRunRef) -> bool {
         && run.node_run(node_ref).is_some_and(|it| it.wf_spec_id.as_ref() == Some(&run.spec_of(node_ref.thread).id))
 }
 
-/// Returns the same for an outcome.
+/// Returns whether an outcome is a failure that is overruled.
 pub(crate) fn is_overruled(run: &Run, outcome: &OperationOutcome) -> bool {
     outcome.kind() == Kind::Failed && is_overruled_at(run, NodeRunRef::new(outcome.thread_run_number, outcome.position))
 }
 
-/// Lets the call of a late report continue if its timeout has stopped at a halted thread, or at the handler of an event.
+/// Lets the call of a late report continue if its timeout has stopped at a halted thread, or at the handler of an
+/// event.
 pub(super) fn reopen_call(run: &mut Run, entry: &TimedOutAttempt, context: &mut Context<'_>) {
     let at = task_of(entry);
     if !counts(run, entry) || run.task(at).is_none_or(|task_run| task_run.status() != TaskStatus::TaskTimeout) {
@@ -134,7 +140,8 @@ fn makes_same_call(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> bo
 }
 
 /// Returns whether a failed run has done something that a rescue would accept, but that only a person may overrule: it
-/// has executed a failure handler, or cancelled work that would begin again.
+/// has executed a failure handler, or cancelled work that would begin again. The savepoint, the state to which a rescue
+/// returns, lists that work.
 fn has_reacted(run: &Run) -> bool {
     if !rescue::applies(run) {
         return run.wf_run.thread_runs.iter().any(|thread| {
@@ -180,7 +187,7 @@ fn undone_outcomes(run: &Run) -> impl Iterator<Item = &OperationOutcome> {
     pending.filter_map(|pending| pending.outcome.as_ref())
 }
 
-/// Returns those of them that have failed the run.
+/// Returns the outcomes among [`undone_outcomes`] that have failed the run.
 fn causes(run: &Run) -> impl Iterator<Item = &OperationOutcome> {
     let failure = activations(run).and_then(|activations| activations.failure.as_ref());
     undone_outcomes(run).filter(move |outcome| failure.is_some_and(|it| it.operations.contains(&outcome.operation)))
