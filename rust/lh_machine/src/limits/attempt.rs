@@ -1,5 +1,6 @@
-//! Applies limits to an attempt: it is queued once it has all permits that it needs. It is SCHEDULED meanwhile, but in no
-//! queue.
+//! Applies limits to an attempt: it is queued once it has all permits that it needs.
+//!
+//! It is SCHEDULED meanwhile, but in no queue.
 
 use super::{Requester, permits};
 use crate::{
@@ -13,8 +14,8 @@ use crate::{
     step_queues,
 };
 
-/// Schedules the last attempt of a TaskRun: it waits for its permits, then in the queue, in the order that the limits of
-/// its TaskDef and WfSpec define.
+/// Schedules the last attempt of a TaskRun: it waits for its permits, then in the queue, in the order that the limits
+/// of its TaskDef and WfSpec define.
 pub fn schedule(run: &mut Run, at: TaskRunRef, task_def: &str, end: QueueEnd, context: &mut Context<'_>) {
     let requester = Requester::Attempt { at, task_def };
     let order = requester.order(run, context);
@@ -40,7 +41,7 @@ pub(crate) fn enqueue(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) 
     state.queue_sequence = context.queues.push(&tenant, &queue, entry, context.writes);
 }
 
-/// Records a permit that an attempt has got. The attempt is queued unless it needs another one.
+/// Records a permit that an attempt has got. The attempt is queued unless it needs another permit.
 pub(crate) fn on_granted(
     state: &mut State,
     stamp: &Stamp,

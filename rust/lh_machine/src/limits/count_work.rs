@@ -28,7 +28,8 @@ impl CommandBehavior for CountWork {
             return Err(empty_command());
         }
         let Some(id) = &self.wf_run_id else {
-            // The reply to a command waits for its messages, and therefore for all earlier ones of the shard.
+            // A command without a run is a barrier. Its reply waits for this empty message, and therefore for all
+            // earlier messages of the shard.
             outbox::send(state, state.config.shard, tenant, Message::CountPermit(CountPermit::default()), effects);
             return Ok(Reply::Done);
         };

@@ -1,5 +1,7 @@
-//! Counts work that is running without the permit that it would need now, because its limit or its key is newer
-//! (04/L-10). Such work gets the permit without asking, even if the pool is full.
+//! Counts work that is running without the permit that it would need now (04/L-10).
+//!
+//! That happens if its limit or its key is newer than its start. Such work gets the permit without asking, even if the
+//! pool is full.
 
 use super::{Requester, permits, requester::MAIN_THREAD, run_start};
 use crate::{
@@ -28,8 +30,8 @@ pub fn count_work(mut run: Box<Run>, limit: &str, context: &mut Context<'_>) -> 
     run
 }
 
-/// Moves a run to the pools of its new keys, and to its new place among those that wait, after a client has corrected a
-/// variable. The caller advances the run.
+/// Moves a run to the pools of its new keys, and to its new place among the waiting runs, after a client has corrected
+/// a variable. The caller advances the run.
 pub fn on_corrected(mut run: Box<Run>, thread: i32, variable: &str, context: &mut Context<'_>) -> Box<Run> {
     if thread != MAIN_THREAD || context.machine_version.is_before(RUNNING_WORK_COUNTS) {
         return run;
@@ -46,8 +48,8 @@ pub fn on_corrected(mut run: Box<Run>, thread: i32, variable: &str, context: &mu
     run
 }
 
-/// Gives a run the priority and the turn of its present variables. If they have changed, a run that waits requests its
-/// permit again.
+/// Gives a run the priority and the `fair_by` key of its present variables. If these have changed, a run that waits
+/// requests its permit again.
 fn update_order(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
     let order = Requester::Run.order(&run, context);
     if Requester::Run.state(&run).is_none_or(|state| state.order == order) {
@@ -75,8 +77,8 @@ fn running_attempts(run: &Run) -> Vec<(TaskRunRef, String, i64)> {
     running.collect()
 }
 
-/// Gives a requester the permit of a limit, in place of any other one of that limit. The pool is informed even if the
-/// requester has the permit already: a limit that was deleted in between has forgotten it.
+/// Gives a requester the permit of a limit, in place of any other permit of that limit. The pool is informed even if
+/// the requester has the permit already: a limit that was deleted in between has forgotten it.
 fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, context: &mut Context<'_>) {
     let needed = requester.needed_permits(run, context, |other| other.name == limit).pop();
     if needed.is_none() && requester.state(run).is_none() {
@@ -90,7 +92,8 @@ fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, 
     let counted = needed.map(|needed| {
         let held = state.permits.iter().find(|held| held.pool == needed.pool).map(|held| held.number);
         let number = held.unwrap_or_else(|| {
-            // No definition has granted it, so an attempt that returns to its queue requests another one.
+            // The permit has no `limit_uid`, because no pool has granted it. It therefore counts as outdated, and an
+            // attempt that returns to its queue requests a new permit.
             let number = permits::next_number(context);
             state.permits.push(HeldPermit {
                 pool: needed.pool.clone(),
@@ -104,7 +107,7 @@ fn count(run: &mut Run, requester: Requester<'_>, limit: &str, started_ms: i64, 
     });
     let mut messages = Vec::new();
     if let Some((needed, number)) = counted {
-        // The pool of its former key has counted the start.
+        // If only the key has changed, the pool of the former key has counted the start, which must not count twice.
         let has_start = others.iter().any(|held| held.pool.split('/').nth(1) == Some(&needed.limit.by));
         let starts_ms = if has_start || needed.limit.starts == 0 { Vec::new() } else { vec![started_ms] };
         let (pool, label, holder) = (needed.pool, needed.label, requester.holder(run, number));

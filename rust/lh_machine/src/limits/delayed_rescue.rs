@@ -1,8 +1,11 @@
-//! Lets a rescue wait for permits: a run that has failed has returned its own, and so have the ancestors that failed with
-//! it (04/L-7).
+//! Lets a rescue wait for permits (04/L-7).
 //!
-//! The runs return from the top down, in the order in which they began. Each is STARTING until its parent has returned and
-//! it has its own permits. In the opposite order, a child could hold a permit that the rival of its parent needs.
+//! A run that has failed has given its permits back, and so have the ancestors that failed with it. They all need
+//! permits again before they can *return*, which here means to become active again.
+//!
+//! The runs return from the top down, in the order in which they began. Each is STARTING until its parent has returned
+//! and it has its own permits. In the opposite order, a child could hold a permit that another tree needs, while that
+//! tree holds the permit that the child's parent waits for.
 
 use super::{Requester, permits, run_start};
 use crate::{
@@ -27,7 +30,7 @@ pub fn delay(run: &Run, rescued: &RescuedThread, context: &mut Context<'_>) -> R
         return Err(Rejection::new(RejectionCode::FailedPrecondition, text));
     }
     let ancestors = match rescue_thread_run::ancestors_of_rescue(run, rescued, &context.related_runs) {
-        // They have returned by an earlier rescue.
+        // An earlier rescue, which still waits, has already dealt with the ancestors.
         Err(_) if run_start::is_waiting(run) => Vec::new(),
         found => found?,
     };
@@ -77,7 +80,7 @@ fn must_wait(run: &Run, context: &Context<'_>) -> bool {
     run_start::is_waiting(run) || has_failed && !Requester::Run.needed_permits(run, context, |_| true).is_empty()
 }
 
-/// Adds a rescue to those that wait. It replaces an earlier one of the same thread.
+/// Adds a rescue to the waiting rescues of a run. It replaces an earlier rescue of the same thread.
 fn add(run: &mut Run, mut rescued: RescuedThread, awaits_parent: bool) {
     run.wf_run.set_status(LhStatus::Starting);
     Requester::Run.state_mut(run);
@@ -120,7 +123,8 @@ pub(super) fn abandon(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Informs the child that waits for this rescue, if there is one. A command has no descendants of its run in memory.
+/// Informs the child that waits for this rescue, if there is one. That takes a message, because the descendants of a
+/// command's run need not be in memory.
 fn inform_child(run: &Run, rescued: RescuedThread, context: &mut Context<'_>) {
     if rescued.child_id.is_empty() {
         return;
@@ -155,7 +159,8 @@ pub(crate) fn on_parent_decided(
     state.put_back(run, related_runs);
 }
 
-/// Returns whether a parent has ended without success. One that has completed was rescued without waiting for its child.
+/// Returns whether a parent has ended without success. A parent that has completed was rescued without waiting for its
+/// child.
 fn is_without_return(parent: &Run) -> bool {
     matches!(parent.wf_run.status(), LhStatus::Error | LhStatus::Exception)
 }

@@ -58,8 +58,9 @@ pub struct SubjectLimits {
     pub priority: Option<Arc<DefinedLimit>>,
     /// The limit that names the value over which work is shared fairly.
     pub fair_by: Option<Arc<DefinedLimit>>,
-    /// Limits that need permits, in the order in which they are requested: first those with a value, so that much work of
-    /// one value does not occupy the permits that all share.
+    /// Limits that need permits, in the order in which they are requested: first the limits with `by`. Otherwise a
+    /// backlog for one value, such as one customer, could occupy the permits that all values share while it waits for
+    /// its own.
     pub with_permits: Vec<Arc<DefinedLimit>>,
 }
 
@@ -145,7 +146,7 @@ impl LimitIndex {
         self.update_tenant(meta_key);
     }
 
-    /// Computes the limits of the tenant again that this meta key names.
+    /// Rebuilds the index of the tenant that this meta key names.
     fn update_tenant(&mut self, meta_key: &[u8]) {
         let Some((tenant, rest)) = meta_key.get(1..).and_then(key::take_text) else { return };
         let prefix = &meta_key[..meta_key.len() - rest.len()];
@@ -156,7 +157,7 @@ impl LimitIndex {
                 false => (&mut found.by_task_def, &limit.task),
                 true => (&mut found.by_wf_spec, &limit.workflow),
             };
-            // Pools are named after the limit, so all its subjects share them.
+            // Pools are named after the limit, so all TaskDefs or WfSpecs of the limit share them.
             for subject in std::iter::once(first).chain(&limit.shared_with) {
                 add(by_name.entry(subject.clone()), limit);
             }

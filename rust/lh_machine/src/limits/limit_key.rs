@@ -1,6 +1,7 @@
 //! Turns the value that a limit refers to into a key: equal values have one key, and different ones do not (04/L-9).
 //!
-//! A pool is named after the digest of its key. Names are in keys of the store, in timers and in rate windows, which
+//! A limit with `by`, such as `by="customer"`, has a permit pool for each key. A pool is named after the digest of its
+//! key, so that the name reveals no personal data. Names are in keys of the store, in timers and in rate windows, which
 //! outlive a run; the value itself is only stored with requests and permits of work that exists.
 
 use ring::digest::{SHA256, digest};
@@ -133,8 +134,8 @@ fn entries_text(entries: impl Iterator<Item = (String, String)>) -> String {
     format!("{{{}}}", entries.join(","))
 }
 
-/// Returns the digest of a value by the hash of its text, which the pools of older releases have as well. That hash alone
-/// could be reversed for short texts.
+/// Returns the digest of a value by the hash of its text, which the pools of older releases have as well. That hash
+/// alone could be reversed for short texts.
 fn digest_of(kind: VariableType, text_hash: u128) -> u128 {
     let bytes = [&[kind as u8][..], &text_hash.to_be_bytes()].concat();
     let digest = digest(&SHA256, &bytes);
@@ -149,12 +150,13 @@ fn shortened(text: String) -> String {
     format!("{}… {:032x}", &text[..start], xxh3_128(text.as_bytes()))
 }
 
-/// Returns the last part of the name of a pool.
+/// Returns the last part of the name of a pool, for the key with this digest.
 pub fn hashed_name(digest: u128) -> String {
     format!("{HASHED}{digest:032x}")
 }
 
-/// Returns the same for a limit without `has_hashed_keys`: the text of the value, if it has one.
+/// Returns the last part of the name of a pool for a limit of an older release, without `has_hashed_keys`: the text of
+/// the value, if it has one.
 pub fn plain_name(value: Option<&VariableValue>, is_masked: bool) -> String {
     let text = value.and_then(|value| convert::to_text(value).ok()).unwrap_or_default();
     if is_masked { format!("{MASKED}{:032x}", xxh3_128(text.as_bytes())) } else { shortened(text) }
@@ -165,7 +167,7 @@ pub fn plain_name_in(pool: &str) -> Option<&str> {
     Some(pool.splitn(3, '/').nth(2).unwrap_or_default()).filter(|name| !name.starts_with(HASHED))
 }
 
-/// Returns the digest of the value of this type that has such a name.
+/// Returns the digest of the value of this type whose [`plain_name`] is `name`.
 pub fn digest_of_plain_name(name: &str, kind: VariableType) -> u128 {
     let of_long = || name.rsplit_once("… ").filter(|(start, _)| start.len() > LABEL_BYTES_MAX / 2 - 4).map(|it| it.1);
     let hash = name.strip_prefix(MASKED).or_else(of_long).and_then(|hash| u128::from_str_radix(hash, 16).ok());

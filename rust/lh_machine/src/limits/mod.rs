@@ -1,30 +1,29 @@
-//! Applies the limits of tenants: definitions that say in which order the tasks of a TaskDef are executed, and how many of
-//! them, or how many runs of a WfSpec, at a time.
+//! Applies the limits of tenants, which order waiting work and bound how many tasks or runs are active at a time.
 //!
 //! ```text
-//!   scheduled ──RequestPermit──► permit pool ──PermitDecision──► task queue ──claim──► ended ──ReturnPermit──► permit pool
+//!   scheduled ──RequestPermit──► permit pool ──PermitDecision──► task queue ──claim──► ended ──ReturnPermit──► pool
 //!   (attempt.rs)                 (permit_pool.rs, in the shard that the hash of limit and value selects)
-//!   (run_start.rs)                           ──PermitDecision──► running ───────────► ended ──ReturnPermit──► permit pool
+//!   (run_start.rs)                           ──PermitDecision──► running ───────────► ended ──ReturnPermit──► pool
 //! ```
 //!
-//! An attempt without a limit goes to its queue at once, and a run without one starts at once. `permits.rs` requests the
-//! permits of both, `limit_key.rs` names their pools, and `work_order.rs` orders both queues and pools. A rescue waits
-//! for permits in `delayed_rescue.rs`.
+//! An attempt without a limit goes to its queue at once, and a run without one starts at once. `permits.rs` requests
+//! the permits of both, `limit_key.rs` names their pools, and `work_order.rs` orders both queues and pools. A rescue
+//! waits for permits in `delayed_rescue.rs`.
 //!
 //! # Work that began before its limit
 //!
-//! Runs may be in the store only, so the machine cannot find them. The server (`jobs/limit_counter.py`) stores a new limit,
-//! or one with another subject, `by` or `when_full`, in three steps:
+//! Runs may be in the store only, so the machine cannot find them. The server (`jobs/limit_counter.py`) stores a new
+//! limit, or one with another subject, `by` or `when_full`, in three steps:
 //!
 //! 1. It stores the limit with `is_counting` and `has_hashed_keys`. Its pools accept requests, but decide none.
-//! 2. Once all shards have that definition, it proposes `CountWork` (`count_work.rs`) for each run of the WfSpec that has
-//!    not ended, or each run with a running task of the TaskDef. The command is harmless for any other run, and when it is
-//!    repeated. The work gets its permits without asking (`counting.rs`).
+//! 2. Once all shards have that definition, it proposes `CountWork` (`count_work.rs`) for each run of the WfSpec that
+//!    has not ended, or each run with a running task of the TaskDef. The command is harmless for any other run, and
+//!    when it is repeated. The work gets its permits without asking (`counting.rs`).
 //! 3. Once their messages have arrived, it stores the limit without `is_counting`. Timers that are due at once let the
 //!    pools decide.
 //!
-//! A limit without `has_hashed_keys` is one of an older release. It keeps the keys of machine version 8 until the server
-//! has passed it through the same steps.
+//! A limit without `has_hashed_keys` is one of an older release. It keeps the keys of machine version 8 until the
+//! server has passed it through the same steps.
 
 pub mod attempt;
 mod count_work;

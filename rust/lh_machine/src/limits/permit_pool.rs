@@ -1,8 +1,14 @@
-//! Distributes the permits of a limit for one value: attempts and runs wait until others have ended, or until the period
-//! of earlier starts is over.
+//! Distributes the permits of a limit for one value, such as one customer.
+//!
+//! Attempts and runs wait until others have ended, or until the period of earlier starts is over.
 //!
 //! A pool decides only from its own records, so it never grants more than its limit allows. A permit counts from the
 //! grant on; as a start, it counts until a period after the claim.
+//!
+//! A *holder* is an attempt or a run that has a permit or waits for one. A limit can bound the holders that run at the
+//! same time (`running`), and the starts within a period (`starts`). So the record of a holder that has ended may stay,
+//! to count as a start. A record has `granted_ms == 0` while its holder waits, and `started_ms == 0` until the holder
+//! starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +28,8 @@ use crate::{
 /// Maximum number of holders that one command grants, refuses or replaces. A timer that is due at once continues.
 pub const GRANTS_MAX: usize = 256;
 
-/// One of so many grants goes to the holder that has waited longest, whatever its place: nothing waits forever.
+/// On average, one of this many grants goes to the holder that has waited longest, whatever its priority, so that
+/// nothing waits forever.
 const GRANTS_PER_OLDEST: u64 = 9;
 
 /// Maximum number of starts that a pool with weights counts at a time, because each of them has a record.
@@ -42,7 +49,7 @@ pub struct PermitPool {
     work_order: WorkOrder,
     /// Number of holders that have a permit.
     running: usize,
-    /// Number of them that have not started.
+    /// Number of holders that have a permit and have not started.
     unstarted: usize,
     /// Starts whose period is not over: time and sequence.
     starts: BTreeSet<(i64, u64)>,
@@ -56,9 +63,10 @@ pub struct PermitPool {
     held_until: BTreeSet<(i64, u64)>,
     /// Waiting runs that are refused unless they get a permit at once.
     refusable: BTreeSet<u64>,
-    /// Holders that a newer run may replace, the oldest first: start of work that was running already, and sequence.
+    /// Holders that a newer run may replace, the oldest first. Each item is a time and a sequence number. The time is
+    /// the start of work that predates the limit, and `i64::MAX` for all other holders.
     replaceable: BTreeSet<(i64, u64)>,
-    /// Number of them that wait.
+    /// Number of the holders in `replaceable` that wait.
     replacing: usize,
     /// The holder that has come since the last call of [`PermitPool::decide`]. Before machine version 9, it is the one
     /// that may be refused.
@@ -169,7 +177,8 @@ impl PermitPool {
         std::mem::take(&mut self.changed).into_iter().map(|sequence| (sequence, self.records.get(sequence)))
     }
 
-    /// Adds a holder that waits. One that has returned from a worker precedes the others of its priority.
+    /// Adds a holder that waits. An attempt that has come back from a worker precedes the other holders of its
+    /// priority.
     pub fn request(&mut self, sequence: u64, request: &RequestPermit, now_ms: i64) {
         let key = hash(&request.holder.clone().unwrap_or_default());
         if self.by_holder.contains_key(&key) {
@@ -194,7 +203,7 @@ impl PermitPool {
 
     /// Adds work that the pool has not granted, whatever its limit allows.
     pub fn add_counted(&mut self, message: &CountPermit, now_ms: i64, mut next_sequence: impl FnMut() -> u64) {
-        // 0 means that it waits.
+        // `granted_ms` must be at least 1, because 0 means that the holder waits.
         let granted = PermitRecord { granted_ms: now_ms.max(1), weight: message.weight, ..PermitRecord::default() };
         if let Some(holder) = &message.holder {
             if self.by_holder.contains_key(&hash(holder)) {
@@ -217,8 +226,8 @@ impl PermitPool {
         }
     }
 
-    /// Takes a permit back, or the request for one. After a start, it still counts as one. `hold_ms` is the time for
-    /// which a deleted run may still use it.
+    /// Takes a permit back, or the request for one. If the holder has started, its record stays and counts as a start.
+    /// `hold_ms` is the time for which a deleted run may still use the permit.
     pub fn give_back(&mut self, holder: &PermitHolder, has_started: bool, hold_ms: i64, stamp: &Stamp) {
         let Some(sequence) = self.by_holder.get(&hash(holder)).copied() else { return };
         let (now_ms, forgets) = (stamp.now_ms, MachineVersion::from_stamp(stamp).is_at_least(LIMIT_KEY_REMOVAL));
@@ -241,7 +250,7 @@ impl PermitPool {
         self.remove_if_unused(sequence);
     }
 
-    /// Forgets all permits, because the limit was deleted. What waits remains.
+    /// Forgets all permits, because the limit was deleted. The waiting holders remain.
     pub fn forget_permits(&mut self) {
         let is_granted = |sequence: &u64| self.records.get(*sequence).is_some_and(|record| record.granted_ms != 0);
         for sequence in self.records.sequences().filter(is_granted).collect::<Vec<_>>() {
@@ -249,8 +258,8 @@ impl PermitPool {
         }
     }
 
-    /// Grants permits to those that wait, as the limit allows, and applies it to what remains. `None` = there is no such
-    /// limit any more.
+    /// Grants permits to waiting holders as far as the limit allows, and then refuses or replaces holders if its
+    /// `when_full` says so. `limit` is `None` if the limit no longer exists.
     pub fn decide(&mut self, limit: Option<&Limit>, stamp: &Stamp) -> PoolDecisions {
         let (now_ms, seed, version) = (stamp.now_ms, stamp.seed, MachineVersion::from_stamp(stamp));
         self.expire(limit, now_ms);
@@ -288,7 +297,8 @@ impl PermitPool {
             let granted = self.records.get(next).and_then(|record| record.holder);
             decisions.holders.extend(granted.map(|holder| (holder, Kind::Granted)));
         }
-        // Whatever the limit says now: their callers wait for an answer.
+        // These runs are refused even if `when_full` has changed since their request, because their callers wait for an
+        // answer.
         while let Some(refused) = self.refusable.first().copied() {
             if decisions.holders.len() == GRANTS_MAX {
                 decisions.next_ms = Some(now_ms);
@@ -344,7 +354,7 @@ impl PermitPool {
 
     /// Returns the time at which a start no longer counts, or the permit of a deleted run returns.
     fn next_ms(&self, period_ms: i64) -> Option<i64> {
-        // Without a waiting holder, it is sufficient to remove all starts together.
+        // If no holder waits, no single expiry matters, so one timer after the last start removes all starts.
         let start = if self.waiting.is_empty() { self.starts.last() } else { self.starts.first() };
         let start_ends_ms = start.map(|(started_ms, _)| started_ms.saturating_add(period_ms));
         let held_until_ms = self.held_until.first().map(|(until_ms, _)| *until_ms);
@@ -380,7 +390,8 @@ impl PermitPool {
         }
     }
 
-    /// Adds a record. One with the same sequence leaves the derived orders first: `expire` would never get past it.
+    /// Adds a record. An existing record with the same sequence number is first removed from the derived sets, because
+    /// `expire` would loop for ever over a stale item.
     fn insert(&mut self, sequence: u64, record: PermitRecord) {
         if let Some(former) = self.records.remove(sequence) {
             self.count(sequence, &former, false);

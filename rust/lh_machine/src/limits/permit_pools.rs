@@ -135,7 +135,8 @@ pub(crate) fn on_timer(state: &mut State, stamp: &Stamp, tenant: &str, name: &st
     if state.permit_pools.get(tenant, name).is_none_or(|pool| pool.armed_ms() != due_ms) {
         return;
     }
-    // It will not fire again, even if it was stamped too early because the clock was set back: another one is armed.
+    // The timer will not fire again, even if it came too early because the clock was set back. So it is cancelled here,
+    // and `with_pool` arms a new timer if the pool needs one.
     if let Some(mut pool) = state.permit_pools.take(tenant, name) {
         cancel_timer(state, tenant, name, &mut pool, effects);
         put_back(state, tenant, name, pool);
@@ -150,7 +151,8 @@ pub(crate) fn on_limit_changed(state: &mut State, stamp: &Stamp, meta_key: &[u8]
     let Some((tenant, name)) = names else { return };
     let is_deleted = state.definitions.limits().get(meta_key).is_none();
     let prefix = format!("{name}/");
-    // After counting, there may be a pool for each run.
+    // After a limit has counted the running work, there may be a pool for each run. So only the pools that a change can
+    // affect get a timer.
     let concerns_all = is_deleted || MachineVersion::from_stamp(stamp).is_before(RUNNING_WORK_COUNTS);
     let is_concerned = |numbers: PoolUse| concerns_all || numbers.waiting > 0 || numbers.starts > 0;
     let pools = state.permit_pools.with_prefix(&tenant, &prefix).filter(|(_, pool)| is_concerned(pool.numbers()));
@@ -251,8 +253,8 @@ fn decide(state: &mut State, stamp: &Stamp, tenant: &str, name: &str, mut pool: 
     put_back(state, tenant, name, pool);
 }
 
-/// Sends the starts in a pool of an older release to the pool that is named after the digest of the same value. The name
-/// lacks the type of the value, so the declared one applies.
+/// Sends the starts in a pool of an older release to the pool that is named after the digest of the same value. The
+/// name lacks the type of the value, so the declared type of the input or variable is assumed.
 fn hand_over_starts(
     state: &State,
     tenant: &str,

@@ -1,7 +1,7 @@
 //! Requests and returns the permits of attempts and runs.
 //!
-//! All of them request their permits in the same order, and none has a permit while an earlier one is missing. Therefore,
-//! two of them never wait for each other.
+//! All attempts and runs request their permits in the same order, and none has a permit while an earlier permit is
+//! missing. Therefore, they cannot deadlock.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -21,9 +21,11 @@ use crate::{
     version::EARLY_REFUSALS,
 };
 
-/// Returns whether the requester has all permits that it needs now. If not, it requests the next one. Permits that it
-/// cannot use are returned: a limit was deleted, precedes others now, or has other numbers than those that the permit was
-/// granted by. `is_returned` = a worker had the task already.
+/// Returns whether the requester has all permits that it needs now. If not, requests the next permit.
+///
+/// Permits that the requester cannot use are given back: their limit was deleted, has changed since the grant, or now
+/// comes after a missing permit in the order of requests. `is_returned` means that the work was admitted before, like a
+/// task that a worker has had, and precedes other requests of its priority.
 pub fn request_missing(
     run: &mut Run,
     requester: Requester<'_>,
@@ -91,7 +93,8 @@ pub(super) fn return_message(run: &Run, requester: Requester<'_>, held: HeldPerm
     Some(Message::ReturnPermit(ReturnPermit { pool: held.pool, holder, ..Default::default() }))
 }
 
-/// Records a granted permit. Returns false if the requester does not wait for it any more: then it has returned it.
+/// Records a granted permit. Returns false if the requester no longer waits for the permit, in which case it has
+/// already sent the message that gives the permit back.
 pub fn record_grant(run: &mut Run, message: &PermitDecision) -> bool {
     let Some(holder) = &message.holder else { return false };
     let requester = Requester::of_holder(holder);
@@ -118,8 +121,8 @@ pub fn on_started(run: &Run, requester: Requester<'_>, context: &mut Context<'_>
     send(&run.tenant, messages.collect(), context.slots, context.effects);
 }
 
-/// Takes back the start of an attempt that no worker has got. Returns whether it may return to the queue at once: it
-/// requests permits of limits on starts again, because its period may be over.
+/// Takes back the start of an attempt that no worker has got. Returns whether the attempt may return to the queue at
+/// once. It must ask the limits on starts again, because the period in which they admitted it may be over.
 pub fn on_unclaimed(run: &mut Run, requester: Requester<'_>, context: &mut Context<'_>) -> bool {
     let counted = requester.needed_permits(run, context, |limit| limit.starts > 0);
     let Some(state) = requester.state_mut(run) else { return true };

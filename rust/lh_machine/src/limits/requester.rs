@@ -1,4 +1,4 @@
-//! Describes what needs permits, and has a place among those that wait: an attempt, or a run.
+//! Describes a requester: an attempt or a run that needs permits, and has a place in the order of waiting work.
 
 use prost::Message;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -20,7 +20,7 @@ use crate::{
     version::{DISTINCT_LIMIT_KEYS, EARLY_REFUSALS, FRACTIONAL_PRIORITIES, STEP_QUEUES, WEIGHTED_STARTS},
 };
 
-/// Thread whose state contains that of the run's limits, and whose variables limits of workflows refer to.
+/// The thread whose state stores the run's permits, and whose variables the limits of workflows refer to.
 pub(super) const MAIN_THREAD: i32 = 0;
 
 /// A permit that a requester needs.
@@ -112,7 +112,8 @@ impl<'a> Requester<'a> {
         }
     }
 
-    /// Returns its place among those that wait, still without its round; `None` = the order of arrival.
+    /// Returns the requester's place in the order of waiting work, still without its round (see `work_order.rs`);
+    /// `None` means the order of arrival.
     pub fn order(self, run: &Run, context: &Context<'_>) -> Option<QueueOrder> {
         let limits = self.limits(run, context)?;
         let (by_priority, fair_by) = (limits.priority(), limits.fair_by());
@@ -124,12 +125,13 @@ impl<'a> Requester<'a> {
             None => self.value(run, limit, &limit.priority_by).map_or((0, 0.0), |(value, _)| priority_of(value)),
         });
         let priority_rest = if context.machine_version.is_at_least(FRACTIONAL_PRIORITIES) { rest } else { 0.0 };
-        // 0 means that there is no key.
+        // A hash is raised to at least 1, because 0 means that there is no `fair_by` key.
         let fair_key = fair_by.map_or(0, |limit| self.fair_key(run, limit, context.machine_version).max(1));
         Some(QueueOrder { priority, priority_rest, fair_key, round: 0 })
     }
 
-    /// Returns the hash of the value that takes turns with others. Without a value, the requester has turns of its own.
+    /// Returns the hash of the `fair_by` value, such as a customer. Waiting work takes turns by this hash. A requester
+    /// without such a value gets a hash of its own.
     fn fair_key(self, run: &Run, limit: &Limit, version: MachineVersion) -> u64 {
         let value = self.value(run, limit, &limit.fair_by).map(|(value, _)| value);
         if version.is_before(DISTINCT_LIMIT_KEYS) {
@@ -139,8 +141,11 @@ impl<'a> Requester<'a> {
         LimitKey::of(value, true).map_or_else(own, |key| key.digest as u64)
     }
 
-    /// Returns the permit that it needs from a limit. Without a value, it shares its numbers with nothing and needs none.
-    /// Each workflow has its own pools for built-in steps, because a queued step holds its permit (04/TW-79).
+    /// Returns the permit that the requester needs from a limit. If its `by` value is missing, it shares a pool with no
+    /// other work and needs no permit.
+    ///
+    /// For `python-step`, each workflow has its own pools. A queued step holds its permit, so a workflow without
+    /// workers would otherwise use up the permits of all workflows (04/TW-79).
     fn permit<'b>(self, run: &Run, limit: &'b DefinedLimit, version: MachineVersion) -> Option<NeededPermit<'b>> {
         let (value, is_masked) = self.value(run, limit, &limit.by).unzip();
         let workflow =
@@ -207,7 +212,7 @@ fn priority_of(value: &VariableValue) -> (i64, f64) {
     match &value.value {
         Some(Value::Int(number)) => (*number, 0.0),
         Some(Value::Double(number)) if !number.is_nan() => match convert::truncate(*number) {
-            // 2^63 is the next double after the highest integer.
+            // `i64::MAX as f64` rounds up to 2^63, which is too large by 1.
             i64::MAX => (i64::MAX, *number - i64::MAX as f64 + 1.0),
             i64::MIN => (i64::MIN, *number - i64::MIN as f64),
             whole => (whole, number.fract()),

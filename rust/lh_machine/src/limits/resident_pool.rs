@@ -1,7 +1,8 @@
 //! Keeps a permit pool in memory between two commands.
 //!
-//! A limit with `by` has a pool for each value, and most of these pools have a single holder. The orders that a pool
-//! derives from its records would take kilobytes for each value, so a small pool keeps only its records.
+//! A limit with `by` has a pool for each value, and most of these pools have a single holder. The sorted sets that a
+//! pool derives from its records, its *orders*, would take kilobytes for each value, so a small pool keeps only its
+//! records.
 
 use std::borrow::Cow;
 

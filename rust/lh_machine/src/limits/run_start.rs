@@ -1,9 +1,9 @@
 //! Applies limits to the start of a run: it is STARTING until it has all permits, and returns them when it has ended.
 //!
-//! The pool may also refuse the run, or end an older one in its favour (`Limit.when_full`). A refusal deletes the run,
-//! so it is *undecided* until it has passed the limits that refuse, which it asks first: no read or search finds it, and a
-//! second start with its id is repeated later. A command that changes it anyway has seen it, and it waits instead of being
-//! refused (04/L-11).
+//! The pool may also refuse the run, or end an older run in its favour (`Limit.when_full`). A refusal deletes the run,
+//! so it is *undecided* until it has passed the limits that refuse, which it asks first: no read or search finds it,
+//! and a second start with its id is repeated later. If a command changes the run anyway, a client has seen it, so the
+//! run then waits instead of being refused (04/L-11).
 
 use super::{Requester, delayed_rescue, permits, requester::MAIN_THREAD};
 use crate::{
@@ -30,8 +30,9 @@ use crate::{
 /// Name of the failure of a child run that was refused.
 const REFUSED: &str = "refused";
 
-/// Requests the permits of a new run, whose first thread has been created. `command` has started it, unless a node has
-/// or it is a rerun. Like a rescue, a rerun is never refused and replaces no other run.
+/// Requests the permits of a new run, whose first thread has been created. `command` is the RunWf that has started it.
+/// It is `None` if a refusal must not delete the run, as for a child that a node starts. Like a rescue, a rerun is
+/// never refused and replaces no other run.
 pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_>) {
     if context.definitions.limits().is_empty()
         || Requester::Run.limits(run, context).is_none_or(|limits| limits.with_permits().next().is_none())
@@ -40,7 +41,7 @@ pub fn schedule(run: &mut Run, command: Option<&RunWf>, context: &mut Context<'_
     }
     let order = Requester::Run.order(run, context);
     let may_be_refused = !only_waits(run) && refusing_limit(run, context).is_some();
-    // A child that a node has started remains if it is refused.
+    // A child that a node has started is never undecided, because a refusal fails it instead of deleting it.
     let is_undecided = may_be_refused && command.is_some() && context.machine_version.is_at_least(EARLY_REFUSALS);
     if let Some(thread) = run.threads.get_mut(&MAIN_THREAD) {
         let (schedule_id, scheduled_ms) =
@@ -156,7 +157,7 @@ fn refusing_limit(run: &Run, context: &Context<'_>) -> Option<String> {
 
 /// Returns the permits of a run that has ended or is being deleted.
 pub fn return_permits(run: &mut Run, context: &mut Context<'_>) {
-    // A cancellation may have ended it before the decision.
+    // A cancellation may have ended an undecided run, which must become visible now.
     admit(run);
     if context.machine_version.is_at_least(ANCESTOR_PERMITS) {
         delayed_rescue::abandon(run, context);
@@ -208,7 +209,8 @@ pub(super) fn may_be_refused(run: &Run, version: MachineVersion) -> bool {
     !only_waits(run) && !would_vanish && limits(run).is_some_and(|limits| limits.may_be_refused)
 }
 
-/// Lets a run wait whose start was acknowledged before a limit began to refuse runs.
+/// Requests a permit again after a refusal that comes too late: the start was acknowledged before the limit began to
+/// refuse runs, so the run waits instead.
 fn request_again(state: &mut State, stamp: &Stamp, mut run: Box<Run>, message: &PermitDecision, effects: &mut Effects) {
     if let Some(limits) = Requester::Run.state_mut(&mut run) {
         limits.permits.retain(|held| held.pool != message.pool);
@@ -226,7 +228,7 @@ pub(super) fn limit_name(pool: &str) -> &str {
     pool.split('/').next().unwrap_or_default()
 }
 
-/// Records a permit. The run starts unless it needs another one.
+/// Records a permit. The run starts unless it needs another permit.
 fn start(state: &mut State, stamp: &Stamp, mut run: Box<Run>, message: &PermitDecision, effects: &mut Effects) {
     permits::record_grant(&mut run, message);
     let only_waits = only_waits(&run);

@@ -2,18 +2,23 @@
 //!
 //! A round has at most one entry of each key, so that a key with many entries does not delay the first one of another
 //! key. The order follows from the entries alone, so that nothing else has to be stored.
+//!
+//! The key is the `fair_by` value of a limit, such as a customer. Entries that arrive as A1 A2 A3 B1 are served as A1
+//! B1 A2 A3.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use crate::internal::QueueOrder;
 
-/// Time by which a level of priority precedes the next lower one when shards compare their queues: longer than any wait.
+/// Shards compare their queues by the age of the next entry. One level of priority counts as this much extra age, in
+/// ms, which is longer than any real wait.
 const LEVEL_MS: f64 = (1_u64 << 42) as f64;
 
 /// Priority beyond which levels come ever closer, so that all of them fit into 64 bits.
 const LINEAR_MAX: f64 = (1 << 20) as f64;
 
-/// A priority, exactly ordered for integers and doubles: its whole part, and the bits of its rest in their numeric order.
+/// A priority, exactly ordered for integers and doubles: its whole part, and the bits of its rest in their numeric
+/// order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Priority(i64, i64);
 
@@ -58,8 +63,8 @@ impl WorkOrder {
         work_order
     }
 
-    /// Returns the round of a new entry with this sequence: the current one, or the one after the last round of its key.
-    /// Rounds are counted in sequence numbers, so that entries without a key need none.
+    /// Returns the round of a new entry with this sequence: the current one, or the one after the last round of its
+    /// key. Rounds are counted in sequence numbers, so that entries without a key need none.
     pub fn next_round(&self, order: &QueueOrder, sequence: u64) -> u64 {
         if order.fair_key == 0 {
             return sequence;
