@@ -1,5 +1,4 @@
-//! Records the changes of tenants that have a change feed (07 section 11): a snapshot of each
-//! changed object, after each command.
+//! Records a snapshot of each object that a command has changed, for tenants with a change feed (07 section 11).
 //!
 //! While a command of such a tenant is applied, each run tracks its changes. Afterwards they are compared with the
 //! current state, so that the code of a command need not record changes itself. For other tenants, the cost is one
@@ -56,7 +55,8 @@ struct PreviousRun {
 impl ChangeTracker {
     /// Tracks a run that a command takes out of the cache.
     pub fn track_run(&mut self, run: &mut Run) {
-        // Once it is admitted, all of an undecided run is new.
+        // Clients have not seen an undecided run (see `limits/run_start.rs`). It is not tracked, so that all of it
+        // counts as new once a limit admits it.
         if !run_start::is_undecided(run) {
             run.nodes.start_tracking();
             run.variables.start_tracking();
@@ -95,8 +95,8 @@ impl PreviousRun {
 /// Changes of one command, in the order in which they are published (07/T-6).
 #[derive(Default)]
 struct CommandChanges {
-    /// Whether values of objects that are larger than a record could be before version 8 are shortened: receivers of
-    /// webhooks must accept each change.
+    /// Whether to shorten the values of objects that exceed the maximum size of a record before machine version 8.
+    /// Receivers of webhooks must be able to accept each change.
     shortens_values: bool,
     first: Vec<Change>,
     middle: Vec<Change>,
@@ -173,8 +173,8 @@ pub(crate) fn record_erasures(state: &mut State, tenant: &str, runs: &[pb::WfRun
     }
 }
 
-/// Records a new definition in the feed (07/T-8). All run shards receive definitions;
-/// only the first one publishes them.
+/// Records a new definition in the feed (07/T-8). All run shards receive definitions; only the first shard publishes
+/// them.
 pub(crate) fn record_definition(state: &mut State, meta_key: &[u8], value: &[u8]) {
     use pb::metadata_output_topic_record::MetadataRecord as Payload;
     let Some((kind, rest)) = meta_key.split_first() else { return };

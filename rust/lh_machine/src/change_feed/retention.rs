@@ -1,8 +1,8 @@
 //! Retains changes for seven days, up to a maximum size for each tenant and shard. The oldest are deleted first.
 //!
 //! The changes of a log entry are stored in one record, or in several if they are large. Records are numbered without
-//! gaps, so that a client can continue after the last number that it has received, and a group can be deleted without
-//! reading the store.
+//! gaps, so that a client can continue after the last number that it has received, and a *group* of consecutive records
+//! can be deleted without reading the store.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ const RECORD_BYTES: usize = 256 << 10;
 #[derive(Debug, Default)]
 pub struct ChangeFeeds {
     tenants: BTreeMap<String, TenantFeed>,
-    /// Time and data copy of the latest stamp.
+    /// Time of the latest stamp, and the number of the data copy that wrote it (0 = the original).
     stamp_ms: i64,
     copy: u32,
 }
@@ -46,7 +46,8 @@ struct TenantFeed {
     retention: ChangesKept,
     /// Changes by the log entry that is being applied.
     pending: Vec<Change>,
-    /// Set if the log entry has brought runs of another shard.
+    /// Set if the log entry has moved runs here from another shard: the position up to which that shard's changes
+    /// precede the next changes of this feed.
     follows: Option<FeedPosition>,
     is_changed: bool,
 }
@@ -87,7 +88,7 @@ impl ChangeFeeds {
         changed.map(|(name, tenant)| tenant.write_records(name, stamp_ms, copy, writes)).sum()
     }
 
-    /// Replaces the records that are still retained. Their number stays, because readers continue after it.
+    /// Replaces the records that are still retained. Their numbers stay, because readers continue after a number.
     pub(crate) fn replace(&self, tenant: &str, records: &[Replacement], writes: &mut Writes) {
         let Some(ChangesKept { next, groups, .. }) = self.tenants.get(tenant).map(|feed| &feed.retention) else {
             return;

@@ -1,5 +1,4 @@
-//! Determines which objects of a run have changed. Snapshots of them are recorded
-//! (07/T-3), with masks applied (07/T-9).
+//! Determines which objects of a run have changed, and records masked snapshots of them (07/T-3, T-9).
 
 use std::collections::BTreeMap;
 
