@@ -78,12 +78,14 @@ fn of_record(record: &internal::RunRecord) -> Option<RunContribution> {
     })
 }
 
-/// Returns whether a rerun has taken the place of a run. The counts of earlier releases lack those without an outcome.
+/// Returns whether a rerun has taken the place of a run. A run without a stored outcome does not count, because it
+/// comes from an earlier release, whose counts do not include it.
 fn is_taken_over(history: Option<&internal::RunHistory>, main: Option<&internal::ThreadState>) -> bool {
     history.and_then(history::taken_over_by).is_some() && main.is_some_and(|it| it.outcome.is_some())
 }
 
-/// Computes a contribution. `left` is `None` for a run that was never migrated.
+/// Computes a contribution. `left` has the versions that the run's threads have left, and is `None` for a run that was
+/// never migrated.
 fn contribution<'a>(
     (tenant, wf_run, left): (&str, &'a pb::WfRun, Option<&[PreviousVersion]>),
     archived: impl Iterator<Item = &'a pb::ThreadRun>,
@@ -136,8 +138,8 @@ impl From<WfSpecKey> for pb::WfSpecId {
     }
 }
 
-/// Returns the NodeRuns of a migrated run by version. Those that a ThreadRun had when it left
-/// a version belong to that version.
+/// Returns the NodeRuns of a migrated run by version. The NodeRuns that a ThreadRun had when it left a version belong
+/// to that version.
 fn by_version<'a>(
     threads: impl Iterator<Item = (&'a pb::ThreadRun, i64)>,
     left: &[PreviousVersion],
@@ -250,8 +252,8 @@ impl RunCountTable {
         Ok(())
     }
 
-    /// Counts a stored run; the records must come in the order of keys. Records of other kinds, and unreadable ones, are
-    /// ignored: the latter are reported when they are needed.
+    /// Counts a stored run; the records must come in the order of keys. Records of other kinds, and unreadable ones,
+    /// are ignored: the latter are reported when they are needed.
     pub fn recount(&mut self, key: &[u8], value: &[u8]) {
         let Some(value) = self.1.join(key, value) else { return };
         let record = if key::is_run(key) { record::decode(&value).ok() } else { None };

@@ -28,7 +28,7 @@ pub struct Definitions {
     specs_by_uid: BTreeMap<u64, Arc<CompiledWfSpec>>,
     task_defs: BTreeMap<Vec<u8>, Arc<pb::TaskDef>>,
     task_schemas: BTreeMap<Vec<u8>, Schemas>,
-    /// The same as workers get them.
+    /// The schemas of `task_schemas` as JSON, in the form in which workers get them.
     announced_schemas: BTreeMap<Vec<u8>, TaskSchemas>,
     /// The WfSpecs that take each event, by the key of its definition and by their uids.
     event_receivers: BTreeMap<Vec<u8>, BTreeMap<u64, Arc<CompiledWfSpec>>>,
@@ -67,7 +67,7 @@ impl Definitions {
         self.task_defs.get(&key::meta(MetaKind::TaskDef, tenant, name, &[])).cloned()
     }
 
-    /// Returns the schemas of a TaskDef for a worker that has others.
+    /// Returns the schemas of a TaskDef in the form that is sent to a worker whose own schemas differ.
     pub(crate) fn announced_schemas(&self, tenant: &str, name: &str) -> Option<&TaskSchemas> {
         self.announced_schemas.get(&key::meta(MetaKind::TaskDefSchema, tenant, name, &[]))
     }
@@ -132,7 +132,7 @@ impl Definitions {
         self.find_wf_spec(tenant, name, major, revision).cloned()
     }
 
-    /// Returns the same WfSpec by reference.
+    /// Returns the WfSpec of [`Self::wf_spec`] by reference.
     pub(crate) fn find_wf_spec(
         &self,
         tenant: &str,
@@ -148,6 +148,7 @@ impl Definitions {
             (None, _) => key::meta(MetaKind::WfSpec, tenant, name, &[]),
         };
         let mut end = prefix.clone();
+        // At most two version numbers, or eight bytes, follow the prefix, so this end is above all their keys.
         end.extend_from_slice(&[0xFF; 9]);
         self.specs.range(prefix..=end).next_back().map(|(_, spec)| spec)
     }

@@ -79,7 +79,7 @@ impl State {
 }
 
 /// Returns whether a flush would write the run as a single record. Runs with spilled records stay in memory, because
-/// those must remain readable together with the run.
+/// those records must remain readable together with the run.
 pub(super) fn is_one_record(run: &Run) -> bool {
     run.nodes.len() <= CLOSED_NODE_RUNS_INLINE_MAX
         && run.events.workflow_events().count() <= WORKFLOW_EVENTS_INLINE_MAX

@@ -1,5 +1,10 @@
-//! Collects the writes to the store as one set that ends at a log entry. Records are encoded once per flush (decision
-//! 002), in slices between which commands continue (decision 009).
+//! Collects the writes to the store as one set that ends at a log entry.
+//!
+//! Records are encoded once per flush (decision 002), in slices between which commands continue (decision 009).
+//!
+//! A set is *open* while it is encoded, and *handed over* while the store writes it. It must contain the state as of
+//! the log entry at which it was started. So a command that changes a run of the open set first encodes that run. A
+//! *slice* here is a portion of that encoding, measured in the objects of runs, such as NodeRuns.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,8 +35,8 @@ use crate::{
     },
 };
 
-/// A slice grows by its requested size for each so many waiting runs, so that runs are
-/// encoded faster than new ones arrive.
+/// A slice grows by its requested size whenever this many further runs wait, so that runs are encoded faster than new
+/// runs arrive.
 const RUNS_PER_SLICE: usize = 128;
 
 /// Number of bytes of a record that count as another object, because copying them takes as long.
@@ -57,7 +62,7 @@ pub(super) struct FlushProgress {
     pub(super) stored_set: u64,
     /// Whether a log entry was applied since the last set was started.
     pub(super) advanced: bool,
-    /// Whether all servers of the cluster support short records.
+    /// Whether all servers of the cluster support short records, which omit data that can be derived.
     pub(super) is_short: bool,
     /// Whether all servers of the cluster support archived parts.
     pub(super) archives_parts: bool,
@@ -236,7 +241,7 @@ pub(super) struct FlushSetOptions {
     pub(super) number: u64,
     /// Whether short records are used.
     pub(super) is_short: bool,
-    /// The data that the records of a run share.
+    /// To what extent the records of a run may refer to shared large values.
     pub(super) sharing: SharingLevel,
     /// Whether the run is removed from memory afterwards, so that its list of index keys is not needed.
     pub(super) is_last: bool,
@@ -297,8 +302,8 @@ impl Run {
         self.every_thread().map(|thread| i64::from(thread.current_node_position) + 1).sum()
     }
 
-    /// Returns a closed NodeRun only if `spill` cannot have taken it. Each replica flushes at its own time, so no command
-    /// may depend on whether that has happened.
+    /// Returns a closed NodeRun only if `spill` cannot have taken it. Each replica flushes at its own time, so no
+    /// command may depend on whether that has happened.
     pub(crate) fn resident_node(&self, at: NodeRunRef) -> Option<&internal::NodeRecord> {
         let has_few = usize::try_from(self.node_run_count()).is_ok_and(|it| it <= CLOSED_NODE_RUNS_INLINE_MAX);
         self.nodes.get(&at).map(Box::as_ref).filter(|record| has_few && record.encoded_len() < LARGE_VALUE_BYTES)

@@ -136,7 +136,8 @@ impl MetricWindows {
     }
 
     /// Ends the minute of the latest stamp and writes a record of each window. Also called when a clock that was ahead
-    /// is set back to an earlier minute.
+    /// is set back to an earlier minute. `set_backs` counts those events, and keeps the keys of a repeated minute
+    /// distinct.
     pub(super) fn close(&mut self, last_stamp_ms: i64, set_backs: u32, writes: &mut Writes) {
         if self.workflows.is_empty() && self.tasks.is_empty() && self.quotas.is_empty() {
             return;

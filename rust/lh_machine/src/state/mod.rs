@@ -79,8 +79,8 @@ pub struct MetaValue {
     pub value: bytes::Bytes,
 }
 
-/// Metadata entries by meta key. A copy shares all entries with the original, and so do their later versions, except
-/// for those that differ.
+/// Metadata entries by meta key. A copy shares all entries with the original, and later changes duplicate only what
+/// differs.
 pub type MetaEntries = imbl::OrdMap<Vec<u8>, MetaValue>;
 
 /// State of one shard's machine: all resident tables, and the runs that are in the cache.
@@ -330,7 +330,7 @@ impl State {
         parked.into_iter().chain(self.oldest_sent()).min()
     }
 
-    /// Returns the same for messages that are not parked.
+    /// Returns the sequence of the oldest undelivered message that is not parked (see `outbox.rs`).
     pub fn oldest_sent(&self) -> Option<u64> {
         let (mut oldest, mut target) = (None, 0);
         while let Some((&(shard, sequence), _)) = self.outbox.range((target, 0)..(PARKED, 0)).next() {
@@ -394,8 +394,9 @@ impl State {
         heads.map(|(_, entry)| earlier_by_priority(entry.scheduled_ms, &entry)).min()
     }
 
-    /// Returns the same time as if the entry had been scheduled at `served_ms`, if the queue is shared fairly. Its
-    /// shards take turns, because the tasks of one of them may all have the same key.
+    /// Returns the time of [`State::queued_since_ms`] as if the entry had been scheduled at `served_ms`, when the queue
+    /// was last served; `None` unless a limit shares the queue fairly. Shards then take turns instead of comparing
+    /// ages, because the old tasks of one shard may all have the same `fair_by` key.
     pub fn fair_since_ms(&self, tenant: &str, task_def: &str, served_ms: i64) -> Option<i64> {
         let limits = self.definitions.limits();
         if limits.is_empty() || !limits.is_fair(tenant, step_queues::task_def_of(task_def)) {
@@ -473,7 +474,8 @@ impl State {
         }
     }
 
-    /// Deletes a record with a sequence number of the queues. If it was never flushed, no write remains.
+    /// Deletes the record of a queue entry or a permit, whose sequence numbers come from the same counter. If the
+    /// record was never flushed, no write remains.
     pub(crate) fn delete_numbered(&mut self, key: Vec<u8>, sequence: u64) {
         if sequence > self.flush_progress.queue_sequence {
             self.pending_writes.remove(&key);

@@ -1,4 +1,4 @@
-//! Queues scheduled attempts per tenant and TaskDef, in the order of arrival (04/TW-20) unless limits define another one.
+//! Queues scheduled attempts per tenant and TaskDef, by arrival (04/TW-20) unless limits define another order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use crate::{
     step_queues,
 };
 
-/// First sequence number. The lower ones are for entries that return to the front.
+/// First sequence number. The lower numbers are for entries that return to the front.
 const FIRST_SEQUENCE: u64 = 1 << 40;
 
 /// Maximum number of new entries whose encoding is deferred to the next flush set. Most entries are claimed before that
@@ -41,7 +41,7 @@ struct TaskQueue {
     unencoded: BTreeSet<u64>,
     /// Entries of deleted runs and withdrawn attempts.
     void: BTreeSet<u64>,
-    /// Set once an entry has an order of its own.
+    /// The order by priority and round (see `limits/work_order.rs`). It is created for the first entry that needs it.
     work_order: Option<Box<WorkOrder>>,
 }
 
@@ -156,7 +156,7 @@ impl TaskQueues {
         };
     }
 
-    /// Returns the next entry, or the oldest one.
+    /// Returns the next entry in the queue's order, or the oldest entry if `takes_oldest` is set.
     pub fn next(&self, tenant: &str, task_def: &str, takes_oldest: bool) -> Option<(u64, QueueEntry)> {
         let queue = self.queue(tenant, task_def)?;
         match &queue.work_order {
@@ -212,8 +212,8 @@ impl TaskQueues {
         Some((entry, is_encoded))
     }
 
-    /// Marks the entry of a deleted run or a withdrawn attempt as void. The entry remains until a claim reaches it, because a batch that is
-    /// being committed may depend on its position.
+    /// Marks the entry of a deleted run or a withdrawn attempt as void. The entry remains until a claim reaches it,
+    /// because a batch that is being committed may depend on its position.
     pub fn invalidate(&mut self, tenant: &str, task_def: &str, sequence: u64, writes: &mut Writes) {
         let queue = self.by_tenant.get_mut(tenant).and_then(|queues| queues.get_mut(task_def));
         let Some(queue) = queue else { return };

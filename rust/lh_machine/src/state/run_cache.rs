@@ -1,5 +1,8 @@
-//! Caches runs in memory: loads them on demand, pins them while commands wait for them, and evicts clean ones that were
-//! not used for long.
+//! Caches runs in memory: loads them on demand, pins them for waiting commands, and evicts the least recently used.
+//!
+//! A command *takes* its run out of the cache and *puts* it back afterwards. A run is *dirty* from then until it is
+//! encoded for a flush, and can be evicted only once the store has it. *Auxiliary* records, such as schedules and
+//! correlation keys, have the type `Run` too and are cached in the same way.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map},
@@ -119,8 +122,9 @@ impl State {
         let newer = self.unflushed_record(key).filter(|_| !mutants::is_on(Mutant::StoreBeforeUnwritten)).cloned();
         let newer = match newer {
             Some(Some(referring)) if large_values::is_referring(&referring) => {
-                // Otherwise its object is in memory: the cache keeps spilled records until the store has them, or a run
-                // has taken it back.
+                // If a large value is already in the store, the record need not be inserted, because its object is
+                // still in memory: the cache keeps spilled records until the store has them, or a run has taken the
+                // object back.
                 let Some(whole) = self.with_unflushed_values(key, &referring) else { return Ok(()) };
                 Some(Some(whole))
             }
@@ -157,7 +161,8 @@ impl State {
         Ok(())
     }
 
-    /// Returns a record with its large values if the store lacks all of them; `None` otherwise.
+    /// Inserts the large values into a record that refers to them, if all of them are still unflushed; `None`
+    /// otherwise.
     pub(crate) fn with_unflushed_values(&self, key: &[u8], referring: &[u8]) -> Option<Vec<u8>> {
         let values: Option<Vec<_>> =
             large_values::value_keys(key, referring).iter().map(|key| self.unflushed_record(key).cloned()).collect();
@@ -298,7 +303,7 @@ impl State {
         self.run_cache.runs.get(key).map(|run| &**run)
     }
 
-    /// Returns the same record, mutably, to take its tracked changes.
+    /// Returns the record of any kind mutably, to take its tracked changes.
     pub(crate) fn record_mut(&mut self, key: &[u8]) -> Option<&mut Run> {
         self.run_cache.runs.get_mut(key).map(|run| &mut **run)
     }
@@ -318,8 +323,8 @@ impl State {
         self.run_cache.take(key, &mut self.flush_progress)
     }
 
-    /// Returns the keys of the records of events that were posted in advance to ids below a run, or below the id of one
-    /// that does not exist. A command that may start such a child needs them.
+    /// Returns the keys of the records of events that were posted in advance to ids below a run, or below the id of a
+    /// run that does not exist. A command that may start such a child needs them.
     pub(crate) fn early_event_keys(&self, key: &[u8]) -> Vec<Vec<u8>> {
         let may_start = |run: &&Run| {
             let sets_child_ids = run.spec.sets_child_ids || run.spec.is_resumable;

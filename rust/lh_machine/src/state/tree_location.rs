@@ -1,7 +1,7 @@
 //! Determines which shard has a tree while slots move between shards (decision 036).
 //!
 //! Trees move in the order of their keys. The source knows up to which key they have left, and which of the following
-//! ones are frozen because the target is getting them.
+//! trees are frozen because the target is getting them.
 
 use prost::Message;
 
@@ -22,7 +22,7 @@ pub enum TreeLocation {
     Here,
     /// The tree is about to move, and cannot change until then.
     Frozen,
-    /// This shard has the tree.
+    /// The shard with this number has the tree.
     At(u32),
 }
 
@@ -115,8 +115,8 @@ impl State {
         root_id.map_or(TreeLocation::Here, |root_id| self.locate(tenant, &root_id))
     }
 
-    /// Returns the shard that must execute a command. A message of another shard is executed where it was sent to: that
-    /// shard counts the messages, and sends them on if their trees have left.
+    /// Returns the shard that must execute a command. A message from another shard is always executed here, because its
+    /// addressee must record its sequence number. This shard then sends messages on if their trees have left.
     pub fn locate_execution(&self, command: &Command) -> TreeLocation {
         let is_message = matches!(command.kind, Some(Kind::ReceiveMessage(_)));
         if is_message { TreeLocation::Here } else { self.locate_command(command) }
@@ -159,7 +159,7 @@ impl State {
 
     /// Replaces the slot table.
     pub(crate) fn set_slot_table(&mut self, value: &[u8]) {
-        // Only the server writes this entry.
+        // Only the server writes this entry, so it can always be decoded.
         let Ok(record) = internal::SlotTable::decode(value) else { return };
         self.slots = SlotTable::of_record(&record);
         self.applied.slot_table = Some(record);

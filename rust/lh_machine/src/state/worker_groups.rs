@@ -1,5 +1,6 @@
-//! Stores the groups of task workers by TaskDef. A group is encoded once per flush, because a thousand workers that
-//! reconnect at once change it a thousand times.
+//! Stores the groups of task workers by TaskDef.
+//!
+//! A group is encoded once per flush, because a thousand workers that reconnect at once change it a thousand times.
 
 use std::collections::{BTreeMap, BTreeSet};
 
