@@ -1,4 +1,8 @@
 //! Reads the rows of a run for the worker that has its activation (03/E-1120). No other read returns them.
+//!
+//! The state of a Python workflow consists of rows. Each activation stores its *change* of the rows, in one or more
+//! parts, and names the state on which that change is based. A page follows this chain from the newest change
+//! backwards, until it reaches the state that the worker already has (`known`).
 
 use prost::Message;
 
@@ -17,7 +21,8 @@ use crate::{
     },
 };
 
-/// Size of the rows at which a page takes no further part, in bytes. The first one may have the size of any request.
+/// Size of the rows at which a page takes no further part, in bytes. The first part is always taken, and may be as
+/// large as a request.
 const PAGE_BYTES_MAX: usize = 3 << 20;
 
 /// Maximum number of changes in a page. Each may need a fetch, after which the read begins again.

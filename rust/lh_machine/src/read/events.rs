@@ -45,8 +45,8 @@ pub(super) fn external_event(
     })
 }
 
-/// Returns the event with the ids of those ExternalEvents that exist: the others have not
-/// reached their runs yet (05/E-50).
+/// Returns a CorrelatedEvent. It lists only the ExternalEvents that exist already, and omits those that are still in
+/// the outbox on the way to their runs (05/E-50).
 pub(super) fn correlated_event(
     state: &State,
     tenant: &str,
@@ -93,7 +93,8 @@ pub(crate) fn spec_of(record: &Run) -> Option<&CompiledWfSpec> {
     (!record.is_auxiliary()).then_some(&*record.spec)
 }
 
-/// Returns whether a workflow masks an event: that of its run, or any while it has no run (03/E-1286).
+/// Returns whether a workflow masks an event. The WfSpec of the event's run decides; while there is no run, the event
+/// is masked if any WfSpec masks it (03/E-1286).
 fn is_masked_by(definitions: &Definitions, tenant: &str, spec: Option<&CompiledWfSpec>, name: &str) -> bool {
     spec.map_or_else(|| definitions.is_event_masked_anywhere(tenant, name), |spec| spec.masked_events.contains(name))
 }
@@ -106,6 +107,7 @@ pub(crate) fn public_external_event(
     mut event: pb::ExternalEvent,
 ) -> pb::ExternalEvent {
     let definition = event.id.as_ref().and_then(|id| id.external_event_def_id.as_ref());
+    // The reply to a request is stored as an event too (03/E-1164). The mask of a waiting node does not apply to it.
     let is_reply = event.claimed
         && event.node_run_position.is_none()
         && event.id.as_ref().is_some_and(|id| id.guid.starts_with(REPLY_PREFIX));
@@ -232,7 +234,7 @@ pub(super) fn find_awaited(
         let is_listed = |name: &str| {
             request.event_def_ids.is_empty() || request.event_def_ids.iter().any(|definition| definition.name == name)
         };
-        // Within a definition, events are thrown in the order of their numbers.
+        // Within a definition, events are thrown in the order of their numbers, so only the first can be the earliest.
         let first =
             |(name, count)| (0..count).map(|number| (name, number)).find(|event_ref| !ignored.contains(event_ref));
         let event_refs: Vec<WorkflowEventRef<'_>> =
@@ -302,7 +304,8 @@ fn bookmark(bytes: Option<&[u8]>, mark: u8) -> Result<Option<&[u8]>, ReadInterru
     }
 }
 
-/// Calls `see` with the events of a WfRunId and the WfSpec of its run. Interrupts with `Fetch` if the record must be fetched first.
+/// Calls `see` with the events of a WfRunId and the WfSpec of its run. Interrupts with `Fetch` if the record must be
+/// fetched first.
 fn with_events<T>(
     state: &State,
     tenant: &str,

@@ -1,7 +1,7 @@
 //! Lists the NodeRuns, TaskRuns, UserTaskRuns and Variables of one WfRun, in pages (07/S-1..S-3, O-8).
 //!
 //! A bookmark names the next entry. It consists of a marker byte for the list, followed by thread and position (or
-//! name). For TaskRuns, the index among those of the NodeRun follows.
+//! name). For TaskRuns, the index among the TaskRuns of the NodeRun follows.
 
 use prost::Message;
 

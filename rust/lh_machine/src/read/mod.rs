@@ -1,4 +1,7 @@
 //! Reads run data in its public form, with masks applied. No other code serializes run data for clients.
+//!
+//! A read never waits for the store. If it needs a record that is not in memory, it returns [`ReadOutcome::Fetch`]. The
+//! caller fetches the record and calls again, and the read starts from the beginning.
 
 mod activation_rows;
 pub mod events;
@@ -84,7 +87,7 @@ pub enum Read {
     Limits(internal::LimitRead),
     /// An `admin.WfRunHistory`.
     History(pb::WfRunId),
-    /// The same without the plan of a rescue.
+    /// An `admin.WfRunHistory` without the plan of a rescue.
     HistoryWithoutPlan(pb::WfRunId),
     /// An `admin.WfRunMoment`.
     Moment(pb::NodeRunId),

@@ -1,4 +1,4 @@
-//! Reads how a run was when it entered a step: its variables, and where its threads were.
+//! Reads the state that a run had when it entered a step: its variables, and where its threads were.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
-//! Converts a NodeRun to its public form: correlation keys are masked (05/E-53), and the threads that it waits for or
-//! has waited for are shown in their current state (03/E-451).
+//! Converts a NodeRun to its public form.
+//!
+//! Correlation keys are masked (05/E-53), and the threads that the NodeRun waits for or has waited for are shown in
+//! their current state (03/E-451).
 //!
 //! A node does not update its entries of threads after it has finished, although some of them may
 //! continue or be halted. The stored entries are therefore those on which the node's result was based,
@@ -90,7 +92,7 @@ fn update_thread_entry(view: &ReadView<'_>, entry: &mut WaitForThread, is_over: 
     let Some(thread) = view.thread(entry.thread_run_number) else { return };
     entry.set_thread_status(thread.status());
     entry.thread_end_time = thread.end_time;
-    // Until then, the node decides whether a failure is handled.
+    // While the node is still open, it decides itself whether a failure is handled, so its stored status is current.
     if !is_over {
         return;
     }

@@ -76,7 +76,8 @@ fn awaited_permit(
     }
 }
 
-/// Returns the place of a request in its pool, as an `admin.GetPermitWaitResponse`; empty = it does not wait any more.
+/// Returns the position of a request in its pool, as an `admin.GetPermitWaitResponse`; empty = it does not wait any
+/// more.
 fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> {
     let pool = state.permit_pools.get(tenant, &request.pool).map(|pool| pool.to_pool());
     let before = pool.as_ref().and_then(|pool| pool.waiting_before(request.holder.as_ref()?));
@@ -94,12 +95,12 @@ fn permit_wait(state: &State, tenant: &str, request: &RequestPermit) -> Vec<u8> 
     response.encode_to_vec()
 }
 
-/// Returns how the permits of a limit are used by value, the longest queue first; without the name of a limit, how those
-/// of all limits are used, by limit.
+/// Returns how the permits of a limit are used for each value, the longest queue first. If the request names no limit,
+/// returns one sum for each limit instead.
 fn limits_in_use(state: &State, tenant: &str, request: &LimitUseRead) -> Vec<u8> {
     let prefix = if request.limit.is_empty() { String::new() } else { format!("{}/", request.limit) };
     let lists_values = !request.limit.is_empty();
-    // The sum of a limit must not be dropped before it is complete.
+    // When sums are listed, the interim merges must not truncate: a limit's sum may still grow with later pools.
     let interim = if lists_values { request.clone() } else { LimitUseRead { count: i64::MAX, ..request.clone() } };
     let mut uses = Vec::new();
     for (number, (name, pool)) in state.permit_pools.with_prefix(tenant, &prefix).enumerate() {

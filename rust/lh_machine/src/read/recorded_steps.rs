@@ -1,4 +1,4 @@
-//! Reads the record of a run in pages, without masks, for the worker that replays it (03/E-3002).
+//! Reads the recorded steps of a run in pages, without masks, for the worker that replays the run (03/E-3002).
 
 use prost::Message;
 
@@ -16,13 +16,14 @@ use crate::{
     },
 };
 
-/// Size of the steps at which a page takes no further one, in bytes.
+/// Size of the steps at which a page takes no further step, in bytes.
 const PAGE_BYTES_MAX: usize = 3 << 20;
 
 /// Maximum number of NodeRuns that are read for a page, each of which may need a fetch.
 const PAGE_NODE_RUNS_MAX: usize = 512;
 
-/// Returns the page that begins at a cursor. The input and the corrections are the parts of the first NodeRun.
+/// Returns the page that begins at a cursor. The run's inputs and the corrections of its variables come first. The
+/// cursor counts them as `part`s of the first NodeRun.
 pub(super) fn page(
     state: &State,
     tenant: &str,

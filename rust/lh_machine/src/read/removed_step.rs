@@ -1,4 +1,7 @@
 //! Converts a NodeRun to the form in which followers get it after its run has continued as new (11/E-5652).
+//!
+//! A run that continues as new deletes its steps. The *followers* here are clients that follow the run's progress, and
+//! would otherwise miss its last steps.
 
 use super::mask_error;
 use crate::{

@@ -1,7 +1,9 @@
 //! Reads how a failed run is rescued, or why it must not be (03/E-1200).
 //!
-//! It makes the checks of the command, and further ones for runs without activations, whose rescue the contract allows
-//! even if it is not exact.
+//! The *plan* names the run and the thread that a rescue request must address, and the step that it would retry. This
+//! module makes the checks of the rescue command, and further checks for runs without activations. The contract allows
+//! their rescue even if it is not *exact*, which means that the run has executed steps or changed variables since its
+//! failure. A *forced* rescue is explained in `run/activation/forced/mod.rs`.
 
 use std::collections::VecDeque;
 
@@ -40,7 +42,8 @@ const HANDLING_NODE_RUNS_MAX: usize = 200;
 /// Maximum number of other failed children of a run that are read for a plan. The rest need another rescue.
 const FURTHER_MAX: usize = 256;
 
-/// Returns the plan of a run in ERROR, and that of a forced rescue if only that can continue the run (03/E-2405).
+/// Returns the ordinary plan of a run in ERROR, and the plan of a forced rescue if only force can continue the run
+/// (03/E-2405).
 pub(super) fn plans(
     state: &State,
     tenant: &str,
@@ -55,7 +58,7 @@ pub(super) fn plans(
     Ok((ordinary, forced.filter(|plan| plan.reason() == Reason::Possible)))
 }
 
-/// Returns the plan of a run; `None` unless it is in ERROR, or a forced rescue takes it for that.
+/// Returns the plan of a run; `None` unless the run is in ERROR, or would be after a forced rescue has reopened it.
 fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>, ReadInterrupt> {
     let Some(mut run) = reader.failed_run(id)? else { return Ok(None) };
     reader.fetch_line(&run)?;
@@ -113,7 +116,7 @@ fn plan(reader: &PlanReader<'_>, id: &pb::WfRunId) -> Result<Option<RescuePlan>,
 /// Describes a run unless it has the latest version of its workflow.
 fn outdated(state: &State, run: &Run) -> Option<OutdatedRun> {
     let latest = state.definitions.wf_spec(&run.tenant, &run.spec.id.name, None, None)?;
-    // The rescue of a job always has the present options of its task.
+    // A job, the run of a single task, is never outdated, because its rescue uses the present options of the task.
     (latest.id != run.spec.id && task_of_jobs(&run.spec).is_none()).then(|| OutdatedRun {
         wf_run_id: Some(run.id()),
         wf_spec_id: Some(run.spec.id.clone()),
@@ -218,7 +221,7 @@ impl PlanReader<'_> {
         Ok(reopened.or(run).filter(|run| run.wf_run.status() == LhStatus::Error))
     }
 
-    /// Returns a failed run and those below it that its rescue continues, parents first.
+    /// Returns a failed run and the runs below it that its rescue continues, parents first.
     fn continued_runs(&self, top: &Run) -> Result<Vec<Run>, ReadInterrupt> {
         let mut runs = vec![top.clone()];
         let mut missing = Vec::new();
@@ -268,7 +271,7 @@ impl PlanReader<'_> {
         })
     }
 
-    /// Returns the refusal for a thread, or for one of those that its rescue revives, in any run.
+    /// Returns the refusal for a thread, or for any thread that its rescue would revive, in its run or in an ancestor.
     fn refusal_above(&self, run: &Run, thread: i32, above: &RelatedRuns) -> Result<Option<RescuePlan>, ReadInterrupt> {
         let ancestors = match command::failed_ancestors(run, thread, above) {
             Ok(ancestors) => ancestors,
@@ -348,11 +351,12 @@ fn has_effect(record: &NodeRecord) -> bool {
     }
 }
 
-/// Returns whether a variable of the user no longer has this value, unless a client has corrected it since the failure.
+/// Returns whether a variable of the user no longer has the value `before`. A variable that a client has corrected
+/// since the failure does not count as changed.
 fn is_changed(run: &Run, before: &VariableBefore) -> bool {
     let VariableBefore { thread_run_number: thread, name, value: before } = before;
     let now = run.variables.get(&VariableRef::new(*thread, name)).and_then(|variable| variable.value.as_ref());
-    // The name after `except ... as` has the object of 03/E-1001.
+    // The variable after `except ... as` holds the failure object (03/E-1001). Setting it is no change that matters.
     let is_failure = matches!(now.and_then(|now| now.value.as_ref()), Some(Value::JsonObj(text))
         if value::json::parse_any(text).is_ok_and(|it| it.get("classes").and(it.get("origin")).is_some()));
     let is_corrected = run.history.changes.iter().any(|change| {

@@ -1,5 +1,6 @@
-//! Keeps responses below the size that published clients accept: the longest values of an object that is too large are
-//! shortened, and a page of a list ends early (01/SIZ-7, 07/S-2).
+//! Keeps responses below the size that published clients accept (01/SIZ-7, 07/S-2).
+//!
+//! The longest values of an object that is too large are shortened, and a page of a list ends early.
 
 use prost::Message;
 
@@ -9,7 +10,7 @@ use crate::{
     value::{MESSAGE_BYTES_MAX, VALUE_BYTES_MAX, of, truncate::truncate_middle},
 };
 
-/// Bytes that remain of a text.
+/// Number of bytes to which a text is shortened.
 const SHORT_BYTES: usize = 1_024;
 
 /// Maximum size of the number and the length that precede an object in a response.
@@ -17,8 +18,9 @@ const FIELD_HEADER_BYTES: usize = 6;
 
 /// An object whose values may make a response too large.
 pub trait ValueHolder: Message {
-    /// Maximum size of each value in a list, in bytes. It is that of a whole record before version 8: no list had
-    /// longer values. Objects with a single value are complete, because programs read them in lists.
+    /// Maximum size of each value in a list, in bytes. The default is the maximum of a whole record before machine
+    /// version 8, so no value that a list could return then is shortened. Objects with a single value override it and
+    /// stay complete, because programs read those values from lists.
     const LIST_VALUE_BYTES_MAX: usize = RECORD_BYTES_MAX;
 
     /// Returns its values.
@@ -120,7 +122,7 @@ pub fn fit<M: ValueHolder>(object: M) -> M {
     shorten_longest(object, MESSAGE_BYTES_MAX)
 }
 
-/// Does the same for a WfRun, except for the output of the entrypoint: clients need the result of a run unchanged.
+/// Shortens a WfRun like [`fit`], except for the output of the entrypoint: clients need the result of a run unchanged.
 pub fn fit_wf_run(mut wf_run: pb::WfRun) -> pb::WfRun {
     let is_entrypoint = |thread: &&mut pb::ThreadRun| thread.parent_thread_id.is_none();
     let result = wf_run.thread_runs.first_mut().filter(is_entrypoint).and_then(|thread| thread.output.take());
@@ -213,7 +215,8 @@ impl<M: ValueHolder> Page<M> {
 /// Number of records that are fetched first for a page. They may fill it already.
 const FIRST_GROUP: usize = 16;
 
-/// Divides the items of a list into the groups in which their records are fetched: a small one, then larger ones.
+/// Divides the items of a list into the groups in which their records are fetched: first a small group, then ever
+/// larger groups.
 pub fn groups<T>(mut items: impl Iterator<Item = T>, limit: usize) -> impl Iterator<Item = Vec<T>> {
     let mut size = FIRST_GROUP.min(limit);
     std::iter::from_fn(move || {

@@ -1,5 +1,4 @@
-//! Converts a run to a row of a list, with the data that shows its purpose and progress, and
-//! a schedule to another kind of row.
+//! Converts a stored run or schedule to a row of a list. A run's row has the data that shows its purpose and progress.
 
 use super::{
     get::public_variable,
@@ -40,7 +39,7 @@ pub struct RunRow {
 /// [`CorruptRecord`] if the record cannot be read.
 pub fn row(stored: &[u8]) -> Result<Option<RunRow>, CorruptRecord> {
     let record = record::decode(stored)?;
-    // All data of a row is in the record.
+    // A view needs a state, but an empty state is sufficient, because all data of a row is in the record.
     let state = State::new(MachineConfig { shard: 0, run_shards: 1 });
     let Some(view) = ReadView::of_record(&state, &record) else { return Ok(None) };
     let of_first = |variable: &&&pb::Variable| variable.id.as_ref().is_some_and(|id| id.thread_run_number == 0);

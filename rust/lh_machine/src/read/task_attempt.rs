@@ -1,5 +1,4 @@
-//! Reads what the server of a worker needs to know of a running attempt: how long it may continue, and whether its
-//! progress is hidden.
+//! Reads what a worker's server needs to know of a running attempt, such as how long it may continue.
 
 use prost::Message;
 
@@ -40,7 +39,8 @@ pub(super) fn task_attempt(
                 && matches!(&deadline.kind, Some(Kind::TaskTimeout(timeout)) if timeout.reminder == at.reminder)
         };
         let due_ms = view.deadlines.iter().filter(is_timeout).map(|deadline| deadline.due_ms).max();
-        // Before version 7, a returned task failed. Before version 9, a returned reminder was queued at once.
+        // A worker is told about a stop only if it can hand the attempt back safely. Before machine version 7, a task
+        // that was handed back failed. Before version 9, a reminder that was handed back was queued again at once.
         let version = MachineVersion::from_number(state.applied().machine_version);
         let is_returnable =
             version.is_at_least(WITHDRAWN_ATTEMPTS) || at.reminder.is_none() && version.is_at_least(HANDED_BACK_TASKS);

@@ -134,7 +134,8 @@ fn masked_outputs<'a>(threads: impl Iterator<Item = &'a internal::ThreadState>) 
     numbers
 }
 
-/// Gives a WfRun that has failed its outcome (03/E-1220). One that has stored none gets it only to name a rerun.
+/// Gives a WfRun that has failed its outcome (03/E-1220). A run without a stored outcome gets an outcome that only
+/// names its rerun, if there is one.
 fn add_outcome<'a>(
     wf_run: &mut pb::WfRun,
     stored: Option<&admin::RunOutcome>,
@@ -276,7 +277,8 @@ thread_local! {
 }
 
 /// Decodes the record of a run. A run with many threads has a large record and many pages of steps, each of which needs
-/// that record several times. Without the kept one, listing its steps would take quadratic time on the shard's thread.
+/// that record several times. Without [`KEPT_RECORD`], listing its steps would take quadratic time on the shard's
+/// thread.
 pub(super) fn decode_run(value: &[u8]) -> Result<Rc<internal::RunRecord>, ReadInterrupt> {
     KEPT_RECORD.with_borrow_mut(|kept| {
         if let Some((_, record)) = kept.as_ref().filter(|(stored, _)| stored == value) {
@@ -312,8 +314,8 @@ pub(super) fn auxiliary_record<T>(
     }
 }
 
-/// Returns the latest value of a key that is not in memory: the one that waits to be flushed, or the fetched one.
-/// `None` = it must be fetched.
+/// Returns the latest value of a key whose object is not in memory: the value that waits to be flushed, or else the
+/// fetched value. Returns `None` if it must be fetched, and `Some(None)` if there is no such record.
 pub(super) fn latest_value<'a>(
     state: &'a State,
     key: &[u8],
