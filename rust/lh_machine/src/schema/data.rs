@@ -53,7 +53,7 @@ impl<'a> Data<'a> {
         Some(Self { raw: &start[..start.len() - rest.len()], content })
     }
 
-    /// Returns the member of an object; the last one if it has several of this name (01/VAL-3).
+    /// Returns the member of an object; the last member if several have this name (01/VAL-3).
     pub fn member(&self, name: &str) -> Option<&Self> {
         let Content::Members(members) = &self.content else { return None };
         members.iter().rev().find(|(key, _)| key == name).map(|(_, member)| member)

@@ -69,7 +69,8 @@ impl ExactNumber {
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 
-    /// Returns whether this is a multiple of a number. One of more than 38 digits is not.
+    /// Returns whether this is a multiple of a number. The result is false if either number needs more than the 38
+    /// digits of an `i128`.
     pub fn is_multiple_of(&self, step: &Self) -> bool {
         let scale = step.places().1 as i64;
         self.scaled(scale).zip(step.scaled(scale)).is_some_and(|(it, step)| it.checked_rem(step).unwrap_or(0) == 0)

@@ -1,5 +1,7 @@
-//! Checks values at each place where they enter a run (03/E-1241 to E-1250). Without a schema, each function returns
-//! its value as it is. The checks of the contract follow.
+//! Checks values at each place where they enter a run (03/E-1241 to E-1250).
+//!
+//! Without a schema, each function returns its value as it is. The callers apply the contract's type checks afterwards.
+//! A *job* in this file is a task that a client runs on its own, as the only step of a generated workflow.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,7 +29,7 @@ use crate::{
     },
 };
 
-/// Start of the name of the workflow whose runs are the jobs of a task, and a variable that only it has (09/PY-60).
+/// Start of the name of a job's workflow. `JOB_VARIABLE` is a variable that only such workflows have (09/PY-60).
 const JOB_PREFIX: &str = "task-";
 pub(crate) const JOB_VARIABLE: &str = "delay-seconds";
 
@@ -73,7 +75,7 @@ pub(crate) fn task_of_jobs(spec: &CompiledWfSpec) -> Option<&str> {
     spec.id.name.strip_prefix(JOB_PREFIX).filter(|_| spec.variable_types.contains_key(JOB_VARIABLE))
 }
 
-/// Returns an INT as a DOUBLE if its rule has only floats, as a direct call converts it (03/E-1374).
+/// Returns an INT as a DOUBLE if its rule has only floats, as happens when the task is called directly (03/E-1374).
 fn widened(value: VariableValue, rule: &Rule, version: MachineVersion) -> VariableValue {
     let is_float = || rule.present_members().all(|it| matches!(it.kind, RuleKind::Double(_)));
     match value.value {
@@ -142,8 +144,9 @@ pub fn require_inputs(spec: &CompiledWfSpec, values: &Values, version: MachineVe
     Ok(())
 }
 
-/// Adds the omitted inputs that have a default in the schema. The contract requires those that allow `None` and have
-/// another default, because it would put that in place of a null (03/E-1404).
+/// Adds the omitted inputs that have a default in the schema. This concerns inputs such as `limit: int | None = 10`.
+/// The WfSpec declares them as required, because the contract would replace an explicit null by their default
+/// (03/E-1404).
 ///
 /// # Errors
 /// As [`inputs`].
@@ -173,8 +176,8 @@ pub fn with_defaults(
     Ok(values)
 }
 
-/// Returns the values that a job has in place of the defaults in its workflow, which may be outdated: the task's default
-/// for an omitted input, and a null that is given, unless the schema rules it out (03/E-1880).
+/// Returns the values that override the defaults in a job's workflow, which may be outdated (03/E-1880). An omitted
+/// input gets the TaskDef's present default. An explicit null stays null, unless the schema rules that out.
 pub fn job_defaults(
     spec: &CompiledWfSpec,
     values: &Values,
@@ -201,7 +204,8 @@ pub fn job_defaults(
     task_def.input_vars.iter().filter_map(default).collect()
 }
 
-/// Checks the inputs that a Python workflow gives to a child. Their classes are free, as in a call (03/E-1355).
+/// Checks the inputs that a Python workflow gives to a child. Only bounds and patterns are checked, not types, because
+/// a Python call checks no types either (03/E-1355).
 ///
 /// # Errors
 /// As [`inputs`], for a broken bound or pattern.
@@ -212,7 +216,7 @@ pub fn require_bounds(spec: &CompiledWfSpec, values: &Values, version: MachineVe
         let Err(mismatch) = wire::read((schema, &field.rule), value, None, Strictness::Bounds, version) else {
             continue;
         };
-        // Python checks no default.
+        // A value that equals the default is accepted, because Python does not check defaults.
         if mismatch.is_out_of_bounds && wire::text_of(value).as_deref() != field.default.as_deref() {
             return Err(refusal(mismatch.inside(&field.name), false));
         }
@@ -248,7 +252,8 @@ pub fn task_input(
     read_named(rule, name, value, Some((declared, &defs)), false, version).map_err(|it| it.message)
 }
 
-/// Returns the corrected value of an input or a local in its stored encoding. Only an input has a `declared` type.
+/// Returns the corrected value of an input or a local variable in its stored encoding. Only an input has a `declared`
+/// type.
 ///
 /// # Errors
 /// As [`inputs`].
@@ -275,8 +280,8 @@ pub fn variable(
     }
 }
 
-/// Returns the content of an event that a run of one of these versions will get. It must fit one of them, and gets its
-/// stored encoding only if all agree on that.
+/// Returns the content of an event that a run of one of these versions will get. The content must fit at least one
+/// version. It is converted to its stored encoding only if all versions have the same schema for it.
 ///
 /// # Errors
 /// As [`inputs`], for the first version.
@@ -289,7 +294,8 @@ pub fn event<'a>(
 ) -> Result<VariableValue, Rejection> {
     let receivers: Vec<_> = receivers.collect();
     let stored = read_event(receivers.iter().copied(), name, content, declared, version)?;
-    // The text of a number, which no schema has taken for a decimal (03/E-1381).
+    // A number may be sent as JSON text to keep its digits. If no schema has read it as a decimal, it becomes an
+    // ordinary number (03/E-1381).
     let mut stored = match &stored.value {
         Some(Value::JsonObj(text))
             if version.is_at_least(STRICT_SCHEMAS) && text.starts_with(|it: char| it == '-' || it.is_ascii_digit()) =>
@@ -327,7 +333,7 @@ fn read_event<'a>(
         (Some(schema), None) => {
             match wire::read((schema, &schema.root), &content, declared, Strictness::Strict, version) {
                 Ok(stored) => Ok(stored.unwrap_or(content)),
-                // A request has its content in a field of that name.
+                // A request has its content in a field named `content`, so the path already begins with that name.
                 Err(it) if name.starts_with(REQUEST_PREFIX) && it.is_inside("content") => Err(refusal(it, false)),
                 Err(it) => Err(refusal(it.inside("content"), false)),
             }
@@ -336,8 +342,8 @@ fn read_event<'a>(
     }
 }
 
-/// Returns the content of an event for the node that has claimed it. It may have been sent before the version of its run
-/// was known. If it does not fit, the workflow's own reader reports that.
+/// Returns the content of an event for the node that has claimed it. The event is converted here again, because it may
+/// have been sent before the version of its run was known. If it does not fit, the workflow's own reader reports that.
 pub fn claimed_event(
     spec: &CompiledWfSpec,
     name: &str,
@@ -356,8 +362,8 @@ pub fn has_form(spec: &CompiledWfSpec, form: &str) -> bool {
     spec.schemas().is_some_and(|it| it.forms.contains_key(form))
 }
 
-/// Returns the output of a user task with these results; `None` if its form has no schema. A text in a field that is no
-/// text is JSON.
+/// Returns the output of a user task with these results; `None` if its form has no schema. A text that is given for a
+/// field of another type, such as a list, is read as JSON.
 ///
 /// # Errors
 /// As [`inputs`].
@@ -390,8 +396,8 @@ pub fn answer(
     stored.and_then(|it| it.map_or_else(|| wire::value_of(&text, None), Ok)).map(Some).map_err(|it| refusal(it, true))
 }
 
-/// Returns the result of a task in its stored encoding. `schemas` are those of the run's version, and `present` those of
-/// the TaskDef, whose enums may have more members by now (03/E-2460).
+/// Returns the result of a task in its stored encoding. `schemas` are those of the run's version, and `present` those
+/// of the TaskDef, whose enums may have more members by now (03/E-2460).
 ///
 /// # Errors
 /// The message for the failed attempt.
@@ -415,7 +421,8 @@ fn read_task_result(
     version: MachineVersion,
 ) -> Result<VariableValue, String> {
     let Some(expected) = schemas.and_then(|it| it.task_results.get(task_def)) else { return Ok(output) };
-    // Its worker has read the value back with these notes, which may say more than the annotation (03/E-2202).
+    // A result with required type notes is not checked. Its worker has already read the value back with these notes,
+    // which may say more than the annotation (03/E-2202).
     if !expected.is_external && type_notes::are_required(&output) {
         return Ok(output);
     }
@@ -440,7 +447,7 @@ pub fn run_result(
     context: &Context<'_>,
 ) -> VariableValue {
     let of_task = || {
-        // A parent may assign the result to a variable of the TaskDef's type.
+        // The result of a child is not converted, because its parent may assign it to a variable of the TaskDef's type.
         if context.machine_version.is_before(UNIFORM_ENCODINGS) || run.id().parent_wf_run_id.is_some() {
             return None;
         }

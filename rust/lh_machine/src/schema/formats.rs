@@ -74,7 +74,8 @@ impl TextFormat {
         }
     }
 
-    /// Returns the stored text of a value; `None` if it has another format. `is_lax` adds the forms of Pydantic.
+    /// Returns the stored text of a value; `None` if it has another format. With `is_lax`, the further notations that
+    /// Pydantic reads are accepted too.
     pub fn read(self, data: &Data<'_>, is_lax: bool) -> Option<String> {
         if self == Self::Bytes {
             return data.text().filter(|text| BASE64.decode(text).is_ok()).map(str::to_owned);

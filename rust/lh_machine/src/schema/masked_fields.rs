@@ -22,12 +22,13 @@ pub const RESULT: &str = "return";
 pub struct MaskedFields(BTreeMap<String, Vec<FieldPath>>);
 
 impl MaskedFields {
-    /// Reads them from the schemas of a function.
+    /// Reads the masked paths from the schemas of a workflow or a task.
     pub(super) fn parse(schemas: &Json) -> Self {
         Self(serde_json::from_value(schemas["masked_fields"].clone()).unwrap_or_default())
     }
 
-    /// Returns those of a workflow, or of the task whose jobs are its runs.
+    /// Returns the masked paths of a workflow. For the workflow of a job, which runs a single task, returns that
+    /// task's.
     pub fn of_inputs<'a>(spec: &'a CompiledWfSpec, definitions: &'a Definitions, tenant: &str) -> Option<&'a Self> {
         let schemas = spec.schemas().or_else(|| definitions.task_schemas(tenant, task_of_jobs(spec)?))?;
         Some(&schemas.masked_fields)

@@ -1,12 +1,12 @@
-//! Checks the values that enter a run against the JSON Schemas of its version, and gives them their one stored encoding (03
-//! section 16, decision 057).
+//! Checks the values that enter a run against the JSON Schemas of its version (03 section 16, decision 057).
 //!
 //! ```text
 //!   value ──► wire (JSON text) ──► data (tree) ──► reader (check, normalise) ──► wire (the declared type)
 //!   schema ──► rule (compiled once) ─────────────────┘  └── formats, decimal
 //! ```
 //!
-//! `entrances.rs` has one function for each place at which a value enters.
+//! A value can arrive in several encodings, such as a decimal as a number or as text. Its *stored encoding* is the form
+//! that a Python client would have sent. `entrances.rs` has one function for each place at which a value enters.
 
 mod data;
 mod decimal;
@@ -31,14 +31,15 @@ use self::{
 };
 use crate::{extensions, pb};
 
-/// The schemas of a version of a workflow, or of a TaskDef. Python's `definitions/spec_schemas.py` describes their text.
+/// The schemas of a version of a workflow, or of a TaskDef. Python's `definitions/spec_schemas.py` describes their
+/// text.
 #[derive(Debug, Default)]
 pub struct Schemas {
     inputs: Option<Schema>,
     result: Option<Schema>,
     variables: BTreeMap<String, Schema>,
     task_results: BTreeMap<String, TaskResult>,
-    /// What it expects of its children, by their workflows.
+    /// The results that the version expects of its child runs, by the names of their workflows.
     child_results: BTreeMap<String, Schema>,
     events: BTreeMap<String, Schema>,
     forms: BTreeMap<String, Schema>,
@@ -47,7 +48,7 @@ pub struct Schemas {
     masked_fields: MaskedFields,
     masked_task_fields: BTreeMap<String, MaskedFields>,
     owner_options: Option<OwnerOptions>,
-    /// By the names of the tasks of other applications.
+    /// The options that the version leaves to the owners of other applications' tasks, by the names of the tasks.
     delegated_options: BTreeMap<String, DelegatedOptions>,
     /// For each task: the classes that its owner raises or the version catches, by their former names.
     exception_aliases: Json,
@@ -84,7 +85,8 @@ impl Schemas {
             result: json.get("result").map(compile).transpose()?,
             variables: named("variables")?,
             task_results,
-            // Earlier releases have stored these without compiling them, so a fault must not invalidate the version.
+            // A schema that does not compile is skipped. Earlier releases stored these schemas without compiling them,
+            // so a fault in one of them must not invalidate the version.
             child_results: members("children")
                 .filter_map(|(name, child)| Some((name.clone(), compile(&child["result"]).ok()?)))
                 .collect(),
@@ -114,8 +116,8 @@ impl Schemas {
         }
     }
 
-    /// Compiles the schemas of a WfSpec; `None` if it has none. Only a resumable one can, so that no earlier machine
-    /// version has seen any.
+    /// Compiles the schemas of a WfSpec; `None` if it has none. Only a resumable WfSpec can have schemas. That keeps
+    /// the results of old logs, which have no such WfSpecs.
     ///
     /// # Errors
     /// As [`Self::parse`].

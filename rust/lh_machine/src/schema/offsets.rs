@@ -1,7 +1,7 @@
 //! Keeps the UTC offsets of times that arrive as text and are stored as TIMESTAMPs, which have none (03/E-5300).
 //!
-//! The offsets become the type notes that Python's client sends for the same value, so a worker cannot tell the two
-//! apart. `python/littlehorse/values/notes/format.py` describes the keys.
+//! The offsets become the type notes that Python's client sends for the same value, so a worker cannot tell which kind
+//! of client has sent the value. `python/littlehorse/values/notes/format.py` describes the keys.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ const ZONE_KEY: &[u8] = b"\"with\":";
 
 /// Adds the offsets in the JSON `text` to the value that was converted from it.
 pub fn keep(stored: &mut VariableValue, text: &str) {
-    // A sender that describes its zones knows more than their offsets.
+    // If the notes already have zones, they are kept, because a zone says more than an offset.
     if !has_timestamp(stored) || stored.type_notes.windows(ZONE_KEY.len()).any(|window| window == ZONE_KEY) {
         return;
     }
@@ -95,7 +95,8 @@ fn note_of_map(map: &pb::Map, sent: &Map<String, Json>) -> Option<Json> {
     (!keys.is_empty() || !parts.is_empty()).then(|| json!({"keys": keys, "parts": parts}))
 }
 
-/// Notes name the attributes of a Struct's class, which have the names of its fields in either of two spellings.
+/// Returns the note of a Struct. Notes use the names of the class's attributes, which equal the names of the fields
+/// either as they are or in snake case, so the note has both names.
 fn note_of_struct(structure: &pb::InlineStruct, sent: &Map<String, Json>) -> Option<Json> {
     let mut times = Map::new();
     for (name, field) in &structure.fields {

@@ -1,5 +1,7 @@
-//! Gives a call of another application's task the retries, the backoff and the timeout that its owner has deployed
-//! (04/E-4210). The caller's node has those of the release of the owner's package that the caller has imported.
+//! Gives a call of another application's task the options that the task's owner has deployed (04/E-4210).
+//!
+//! The options are the retries, the backoff and the timeout. The caller's node has them too, but from the release of
+//! the owner's package that the caller has imported, which may be outdated.
 
 use prost::Message;
 use serde_json::Value as Json;
@@ -50,7 +52,7 @@ pub(super) struct DelegatedOptions {
 }
 
 impl DelegatedOptions {
-    /// Reads them from what a version expects of a task; `None` for a task of its own application.
+    /// Reads the delegated options from what a version expects of a task; `None` for a task of its own application.
     pub(super) fn parse(task: &Json) -> Option<Self> {
         let names = task["owner_options"].as_array()?;
         let has = |option: &str| names.iter().any(|name| name.as_str() == Some(option));
@@ -80,14 +82,15 @@ pub(crate) fn apply(task_run: &mut pb::TaskRun, run: &Run, node_ref: NodeRunRef,
     }
 }
 
-/// Returns the options that an activation has given a task. Those that it has not are unset, and `retries` is -1.
+/// Returns the options that an activation has given a task. All other options are unset, which is -1 for `retries`
+/// because 0 is a valid number.
 fn options_of_call(run: &Run, node_ref: NodeRunRef) -> pb::TaskNode {
     let step = run.nodes.get(&node_ref).and_then(|record| record.step.as_deref());
     let Some(Node::Task(mut given)) = step.and_then(|step| pb::Node::decode(step.arguments.as_slice()).ok()?.node)
     else {
         return pb::TaskNode { retries: -1, ..Default::default() };
     };
-    // The step of a rescue has the whole node, including the options of the WfSpec.
+    // The step of a rescue has the whole node, including the options of the WfSpec. The call has not set those.
     if given.task_to_execute.is_some()
         && let Some(Node::Task(declared)) = run.node_of(node_ref).and_then(|node| node.node.as_ref())
     {

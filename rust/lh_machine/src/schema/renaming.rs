@@ -1,7 +1,9 @@
-//! Gives the result of a child the field names that its parent knows, where one side has the other's names as aliases
-//! (03/E-5441).
+//! Gives the result of a child run the field names that its parent knows (03/E-5441).
 //!
-//! It follows records, lists and maps, which may be optional, but no tuples or other unions. Python's
+//! The child (the *writer*) and the parent (the *reader*) may come from releases between which a field was renamed. If
+//! either side has the other's name as an alias, the field gets the reader's name.
+//!
+//! Renaming follows records, lists and maps, which may be optional, but no tuples or other unions. Python's
 //! `definitions/compatibility.py` requires a new major version for a field that is renamed anywhere else.
 
 use serde_json::Value as Json;
@@ -157,7 +159,7 @@ impl<'a> RulePair<'a> {
         }
     }
 
-    /// Renames the steps of a path, which has none for the items of a list.
+    /// Renames the steps of a path, which passes through lists without a step for their items.
     fn rename_path(self, path: &mut [Json]) {
         let mut rules = Some(self);
         for step in path {

@@ -36,7 +36,7 @@ pub struct Rule {
     pub is_lax: Option<bool>,
     /// Whether code of the user decides which values are valid.
     pub is_unchecked: bool,
-    /// Whether the contract has the value inside `{"value": ...}`.
+    /// Whether the value is sent inside `{"value": ...}`, because the contract has no type for its union.
     pub is_wrapped: bool,
     /// Whether the value is stored as it comes.
     pub is_as_sent: bool,
@@ -54,7 +54,7 @@ pub enum RuleKind {
     Text {
         length: LengthBounds,
         pattern: Option<TextPattern>,
-        /// Whether they apply to the text without the spaces around it.
+        /// Whether length and pattern apply to the text without the spaces around it.
         is_stripped: bool,
     },
     Formatted(TextFormat, FormatBounds),
@@ -98,7 +98,8 @@ pub struct LengthBounds {
 #[derive(Debug)]
 pub struct TextPattern {
     pub regex: regex::Regex,
-    /// Number of its positions. A match visits each at most once for a character.
+    /// Number of positions in the pattern, with repetitions written out. A match visits each position at most once for
+    /// each character.
     pub size: u64,
 }
 
@@ -128,7 +129,7 @@ pub struct FieldRule {
     pub name: String,
     pub rule: Rule,
     pub is_required: bool,
-    /// Other places of the field, which take precedence: paths of names and indexes.
+    /// Other names under which the field may be given, which take precedence. Each is a path of names and indexes.
     pub aliases: Vec<Vec<Json>>,
     /// The JSON text that replaces an omitted value.
     pub default: Option<String>,
@@ -159,7 +160,7 @@ impl Schema {
         if let RuleKind::Record(record) = &self.root.kind { &record.fields } else { &[] }
     }
 
-    /// Returns whether the result of a task can be wrong. Nobody reads one that is declared as None.
+    /// Returns whether the result of a task can be wrong. Nobody reads a result that is declared as None.
     pub fn has_rules_for_result(&self, is_external: bool) -> bool {
         !matches!(self.root.kind, RuleKind::Any | RuleKind::Null) && (is_external || !self.root.is_plain())
     }
@@ -176,7 +177,7 @@ impl Rule {
         })
     }
 
-    /// Returns the members of a union; for any other rule, that one.
+    /// Returns the members of a union; any other rule is its own only member.
     pub fn members(&self) -> &[Self] {
         if let RuleKind::Union(members) = &self.kind { members } else { std::slice::from_ref(self) }
     }
@@ -294,7 +295,7 @@ fn bounds_of(schema: &Json) -> NumberBounds {
     let limits =
         LIMITS.iter().filter_map(|&(name, allows, words)| Some(ValueLimit { bound: number(name)?, allows, words }));
     NumberBounds {
-        // The limits of 64 bits hold for every integer that is read.
+        // The bounds of 64 bits are dropped, because every integer that is read is checked against them anyway.
         limits: limits.filter(|it| !matches!(it.bound.to_integer(), Some(i64::MIN | i64::MAX))).collect(),
         step: number("multipleOf"),
         digits_max: schema["maxDigits"].as_u64(),
@@ -313,7 +314,8 @@ fn format_bounds_of(schema: &Json) -> FormatBounds {
     }
 }
 
-/// Compiles a pattern with the engine of Pydantic. One that it refuses, such as a look-ahead, is left to the worker.
+/// Compiles a pattern with the engine of Pydantic. A pattern that the engine refuses, such as a look-ahead, is left to
+/// the worker.
 fn pattern_of(pattern: &str) -> Option<TextPattern> {
     Some(TextPattern { size: positions(&regex_syntax::parse(pattern).ok()?), regex: regex::Regex::new(pattern).ok()? })
 }

@@ -1,4 +1,4 @@
-//! Takes a value in any encoding of the contract through the reader, and returns it in the encoding of its declared type.
+//! Passes a value in any encoding of the contract through the reader, and converts it to its declared type.
 
 use std::{borrow::Cow, collections::BTreeSet, ops::BitOr};
 
@@ -26,8 +26,8 @@ const WRAPPER: &str = "value";
 /// The type that the contract declares for a value, if any, with the StructDefs that it may refer to.
 pub type DeclaredType<'a> = Option<(&'a TypeDefinition, &'a dyn StructDefs)>;
 
-/// Checks a value against a rule of a schema. Returns its stored encoding; `None` if it has that already. What JSON cannot
-/// express, such as NaN or malformed text, is left to the checks of the contract.
+/// Checks a value against a rule of a schema. Returns its stored encoding; `None` if it has that already. What JSON
+/// cannot express, such as NaN or malformed text, is left to the checks of the contract.
 ///
 /// # Errors
 /// The first part that does not fit.
@@ -44,7 +44,7 @@ pub fn read(
         Content::Members(members) if rule.is_wrapped && members.len() == 1 => data.member(WRAPPER),
         _ => None,
     };
-    // Each member of such a union has its own reader, so that all of them are tried.
+    // A union that is stored as sent is valid if any member accepts it, so each member is tried separately.
     let mut reading = match rule
         .members()
         .iter()
@@ -54,7 +54,8 @@ pub fn read(
         Some(reading) => reading,
         None => reader::read(schema, rule, wrapped.unwrap_or(&data), strictness, version)?,
     };
-    // Only a Struct can say which of its fields are masked.
+    // The value stays as it is if it was only to be checked, or if it has a Struct. JSON could not say which fields of
+    // the Struct are masked.
     if matches!(strictness, Strictness::Python | Strictness::Bounds) || has_struct(value) {
         return Ok(None);
     }
@@ -91,8 +92,8 @@ pub fn read(
     Ok(Some(stored))
 }
 
-/// Gives the fields of Structs in JSON the names of their StructDef, and returns whether one had another. Published
-/// Python clients write those of the attributes (03/E-1382).
+/// Gives the fields of Structs in JSON the names that their StructDef has, and returns whether any field was renamed.
+/// The published Python clients write the names of the attributes instead, in snake case (03/E-1382).
 fn name_fields(json: &mut Json, declared: &TypeDefinition, defs: &dyn StructDefs) -> bool {
     let rename_all =
         |parts: Vec<&mut Json>, item| parts.into_iter().map(|it| name_fields(it, item, defs)).fold(false, BitOr::bitor);
@@ -133,7 +134,7 @@ fn has_distinct_keys(data: &Data<'_>) -> bool {
     members.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() == members.len()
 }
 
-/// Returns whether a value needs no conversion to a type. An INT is a DOUBLE, and keeps its class.
+/// Returns whether a value needs no conversion to a type. An INT is accepted as a DOUBLE, and stays an INT.
 fn has_encoding(value: &VariableValue, declared: &TypeDefinition) -> bool {
     match (&value.value, types::kind(declared)) {
         (None, _) | (Some(Value::Int(_)), types::TypeKind::Primitive(VariableType::Double)) => true,
@@ -183,12 +184,12 @@ pub fn text_of(value: &VariableValue) -> Option<Cow<'_, str>> {
     }))
 }
 
-/// Converts JSON text to a value of the declared type, or else of its own.
+/// Converts JSON text to a value of the declared type, or else of the type that the JSON suggests.
 ///
 /// # Errors
 /// The type has no such value, or it is too large.
 pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue, Mismatch> {
-    // The errors of the conversion quote the value.
+    // The errors of the conversion quote the value, which may be masked, so they are replaced.
     let unfit = |declared: &TypeDefinition| match types::name(declared) {
         name if name.contains("TIMESTAMP") => Mismatch::new("must have a time zone in each time"),
         name => Mismatch::new(format!("must fit the type {name}")),
@@ -202,11 +203,12 @@ pub fn value_of(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue,
     }
 }
 
-/// Returns the result of a run in the one encoding of its type, which published clients can read; `None` if it has that.
+/// Returns the result of a run in the one encoding of its type, which published clients can read; `None` if it has that
+/// encoding already.
 pub fn result_of(rule: &Rule, value: &VariableValue) -> Option<VariableValue> {
     let is = |format| rule.present_members().all(|it| matches!(it.kind, RuleKind::Formatted(own, _) if own == format));
     match value.value.as_ref()? {
-        // A TIMESTAMP would lose any other zone.
+        // Only a time in UTC is converted, because a TIMESTAMP would lose any other zone.
         Value::Str(text) if is(TextFormat::DateTime) && (text.ends_with("+00:00") || text.ends_with('Z')) => {
             instant::parse(text).map(|it| value::of(Value::UtcTimestamp(it)))
         }
@@ -221,8 +223,8 @@ pub fn container_as_json(value: &VariableValue) -> Option<VariableValue> {
     value_of(&text_of(Some(value).filter(|_| is_container)?)?, None).ok()
 }
 
-/// Returns an Array or a Map of Structs as the JSON that a worker writes for it (03/E-1761). `None` if `attributes` lacks
-/// one of them, or a field is masked, which only a Struct can say.
+/// Returns an Array or a Map of Structs as the JSON that a worker writes for it (03/E-1761). `None` if `attributes`
+/// lacks one of the StructDefs, or if a field is masked, which JSON cannot express.
 pub fn structs_as_json(value: &VariableValue, attributes: &Json) -> Option<VariableValue> {
     if !matches!(value.value, Some(Value::Array(_) | Value::Map(_))) || value::mask::has_masked_fields(value) {
         return None;

@@ -1,5 +1,8 @@
-//! Checks JSON against rules, and writes its stored encoding. `scalars.rs` reads single values, and `records.rs` objects
-//! with fields. No refusal quotes a value, because it may be masked.
+//! Checks JSON against the rules of a schema, and writes its stored encoding.
+//!
+//! The reader imitates the two ways in which a worker reads a value: Pydantic inside Pydantic models, and elsewhere the
+//! SDK's *converter* (`values/converter/`). A *part* is the value or any item or field inside it. `scalars.rs` reads
+//! single values, and `records.rs` objects with fields. No refusal quotes a value, because it may be masked.
 
 mod records;
 mod scalars;
@@ -15,12 +18,12 @@ use super::{
 };
 use crate::{MachineVersion, version::STRICT_SCHEMAS};
 
-/// The steps that any value may take, and those that each of its bytes adds. A step is the visit of a part or a field.
-/// Only unions whose members look the same, inside each other, need more.
+/// The budget of steps for any value, and the further steps for each of its bytes. A step is the visit of a part or a
+/// field. Only nested unions whose members look the same can exceed the budget.
 const STEPS_MIN: usize = 200_000;
 const STEPS_PER_BYTE: usize = 8;
 
-/// Maximum sum, over the texts in a value, of their bytes times the positions of their patterns.
+/// Budget for matching patterns: the sum, over all texts in a value, of their bytes times the size of their patterns.
 const PATTERN_STEPS_MAX: u64 = 1 << 25;
 
 /// Maximum number of rules inside each other. JSON has 64 levels, each with a union, a reference and a record.
@@ -100,21 +103,22 @@ pub struct StoredEncoding {
     pub is_changed: bool,
     /// Whether a decimal came as a number with more digits than a double has.
     pub has_long_number: bool,
-    /// The type note that names the omitted fields of models whose defaults were filled in (03/E-2204). While a value is
-    /// being read, it is the note of the latest part.
+    /// The type note that names the omitted fields of models whose defaults were filled in (03/E-2204). While a value
+    /// is being read, it is the note of the latest part.
     pub unset_fields: Option<Json>,
 }
 
 struct Reader<'a> {
     schema: &'a Schema,
     reading: StoredEncoding,
-    /// `None` once they are used up.
+    /// The remaining budget of steps; `None` once it is used up.
     steps: Option<usize>,
     pattern_steps: u64,
     depth: usize,
-    /// Whether it only matters if a part fits. Comparing inner members would double the work at each level.
+    /// Set while the reader only tests whether a rival member of a union fits. Inner unions are then not checked for
+    /// ambiguity, which would double the work at each level.
     is_probing: bool,
-    /// Whether the rules of parts that only a validator judges are applied, too.
+    /// Whether rules with `is_unchecked`, whose values a validator of the user judges, are applied too.
     follows_hints: bool,
     version: MachineVersion,
 }
@@ -255,7 +259,8 @@ impl Reader<'_> {
         let (mut inner, mut is_out_of_bounds) = (None, false);
         let mut is_unknown_choice = false;
         for (position, &(distance, member)) in ranked.iter().enumerate() {
-            // The converter tries only the closest record, and Pydantic all that have the right tags and fields.
+            // After a record has failed in a field, the converter tries no other member. Pydantic (lax) goes on with
+            // all members that have the right tags and fields.
             if inner.is_some() && (strictness != Strictness::Lax || !distance.is_possible()) {
                 break;
             }
@@ -297,8 +302,10 @@ impl Reader<'_> {
         outcome.map(|()| encoding)
     }
 
-    /// Writes the encoding that a member of a union gives to data. If another member takes the data or that encoding, the
-    /// change could decide which one the worker reads, so the data stays as it came (03/E-1356). Each of the `rivals`
+    /// Writes the encoding that a member of a union gives to data.
+    ///
+    /// The `rivals` are the other members that might fit. If a rival accepts the data or that encoding, the change
+    /// could decide which member the worker chooses, so the data stays as it came (03/E-1356). The flag with each rival
     /// says whether it has yet to be tried with the data.
     fn write_member<'r>(
         &mut self,
@@ -328,7 +335,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Copies a single value if a rule needs no conversion for it, and returns whether it has.
+    /// Copies a single value if a rule needs no conversion for it, and returns whether the value was copied.
     fn takes_unchanged(&mut self, rule: &Rule, data: &Data<'_>) -> bool {
         let is_taken = self.read_separately(rule, data, Strictness::Strict).is_ok_and(|it| it.text == data.raw);
         if is_taken {

@@ -20,7 +20,8 @@ pub(super) type Members<'a> = [(Cow<'a, str>, Data<'a>)];
 
 type ByName<'a> = BTreeMap<&'a str, &'a Data<'a>>;
 
-/// How badly data fits a member of a union.
+/// How badly data fits a member of a union. Members are tried in this order. A *tag* is a field with a fixed set of
+/// values, such as `kind: Literal["card"]`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MemberDistance {
     wrong_tags: usize,
@@ -63,7 +64,7 @@ impl Reader<'_> {
         Ok(distance)
     }
 
-    /// Makes the refusal of a tag that no member of a union has name the tags of all.
+    /// Improves the refusal of a tag that no member of a union accepts, so that it lists the tags of all members.
     pub(super) fn with_all_tags(&mut self, members: &[Rule], data: &Data<'_>, mismatch: Mismatch) -> Mismatch {
         let [MismatchStep::Name(name)] = mismatch.path.as_slice() else { return mismatch };
         let Some(tag) = data.member(name).filter(|_| self.version.is_at_least(STRICT_SCHEMAS)) else { return mismatch };
@@ -89,7 +90,8 @@ impl Reader<'_> {
         Ok(members.iter().map(|(name, member)| (name.as_ref(), member)).collect())
     }
 
-    /// Reads an object. Only a record that `is_model` can tell an omitted field from one that has its default.
+    /// Reads an object. Only a Pydantic model (`is_model`) can tell an omitted field from a field that has its default,
+    /// so only its omitted fields are listed in a type note.
     pub(super) fn read_record(
         &mut self,
         record: &RecordRule,
@@ -108,7 +110,8 @@ impl Reader<'_> {
             self.write(&quoted(&field.name));
             self.write(":");
             if let Some((key, found)) = find(field, &given) {
-                // Pydantic would prefer any alias that remained.
+                // All aliases of the field are dropped from the output, because Pydantic would prefer an alias to the
+                // name.
                 used.extend(field.aliases.iter().filter_map(|path| path.first()?.as_str()));
                 self.reading.is_changed |= key != field.name;
                 let name =
@@ -147,17 +150,19 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Writes the value of an omitted field, and returns whether there is one. Many programs omit nulls.
+    /// Writes the value of an omitted field, and returns whether there is one. A required field that allows null gets
+    /// null, because many programs omit nulls.
     fn fill(&mut self, field: &FieldRule, strictness: Strictness) -> Result<bool, Mismatch> {
         let null = (field.is_required && field.rule.is_optional()).then_some("null");
         let Some(text) = field.default.as_deref().or(null) else { return Ok(false) };
         self.spend(text.len() / 8)?;
-        // Python checks no default. One that does not fit its own type is left to the worker.
+        // Python does not check defaults. So a default that does not fit its type is no error, and is left to the
+        // worker.
         Ok(Data::parse(text).is_some_and(|default| self.read(&field.rule, &default, strictness).is_ok()))
     }
 }
 
-/// Returns whether a name alone is another place of a field.
+/// Returns whether `name` is a simple alias of a field, as opposed to a step of a longer alias path.
 fn has_alias(field: &FieldRule, name: &str) -> bool {
     field.aliases.iter().any(|path| matches!(path.as_slice(), [only] if only == name))
 }

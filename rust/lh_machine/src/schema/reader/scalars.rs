@@ -44,7 +44,7 @@ impl Reader<'_> {
                 let double = number_in(data, is_lax).map(|it| it.to_double()).and_then(serde_json::Number::from_f64);
                 let text = double.ok_or_else(|| must_be("a number"))?.to_string();
                 ExactNumber::parse(&text).map_or(Ok(()), |it| check_bounds(&it, bounds, true))?;
-                // Outside a model, a whole number stays one, as in Python.
+                // Outside a Pydantic model, a whole number is not converted to a float, as in Python.
                 if is_lax { text } else { data.raw.to_owned() }
             }
             (RuleKind::Decimal(bounds), _) => return self.read_decimal(bounds, data, strictness),
@@ -78,7 +78,7 @@ impl Reader<'_> {
 
     fn read_decimal(&mut self, bounds: &NumberBounds, data: &Data<'_>, strictness: Strictness) -> Result<(), Mismatch> {
         let Some(number) = data.number().or(data.text()).and_then(ExactNumber::parse) else {
-            // Python programs use them for "no limit" and "unknown".
+            // Infinity and NaN are accepted, because Python programs use them for "no limit" and "unknown".
             let is_special = matches!(data.text(), Some("Infinity" | "-Infinity" | "NaN"));
             if is_special && strictness != Strictness::Lax && bounds.limits.is_empty() {
                 return self.copy(data);
@@ -175,6 +175,7 @@ fn check_bounds(number: &ExactNumber, bounds: &NumberBounds, is_double: bool) ->
 /// Checks the stored text of a value. A bound that cannot be compared with it is left to the worker.
 fn check_format(text: &str, format: TextFormat, bounds: &FormatBounds) -> Result<(), Mismatch> {
     let has_zone = || format.position(text).is_some_and(|(_, has_zone)| has_zone);
+    // In the standard text of a UUID, the digit at index 14 is the version.
     let version = || text.chars().nth(14)?.to_digit(16).map(u64::from);
     let broken = bounds.limits.iter().find(|limit| {
         let positions = format.position(text).zip(format.position(&limit.bound));
