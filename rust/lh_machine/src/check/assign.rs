@@ -19,7 +19,8 @@ pub(super) fn require(
     require_argument(view, assignment, target, &|| false)
 }
 
-/// Does the same for an argument. If its receiver `is_python`, JSON is converted to its type, and back (03/E-1247).
+/// Checks an argument like [`require`]. If its receiver `is_python`, JSON is also accepted for an Array, a Map or a
+/// Struct, and the reverse, because the server converts such values (03/E-1247).
 ///
 /// # Errors
 /// As [`require`].

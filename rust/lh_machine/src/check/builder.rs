@@ -51,7 +51,8 @@ pub(super) fn map_type(view: &ThreadSpecView<'_>, builder: &pb::MapBuilder) -> R
     Ok(pb::TypeDefinition { defined_type: Some(DefinedType::InlineMapDef(Box::new(declared))), masked: false })
 }
 
-/// Evaluates each part once: twice per level would be exponential in the depth of nested builders.
+/// Checks the entries of a map builder. Each key and value is typed only once, because twice per level would take
+/// exponential time for nested builders.
 fn require_entries(
     view: &ThreadSpecView<'_>,
     builder: &pb::MapBuilder,

@@ -20,6 +20,7 @@ pub(super) fn require_legacy(view: &ThreadSpecView<'_>, legacy: &pb::LegacyEdgeC
 /// run time.
 pub(super) fn require(view: &ThreadSpecView<'_>, condition: &pb::VariableAssignment) -> Result<(), Reason> {
     if let Some(Source::Expression(expression)) = &condition.source {
+        // With a cast (`target_type`), the type of the cast decides instead of the operation, and is checked below.
         match expression.operation {
             Some(Operation::Comparator(comparator)) if condition.target_type.is_none() => {
                 return require_comparison(view, comparator, expression.lhs.as_deref(), expression.rhs.as_deref());
@@ -38,7 +39,8 @@ pub(super) fn require(view: &ThreadSpecView<'_>, condition: &pb::VariableAssignm
     Err(NOT_BOOL.to_owned())
 }
 
-/// Rejects operations that cannot return a BOOL, whatever their operands are (CMP-5).
+/// Rejects operations that cannot return a BOOL, whatever their operands are (CMP-5). ASSIGN can return a BOOL, because
+/// it returns its right operand.
 fn require_logical(number: i32) -> Result<(), Reason> {
     use pb::VariableMutationType::{And, Assign, Or};
     match pb::VariableMutationType::try_from(number) {

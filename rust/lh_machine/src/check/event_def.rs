@@ -4,8 +4,8 @@ use super::{DefinitionLookup, name, same, timestamp, types};
 use crate::rejection::RejectionCode;
 use crate::{Rejection, pb, value};
 
-/// Checks an ExternalEventDef (EE-1) and returns the object for the response: the stored one if nothing changed,
-/// otherwise one that replaces it (EE-2), created at `now_ms` (milliseconds since 1970).
+/// Checks an ExternalEventDef (EE-1) and returns the object for the response: the stored definition if nothing changed,
+/// otherwise a definition that replaces it (EE-2), created at `now_ms` (milliseconds since 1970).
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` for an invalid name or type.
@@ -62,6 +62,8 @@ pub fn put_workflow_event_def(
             content_type: Some(content),
         });
     };
+    // A repeated request for the "latest" version of a StructDef must stay valid after that StructDef has changed. So
+    // the request is also compared with the versions of the stored definition filled in.
     let mut pinned = requested;
     types::adopt_return_pins(&mut pinned, stored.content_type.as_ref());
     if equals(&content, stored.content_type.as_ref()) || equals(&pinned, stored.content_type.as_ref()) {

@@ -1,5 +1,7 @@
-//! Rejects handler cycles: if the handlers of a ThreadSpec lead back to it, each failure or event starts more threads
-//! without end. The SDKs cannot produce such specs.
+//! Rejects cycles of failure and interrupt handlers.
+//!
+//! If the handlers of a ThreadSpec lead back to it, each failure or event starts more threads without end. The SDKs
+//! cannot produce such specs.
 
 use std::collections::BTreeMap;
 

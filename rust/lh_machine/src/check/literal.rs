@@ -6,7 +6,8 @@ use super::types::{self, MAX_DEPTH};
 use super::{DefinitionLookup, Reason};
 use crate::{pb, value};
 
-/// Writes JSON text canonically, rejects malformed text, and pins the StructDefs of struct values.
+/// Writes JSON text canonically, rejects malformed text, and pins the StructDefs of struct values, which replaces
+/// "latest" by a version number.
 pub(super) fn normalize(literal: &mut pb::VariableValue, definitions: &dyn DefinitionLookup) -> Result<(), Reason> {
     require_bounded(literal)?;
     let mut pending = vec![literal];

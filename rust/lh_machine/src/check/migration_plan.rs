@@ -1,5 +1,4 @@
-//! Checks PutWorkflowMigrationPlan (02 section 16.2): whether active runs can migrate to another version of their
-//! WfSpec.
+//! Checks PutWorkflowMigrationPlan: whether active runs can migrate to another version (02 section 16.2).
 
 use std::collections::{BTreeMap, BTreeSet};
 

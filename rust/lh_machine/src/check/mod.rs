@@ -9,6 +9,9 @@
 //!
 //! Every check is a pure function of the request and of the results of [`DefinitionLookup`]. Types are compared by
 //! `value::types`, which evaluation uses too: there is one table of casts and operators.
+//!
+//! To *pin* a reference is to replace "the latest version" by that version's number, so that later definitions do not
+//! change its meaning.
 
 mod assign;
 mod builder;

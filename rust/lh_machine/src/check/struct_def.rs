@@ -59,7 +59,8 @@ pub fn validate_struct_def_evolution(
     Ok(violations(&stored, &schema, compatibility).is_empty())
 }
 
-/// Checks the fields of a schema and converts them to the form that is stored (SD-3..SD-5); types must be bounded.
+/// Checks the fields of a schema and converts them to the form that is stored (SD-3..SD-5). The caller must have
+/// checked the depth of the types with `types::require_bounded`.
 pub(super) fn normalize_schema(
     schema: &mut pb::InlineStructDef,
     definitions: &dyn DefinitionLookup,

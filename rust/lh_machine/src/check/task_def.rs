@@ -4,7 +4,7 @@ use super::{DefinitionLookup, Reason, literal, name, same, timestamp, types};
 use crate::rejection::RejectionCode;
 use crate::{Rejection, pb};
 
-/// The result of a Python task that masks it, but has no annotation for it (E-3321).
+/// The return type of a Python task that masks its result, but has no annotation for that result (E-3321).
 const MASKED_ANYTHING: pb::ReturnType =
     pb::ReturnType { return_type: Some(pb::TypeDefinition { masked: true, defined_type: None }) };
 
@@ -21,7 +21,8 @@ pub fn put_task_def(
     let normal = new_task_def(request.clone(), definitions, now_ms)?;
     let Some(stored) = definitions.task_def(&request.name) else { return Ok(normal) };
     let mut pinned = with_pins_of(requested(request.clone(), now_ms), &stored);
-    // Added inputs have no pins to adopt.
+    // A *pin* is the StructDef version that "latest" has become. New inputs have no stored pins to adopt, so they are
+    // taken from `normal`, with today's versions.
     pinned.input_vars.truncate(stored.input_vars.len());
     pinned.input_vars.extend(normal.input_vars.iter().skip(stored.input_vars.len()).cloned());
     if let Some(merged) = merge(normal, &stored).or_else(|| merge(pinned, &stored)) {
@@ -31,7 +32,7 @@ pub fn put_task_def(
     Err(Rejection::new(RejectionCode::AlreadyExists, message))
 }
 
-/// Checks a TaskDef as if none had its name, so that it can replace one (E-2440).
+/// Checks a TaskDef as if no TaskDef had its name, so that it can replace a stored TaskDef (E-2440).
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` for an invalid name or type.
@@ -115,7 +116,7 @@ fn merge(mut requested: pb::TaskDef, stored: &pb::TaskDef) -> Option<pb::TaskDef
     Some(merged)
 }
 
-/// Masks each input and the result in both TaskDefs if one of them does, and returns the second one (TD-5).
+/// Masks each input and the result in both TaskDefs if one of them does, and returns `stored` with these masks (TD-5).
 fn share_masks(requested: &mut pb::TaskDef, mut stored: pb::TaskDef) -> pb::TaskDef {
     let inputs = requested.input_vars.iter_mut().zip(&mut stored.input_vars);
     let inputs = inputs.filter_map(|(one, other)| one.type_def.as_mut().zip(other.type_def.as_mut()));

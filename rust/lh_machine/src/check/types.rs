@@ -1,4 +1,6 @@
 //! Checks and normalizes types in definitions: written out, pinned and bounded before they are stored (02 section 3).
+//!
+//! To *pin* a reference to a StructDef is to replace the version -1, "latest", by that version's number.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Computes the version of a WfSpec: frozen variables, breaking changes and the next number (section 11).
+//!
+//! *Frozen* is the contract's word here, and is unrelated to the frozen code of Python workflows. A variable is frozen
+//! once a version has it as public or as a required input. Later versions must then keep its type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +38,8 @@ pub(super) fn frozen(spec: &pb::WfSpec, latest: Option<&pb::WfSpec>) -> Result<V
             is_equal_except_version(&pb::TypeDefinition { masked, ..other.clone() }, &expected)
                 || (extensions::is_resumable(spec) || is_of_jobs) && are_numbers(other, &expected)
         };
-        // Our deployments check whether anything still needs the old type (02/E-2441).
+        // A Python workflow or a job (the run of a single task) may change a type, because our deployments check
+        // whether anything still needs the old type (02/E-2441).
         let may_retype = extensions::is_resumable(spec) || is_of_jobs && types.contains_key(JOB_VARIABLE);
         if !declared.iter().any(is_kept) && !may_retype {
             let name = &variable.name;
@@ -110,8 +114,9 @@ fn name_of(declaration: &pb::ThreadVarDef) -> &str {
     declaration.var_def.as_ref().map_or("", |variable| variable.name.as_str())
 }
 
-/// Compares types (T-6) without StructDef versions. A repeated put with a `-1` variable must not fail because its
-/// StructDef has a new version; V-4 makes that a breaking change (V-6).
+/// Compares types (T-6) without StructDef versions. A repeated put whose variable refers to the latest version (`-1`)
+/// of a StructDef must not fail when that StructDef has a new version. It counts as a breaking change instead, by V-4
+/// (V-6).
 fn is_equal_except_version(left: &pb::TypeDefinition, right: &pb::TypeDefinition) -> bool {
     value::types::equal(&without_versions(left.clone()), &without_versions(right.clone()))
 }

@@ -46,7 +46,7 @@ pub fn put_wf_spec(
     Ok(internal::CheckedWfSpec { wf_spec: Some(spec), unchanged: false, seen: Vec::new() })
 }
 
-/// Rejects a WfSpec with too many nodes. One that is already stored may keep as many as it has.
+/// Rejects a WfSpec with too many nodes. A new version may have as many nodes as the latest stored version.
 fn require_size(threads: &BTreeMap<String, pb::ThreadSpec>, latest: Option<&pb::WfSpec>) -> Result<(), Rejection> {
     let count = |threads: &BTreeMap<String, pb::ThreadSpec>| threads.values().map(|thread| thread.nodes.len()).sum();
     let nodes: usize = count(threads);

@@ -18,7 +18,7 @@ const LATEST: i32 = -1;
 /// each node that starts it.
 pub(in super::super) type PinnedVersions = BTreeMap<(String, i32), i32>;
 
-/// Pins the major version of a static child (W-5).
+/// Pins the major version of a static child, whose WfSpec the node names directly: "latest" becomes a number (W-5).
 pub(super) fn normalize(
     node: &mut pb::RunChildWfNode,
     definitions: &dyn DefinitionLookup,

@@ -42,7 +42,7 @@ pub(super) fn require(view: &ThreadSpecView<'_>, node: &pb::TaskNode) -> Result<
     }
 }
 
-/// Returns the return type of a static task, or `None` for a dynamic, deleted or void one.
+/// Returns the return type of a static task, or `None` if the task is chosen at run time, was deleted or is void.
 pub(super) fn output_type(view: &ThreadSpecView<'_>, node: &pb::TaskNode) -> StaticType {
     match &node.task_to_execute {
         Some(TaskToExecute::TaskDefId(id)) => {

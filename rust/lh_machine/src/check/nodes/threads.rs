@@ -69,7 +69,7 @@ pub(super) fn require_wait(view: &ThreadSpecView<'_>, node: &pb::WaitForThreadsN
 }
 
 /// Checks inputs against the variables that a thread declares. The expressions are typed in the scope of `view` (X-26,
-///
+/// `input_is_supplied` means that the node itself sets the variable `INPUT`.
 pub(super) fn require_inputs(
     view: &ThreadSpecView<'_>,
     given: &BTreeMap<String, pb::VariableAssignment>,
