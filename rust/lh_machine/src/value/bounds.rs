@@ -1,5 +1,4 @@
-//! Limits the size and the nesting of values, so that a loop that doubles a string or nests structs cannot exhaust a
-//! server.
+//! Limits the size and nesting of values, so that a loop that doubles a string cannot exhaust a server.
 
 use std::cell::Cell;
 

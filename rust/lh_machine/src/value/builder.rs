@@ -85,8 +85,7 @@ fn sub_structure(
 /// Builds a Map: entries in order, converted to the map type if there is one. If a key occurs twice, the last value is
 /// stored in the first position (NEW-4).
 ///
-/// # Errors
-/// A failing entry, or one that cannot be converted.
+/// # Errors A failing entry, or an entry that cannot be converted.
 pub fn map_of(builder: &pb::MapBuilder, scope: &dyn Scope) -> Result<VariableValue, VarSubError> {
     let key_type = builder.map_type.as_ref().and_then(|def| def.key_type.as_deref());
     let value_type = builder.map_type.as_ref().and_then(|def| def.value_type.as_deref());

@@ -1,7 +1,8 @@
 //! Recognises JSON that is already canonical (VAL-2), without building a tree and writing it again.
 //!
-//! Our clients send canonical texts, and a value is checked again whenever it becomes the input of a task. The scanner
-//! may reject a canonical text, such as one with a `\u` escape. The parser then decides, and also describes errors.
+//! The *canonical* text of a JSON value is the compact text that the server writes for it. Our clients send canonical
+//! texts, and a value is checked again whenever it becomes the input of a task. The scanner may reject a canonical
+//! text, such as one with a `\u` escape. The parser then decides, and also describes errors.
 
 use super::json::{self, JSON_DEPTH_MAX};
 

@@ -1,7 +1,8 @@
-//! Remembers which long JSON texts are known to be canonical, so that a loop that appends to an array of thousands of
-//! items, or reads one of them, does not parse all of it in each step.
+//! Remembers which long JSON texts are known to be canonical, that is, exactly as the server would write them.
 //!
-//! Each thread remembers the texts that it used last. They only save work: no result depends on them.
+//! Without this cache, a loop that appends to an array of thousands of items, or reads one item, would parse the whole
+//! array in each step. Each thread remembers the texts that it used last. They only save work: no result depends on
+//! them.
 
 use std::{cell::RefCell, collections::VecDeque};
 

@@ -276,7 +276,7 @@ pub fn remove_key(
     match &left.value {
         Some(Value::JsonObj(_)) => {
             let mut members = json_members(left)?;
-            // `remove` would move the last member into the gap.
+            // `shift_remove` keeps the order, whereas `remove` would move the last member into the gap.
             members.shift_remove(&convert::to_text(right)?);
             written(Json::Object(members))
         }

@@ -131,7 +131,7 @@ pub fn contains(collection: &VariableValue, element: &VariableValue) -> Result<b
     }
 }
 
-/// Returns whether the item matches the expected one. Numbers are compared numerically; an object may have additional
+/// Returns whether the item matches the expected value. Numbers are compared numerically; an object may have additional
 /// members.
 fn covers(item: &Json, expected: &Json) -> bool {
     match (item, expected) {

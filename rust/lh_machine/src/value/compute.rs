@@ -47,7 +47,8 @@ pub(super) fn unsupported(operation: VariableMutationType, left: &VariableValue,
     ))
 }
 
-/// Evaluates AND and OR. The right operand is ignored if the left one decides the result (MUT-16).
+/// Evaluates AND and OR. The right operand is ignored if the left operand equals `deciding`: false for AND, true for OR
+/// (MUT-16).
 fn logical(left: &VariableValue, right: &VariableValue, deciding: bool) -> Result<VariableValue, VarSubError> {
     let result = if boolean(left)? == deciding { deciding } else { boolean(right)? };
     Ok(of(Value::Bool(result)))

@@ -10,8 +10,7 @@ use super::{Scope, VarSubError, compare, resolve, types};
 
 /// Returns whether the edge can be taken. An edge without a condition always can (CMP-4).
 ///
-/// # Errors
-/// A VSE if the condition cannot be evaluated to a boolean (CMP-7, CMP-8).
+/// # Errors A `VarSubError` if the condition cannot be evaluated to a boolean (CMP-7, CMP-8).
 pub fn edge_holds(edge: &pb::Edge, scope: &dyn Scope) -> Result<bool, VarSubError> {
     match &edge.edge_condition {
         None => Ok(true),
@@ -22,8 +21,7 @@ pub fn edge_holds(edge: &pb::Edge, scope: &dyn Scope) -> Result<bool, VarSubErro
 
 /// Evaluates a condition given as an assignment (CMP-5 … CMP-7). Path and cast of the outer expression are ignored.
 ///
-/// # Errors
-/// A VSE if it cannot be evaluated to a boolean.
+/// # Errors A `VarSubError` if the condition cannot be evaluated to a boolean.
 pub fn condition_holds(condition: &VariableAssignment, scope: &dyn Scope) -> Result<bool, VarSubError> {
     let Some(Source::Expression(expression)) = &condition.source else {
         return boolean(resolve::resolve_borrowed(condition, None, scope)?.as_ref());
@@ -50,8 +48,7 @@ pub fn condition_holds(condition: &VariableAssignment, scope: &dyn Scope) -> Res
 
 /// Evaluates a condition in the deprecated form (CMP-4).
 ///
-/// # Errors
-/// A VSE if an operand cannot be resolved or the operands cannot be compared.
+/// # Errors A `VarSubError` if an operand cannot be resolved or the operands cannot be compared.
 pub fn legacy_holds(condition: &pb::LegacyEdgeCondition, scope: &dyn Scope) -> Result<bool, VarSubError> {
     let left = resolve::operand(condition.left.as_ref(), scope)?;
     let right = resolve::operand(condition.right.as_ref(), scope)?;

@@ -34,7 +34,8 @@ pub fn render(format: &FormatString, scope: &dyn Scope) -> Result<VariableValue,
     for argument in &format.args {
         let argument = resolve::resolve_borrowed(argument, None, scope)?;
         if let Cow::Owned(computed) = &argument {
-            // Variables are borrowed; computed arguments stay in memory until the format is rendered.
+            // Variables are only borrowed, but computed arguments stay in memory until the format is rendered, so their
+            // total size is limited.
             computed_bytes += computed.encoded_len();
             bounds::check_bytes(computed_bytes)?;
         }
@@ -154,7 +155,8 @@ impl Placeholder {
             ("number", Some("percent")) => Ok(Some(Pattern::percent())),
             ("number", Some("currency")) => Ok(Some(Pattern::currency())),
             ("number", Some(_)) => Pattern::parse(style.unwrap_or("")).map(Some),
-            // Dates, times and choices depend on a locale or a time zone, which evaluation must not (section 0).
+            // Dates, times and choices are not supported, because they depend on a locale or a time zone, and an
+            // evaluation must give the same result on every server (01 section 0).
             _ => Err(VarSubError::new(format!("unknown format type '{}'", text::excerpt(kind)))),
         }
     }

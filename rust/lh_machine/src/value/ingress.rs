@@ -1,6 +1,7 @@
 //! Accepts values from clients: pins them to the declared type, validates them, and makes JSON canonical (section 3).
 //!
-//! Validation is always recursive, also where the reference system stops (ING-2).
+//! To *pin* a value is to give it the StructDef versions and element types of its declaration, in place of those that
+//! the client has sent. Validation is always recursive, also where LittleHorse's own server stops (ING-2).
 
 use crate::pb::{
     self, InlineStructDef, StructFieldDef, TypeDefinition, VariableType, VariableValue, type_definition::DefinedType,
@@ -31,8 +32,7 @@ pub fn accept(
 
 /// Accepts a task input and casts it to the declared primitive type (ING-6, 04/TW-9).
 ///
-/// # Errors
-/// A VSE whose message contains the name of the value's type.
+/// # Errors A `VarSubError` whose message contains the name of the value's type.
 pub fn task_input(
     declared: &TypeDefinition,
     value: VariableValue,
@@ -175,7 +175,7 @@ fn optional(
     }
 }
 
-/// Validates a struct. Its name must be the declared one; its version is set to the declared one (STR-9).
+/// Validates a struct. Its name must be the declared name; its version is set to the declared version (STR-9).
 fn typed_struct(
     declared: &pb::StructDefId,
     structure: pb::Struct,

@@ -96,7 +96,8 @@ fn scans_as_canonical(text: &str, shape: JsonShape) -> bool {
     text.starts_with(shape.opening()) && canonical_scan::is_canonical(text)
 }
 
-/// Returns whether the text is known to be a canonical text of this type. It is long, and not empty, then.
+/// Returns whether the text is known to be a canonical text of this type. Only long texts are remembered, so such an
+/// array or object is never empty.
 pub(super) fn is_canonical(text: &str, shape: JsonShape) -> bool {
     text.starts_with(shape.opening()) && canonical_texts::contains(text)
 }
@@ -120,7 +121,7 @@ pub fn write(json: &Json) -> Result<String, VarSubError> {
 pub(super) fn append(text: &str, item: &Json) -> Result<String, VarSubError> {
     let appended = format!("{},{item}]", &text[..text.len() - 1]);
     bounds::check_bytes(appended.len())?;
-    // The other items were checked before.
+    // Only the new item needs a check of its depth, because the other items were checked before.
     check_depth(&format!("[{item}]"))?;
     canonical_texts::remember(&appended);
     Ok(appended)

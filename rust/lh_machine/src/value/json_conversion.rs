@@ -1,4 +1,4 @@
-//! Converts JSON to the Array, Map or Struct of a declared type, and those to JSON (CST-7).
+//! Converts JSON to the Array, Map or Struct of a declared type, and back (CST-7).
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use serde_json::Value as Json;
@@ -49,7 +49,8 @@ pub fn convert(
     Ok(converted)
 }
 
-/// Converts what has a native form. [`ingress::accept`] rejects the rest, and adds the types.
+/// Converts JSON to the *native* form of a type: an Array, a Map, a Struct or a primitive value. A container that does
+/// not fit stays JSON; [`ingress::accept`] then rejects it, and adds the element types to all others.
 pub(crate) fn to_native(
     json: &Json,
     target: Option<&TypeDefinition>,

@@ -81,9 +81,9 @@ pub trait StructDefs {
 
 /// Data that an assignment can refer to while a run evaluates it.
 pub trait Scope: StructDefs {
-    /// Returns the variable (ASG-1), or a VSE if the name is out of scope. An unset oneof is NULL.
+    /// Returns the variable (ASG-1), or an error if the name is out of scope. An unset oneof is NULL.
     fn variable(&self, name: &str) -> Result<&pb::VariableValue, VarSubError>;
-    /// Returns the latest output of the node in the same ThreadRun (ASG-3), or a VSE.
+    /// Returns the latest output of the node in the same ThreadRun (ASG-3), or an error.
     fn node_output(&self, node_name: &str) -> Result<&pb::VariableValue, VarSubError>;
     /// Returns the machine version of the batch that is applied.
     fn machine_version(&self) -> MachineVersion {
@@ -104,7 +104,7 @@ pub trait Scope: StructDefs {
 /// The NULL value: an unset oneof (VAL-1).
 pub const NULL: pb::VariableValue = pb::VariableValue { value: None, type_notes: Vec::new() };
 
-/// A reference to [`NULL`] that lives as long as any other one.
+/// A reference to [`NULL`] with a static lifetime.
 pub const NULL_REF: &pb::VariableValue = &NULL;
 
 /// Creates a value of this case.

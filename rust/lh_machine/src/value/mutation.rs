@@ -19,8 +19,8 @@ use super::{
 /// * `declared`: the variable's type; `current`: its current value; `scope` includes earlier mutations of the same edge
 ///   (MUT-1).
 ///
-/// # Errors
-/// A VSE; the caller then changes no variable at all. The message does not name the variable (section 11 does).
+/// # Errors A `VarSubError`; the caller then changes no variable at all. The message does not name the variable
+/// (section 11 does).
 pub fn mutate(
     mutation: &VariableMutation,
     source_output: Option<&VariableValue>,
@@ -54,7 +54,7 @@ fn is_function(mutation: &VariableMutation) -> bool {
     matches!(&mutation.rhs_value, Some(RhsValue::RhsAssignment(assignment)) if functions::is_call(assignment))
 }
 
-/// Returns the right-hand side in any of its three forms. The deprecated ones are treated like an assignment (MUT-7).
+/// Returns the right-hand side in any of its three forms. The deprecated forms are treated like an assignment (MUT-7).
 fn right_hand_side<'m>(
     mutation: &'m VariableMutation,
     source_output: Option<&'m VariableValue>,

@@ -17,8 +17,7 @@ use super::{
 
 /// Returns the value of an assignment: its source, then its path, then its cast (CST-3).
 ///
-/// # Errors
-/// A VSE if the value cannot be computed (section 7).
+/// # Errors A `VarSubError` if the value cannot be computed (section 7).
 pub fn resolve(assignment: &VariableAssignment, scope: &dyn Scope) -> Result<VariableValue, VarSubError> {
     resolve_for(assignment, None, scope)
 }

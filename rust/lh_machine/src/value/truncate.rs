@@ -1,5 +1,7 @@
-//! Truncates texts that are too long for the object that stores them. A note replaces the middle, because the first
-//! line of a text, or the last one of a Python traceback, has the most information.
+//! Truncates texts that are too long for the object that stores them.
+//!
+//! A note replaces the middle, because the first line of a text, or the last line of a Python traceback, has the most
+//! information.
 
 /// Maximum length of the note, in bytes.
 const NOTE_BYTES: usize = 80;

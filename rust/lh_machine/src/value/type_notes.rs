@@ -36,20 +36,22 @@ const OMITTED: &[u8] = b"dnull";
 /// The key under which notes have a secret.
 const SECRET_KEY: &str = "secret";
 
-/// The key under which a result or an exception has what its task has changed in database rows (03/E-2215).
+/// The key of a *receipt* in the notes of a result or an exception: what its task has changed in database rows
+/// (03/E-2215).
 pub const RECEIPT_KEY: &str = "saved";
 
 thread_local! {
     /// Whether the batch that this thread applies keeps notes.
     static ARE_KEPT: Cell<bool> = const { Cell::new(true) };
-    /// Whether they can mask fields.
+    /// Whether notes can mask fields in that batch.
     static MASK_FIELDS: Cell<bool> = const { Cell::new(true) };
 
-    /// Whether it keeps argument bindings, and the marks of omitted arguments.
+    /// Whether that batch keeps argument bindings, and the marks of omitted arguments.
     static KEEPS_CALLS: Cell<bool> = const { Cell::new(true) };
 }
 
-/// Follows a machine version, like [`super::select_limit`].
+/// Selects the behaviour of a machine version for the commands that this thread applies next, like
+/// [`super::select_limit`].
 pub fn select_version(machine_version: MachineVersion) {
     ARE_KEPT.set(machine_version.is_at_least(TYPE_NOTES));
     MASK_FIELDS.set(machine_version.is_at_least(FIELD_MASKS));
@@ -87,7 +89,8 @@ pub fn are_required(value: &VariableValue) -> bool {
     kind_of(value) >= Some(NotesKind::Required)
 }
 
-/// Returns whether the notes of a value have a secret. Unlike [`kind_of`], it also serves reads.
+/// Returns whether the notes of a value have a secret. Unlike [`kind_of`], it ignores the machine version of the batch,
+/// so reads can use it too.
 pub fn have_secret(value: &VariableValue) -> bool {
     value.type_notes.first() == Some(&SECRET)
 }
@@ -111,7 +114,8 @@ pub fn carry<E>(
     convert(value).map(|converted| attach(converted, notes))
 }
 
-/// Returns a value as an earlier machine version would have decoded it, if the batch has one.
+/// Removes the notes that the machine version of the batch does not keep. The value is then as a release of that
+/// version would have decoded it.
 pub fn accept(mut value: VariableValue) -> VariableValue {
     let notes = std::mem::take(&mut value.type_notes);
     attach(value, notes)

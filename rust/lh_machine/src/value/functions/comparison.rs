@@ -16,7 +16,7 @@ use crate::{
 /// Returns the order of two numbers or two texts; `None` if one of them is NaN.
 pub(super) fn order(left: &VariableValue, right: &VariableValue) -> Result<Option<Ordering>, VarSubError> {
     if let (Some(Value::Str(left)), Some(Value::Str(right))) = (&left.value, &right.value) {
-        // UTF-8 has the order of code points.
+        // Comparing bytes is sufficient, because UTF-8 sorts in the order of code points.
         return Ok(Some(left.cmp(right)));
     }
     Ok(order_of_numbers(Numeric::of(left)?, Numeric::of(right)?))

@@ -1,5 +1,7 @@
-//! Builds and reads lists and dicts. A list is a `JSON_ARR` or an Array, a dict a `JSON_OBJ` or a Map whose keys are read
-//! as texts. Results are JSON, except that of `array`.
+//! Builds and reads lists and dicts.
+//!
+//! A list is a `JSON_ARR` or an Array, a dict a `JSON_OBJ` or a Map whose keys are read as texts. Results are JSON,
+//! except that of `array`.
 
 use prost::Message;
 use serde_json::{Map, Value as Json};
@@ -62,7 +64,7 @@ pub(super) fn list(items: &[&VariableValue]) -> Computed {
     json::to_value(&Json::Array(to_json(items)?))
 }
 
-/// Builds a dict from keys and items in turn.
+/// Builds a dict from alternating keys and items.
 pub(super) fn dict(pairs: &[&VariableValue]) -> Computed {
     let keys = pairs.iter().step_by(2).map(|key| text_of(key));
     let items = to_json(pairs)?.into_iter().skip(1).step_by(2);
@@ -70,7 +72,7 @@ pub(super) fn dict(pairs: &[&VariableValue]) -> Computed {
     json::to_value(&Json::Object(entries.collect::<Result<_, VarSubError>>()?))
 }
 
-/// Builds a dict from a list of keys with their items.
+/// Builds a dict from a list of `[key, item]` pairs.
 pub(super) fn dict_of_pairs(pairs: &VariableValue) -> Computed {
     let entries = items_of(pairs)?.into_iter().map(|pair| match pair.as_array().map(Vec::as_slice) {
         Some([Json::String(key), item]) => Ok((key.clone(), item.clone())),
@@ -172,7 +174,7 @@ pub(super) fn slice(sequence: &VariableValue, start: &VariableValue, stop: &Vari
     }
 }
 
-/// Returns a list with one item for each key and item of a dict.
+/// Returns a list with the result of `choose` for each key and item of a dict.
 pub(super) fn entries(dict: &VariableValue, choose: fn(Json, Json) -> Json) -> Computed {
     json::to_value(&entries_of(dict)?.into_iter().map(|(key, item)| choose(Json::String(key), item)).collect())
 }

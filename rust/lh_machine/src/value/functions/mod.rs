@@ -1,7 +1,8 @@
 //! Evaluates functions: the expressions of workflows that were compiled from Python (01/FUN-1 to FUN-4).
 //!
-//! A function returns exactly what Python returns for the same values, or it fails. The compiler tests with `ok` whether
-//! a call succeeds, and leaves the other cases to a worker, which raises Python's own exception.
+//! The contract has no function calls, so a call is encoded as a format string whose format is the function's name as
+//! BYTES. A function returns exactly what Python returns for the same values, or it fails. The compiler tests with `ok`
+//! whether a call succeeds, and leaves the other cases to a worker, which raises Python's own exception.
 //!
 //! `numbers` has the arithmetic, `containers` lists and dicts, `comparison` equality and order, and `printing` the text
 //! of values.
@@ -57,7 +58,8 @@ pub(super) fn call<'s>(
     match (name, arguments) {
         (b"same", [value]) => return resolve(value),
         (crate::calls::BINDING_FUNCTION, [value]) if type_notes::keeps_calls() => return resolve(value),
-        // It encloses the notes of a signed form, so that a server that would ignore the rules fails (06/E-4706).
+        // This function returns its argument, the notes of a form that needs signatures. It exists so that an older
+        // server, which would ignore the rules for signing, fails on the unknown function instead (06/E-4706).
         (b"ask_signed", [notes]) if scope.machine_version().is_at_least(SIGNED_FORMS) => return resolve(notes),
         (b"masked", [value]) => {
             scope.on_masked_read();
@@ -65,7 +67,8 @@ pub(super) fn call<'s>(
         }
         (b"ok", [value]) => return Ok(Cow::Owned(boolean(resolve(value).is_ok()))),
         (b"if", [test, then, otherwise]) => return resolve(if is_true(&*resolve(test)?)? { then } else { otherwise }),
-        // Resolving an Array would search all its items for masked fields, in each round of a loop over it.
+        // An Array is read directly from its variable. Resolving it would search all its items for masked fields, in
+        // each round of a loop over it.
         (b"len" | b"getitem", [list, index @ ..]) => {
             if let Some(array) = array_in_variable(list, scope) {
                 let index = index.iter().map(resolve).collect::<Result<Vec<_>, _>>()?;
@@ -80,7 +83,8 @@ pub(super) fn call<'s>(
     for argument in arguments {
         let value = resolve(argument)?;
         if let Cow::Owned(computed) = &value {
-            // Variables are borrowed; computed arguments stay in memory until the call has ended.
+            // Variables are only borrowed, but computed arguments stay in memory until the call has ended. Together
+            // they may have twice the maximum size of a value.
             computed_bytes += computed.encoded_len();
             bounds::check_bytes(computed_bytes / 2)?;
         }

@@ -97,7 +97,8 @@ pub(super) fn divide(left: &VariableValue, right: &VariableValue) -> Computed {
         (Int(left), Int(right)) if left != 0 => {
             let (dividend, divisor) = (u128::from(left.unsigned_abs()), u128::from(right.unsigned_abs()));
             let shift = dividend.leading_zeros();
-            // The quotient has at least 64 bits, so its last bit can stand for the remainder.
+            // The quotient has at least 64 bits, more than a DOUBLE keeps. Setting its last bit if there is a remainder
+            // therefore makes the conversion round correctly.
             let quotient = ((dividend << shift) / divisor) | u128::from((dividend << shift) % divisor != 0);
             let size = quotient as f64 / (1_u128 << shift) as f64;
             if (left < 0) == (right < 0) { size } else { -size }

@@ -8,7 +8,7 @@ use crate::{
     value::{bounds, of},
 };
 
-/// Returns the texts of the values, one behind the other.
+/// Returns the concatenated texts of the values.
 pub(super) fn join(parts: &[&VariableValue]) -> Computed {
     let mut text = String::new();
     for part in parts {
@@ -27,7 +27,8 @@ pub(super) fn join(parts: &[&VariableValue]) -> Computed {
 
 fn float_text(number: f64) -> String {
     let sign = if number.is_sign_negative() { "-" } else { "" };
-    // Of two shortest texts that are equally close, JSON's writer takes the even one, like Python and unlike `format!`.
+    // The digits come from JSON's writer. Of two shortest texts that are equally close, it takes the even one, like
+    // Python and unlike `format!`.
     let Some(shortest) = Number::from_f64(number.abs()).map(|it| it.to_string()) else {
         return if number.is_nan() { "nan".to_owned() } else { format!("{sign}inf") };
     };

@@ -30,7 +30,7 @@ pub(super) enum Operand {
         path: JsonPath,
     },
     Literal(Json),
-    /// A regular expression, and the steps that one byte of text costs.
+    /// A regular expression, and what matching one byte of text costs of the evaluation's `StepBudget`.
     Regex(Regex, usize),
 }
 

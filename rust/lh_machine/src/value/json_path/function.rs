@@ -119,7 +119,7 @@ impl Function {
     }
 }
 
-/// Returns the single node of a definite path.
+/// Returns the single node of a definite path, which is a path that can match at most one node.
 fn node<'a>(found: &'a Matches<'_>) -> Option<&'a Json> {
     match found {
         Matches::One(node) => *node,

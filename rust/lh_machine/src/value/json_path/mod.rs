@@ -5,6 +5,9 @@
 //!                       │ └── filter (conditions inside `[?(…)]`)
 //!                       └── update (sets the matches)
 //! ```
+//!
+//! A *definite* path, such as `$.a[0]`, matches at most one node. An *indefinite* path has a wildcard, a slice, several
+//! indexes, a filter or `..`, and its result is always a list.
 
 mod filter;
 mod filter_parse;

@@ -1,4 +1,6 @@
 //! Finds the matches of a path.
+//!
+//! A *definite* path, such as `$.a[0]`, can match at most one node. All other paths are *indefinite*.
 
 use serde_json::{Map, Value as Json};
 

@@ -1,4 +1,7 @@
 //! Updates the matches of a path (PTH-7).
+//!
+//! A *definite* path, such as `$.a[0]`, names a single node, so a missing parent is an error. Other paths just skip
+//! what does not match.
 
 use serde_json::{Map, Value as Json};
 

@@ -62,7 +62,8 @@ pub(super) fn contents(value: &VariableValue) -> Vec<Json> {
     if type_notes::have_secret(value) { take(&mut value.clone()) } else { Vec::new() }
 }
 
-/// Number of keys from which a path masks all that lies below. With `*`, each key can double the work.
+/// Maximum number of keys of a path. A longer path is cut, and so masks all that lies below. The maximum is needed
+/// because, with `*`, each key can double the work.
 const PATH_LENGTH_MAX: usize = 8;
 
 /// Paths with their common beginnings merged, so that the cost of a read does not grow with their number.

@@ -26,7 +26,7 @@ pub fn mask_quoted(error: &mut String, secret: &VariableValue) {
 /// Masks everything in an error of an evaluation that can come from a value: quoted text, indexes and the operands of a
 /// power (MSK-5).
 pub fn mask_operands(error: &str) -> String {
-    // The quoted text may contain apostrophes.
+    // Everything from the first to the last apostrophe is masked, because the quoted text may contain apostrophes.
     let error = match (error.find('\''), error.rfind('\'')) {
         (Some(first), Some(last)) if first < last => format!("{}{MASK}{}", &error[..=first], &error[last..]),
         _ => error.to_owned(),
@@ -39,7 +39,7 @@ pub fn mask_operands(error: &str) -> String {
     shown.collect::<Vec<_>>().join(" ")
 }
 
-/// Minimum length of a secret that is searched in the texts of a worker, in bytes. Shorter ones occur by chance.
+/// Minimum length of a secret that is searched in the texts of a worker, in bytes. Shorter texts occur by chance.
 const SECRET_BYTES_MIN: usize = 4;
 
 /// Maximum number of secrets that are searched in a text, because each takes a pass over it.
@@ -49,12 +49,13 @@ const SECRETS_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub struct Secrets {
     texts: Vec<String>,
-    /// The pieces of texts between the characters that languages escape when they quote a text.
+    /// The pieces of texts between the characters that languages escape when they quote a text. A secret that appears
+    /// with escapes is still found by its pieces.
     pieces: Vec<String>,
 }
 
 impl Secrets {
-    /// Adds all parts of a masked value, or the masked fields of another one.
+    /// Adds all parts of a masked value, or the masked fields of an unmasked value.
     pub fn add(&mut self, value: &VariableValue, is_masked: bool) {
         type_notes::secrets_of(value).iter().for_each(|secret| self.add_json(secret));
         fields::contents(value).iter().for_each(|secret| self.add_json(secret));
@@ -136,7 +137,8 @@ fn insert_secret(secrets: &mut Vec<String>, text: &str) {
     }
 }
 
-/// Returns whether a masked value, or a masked field of another one, is the mask itself, as in the response to a read.
+/// Returns whether a masked value or a masked field is the text of the mask itself. That happens when a client sends
+/// back a value that it has read.
 pub fn contains_mask(value: &VariableValue, is_masked: bool) -> bool {
     match &value.value {
         _ if fields::contents(value).iter().any(|content| content == MASK) => true,
@@ -166,7 +168,7 @@ pub fn refuse_mask(name: &str, value: &VariableValue, is_masked: bool) -> Result
     Ok(())
 }
 
-/// Replaces a masked value, or the masked fields of another one (MSK-2).
+/// Replaces a masked value, or the masked fields of an unmasked value (MSK-2).
 pub fn apply(value: &mut VariableValue, is_masked: bool) {
     if is_masked { *value = mask_value() } else { mask_structs(value) }
 }
