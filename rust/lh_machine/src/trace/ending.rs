@@ -1,4 +1,7 @@
 //! Finds the spans of a run that have ended, by comparing its open spans with its state.
+//!
+//! A span that has ended cannot be reopened. So when a rescue continues a run or a step, it gets a further span, and
+//! these spans are numbered as *parts*. An `ended_status` of STARTING means that the run's current part is open.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,7 +29,7 @@ const DELETED: &str = "DELETED";
 
 /// Appends the spans of a changed run that have ended since the previous call.
 pub(crate) fn end_spans(run: &mut Run, now_ms: i64, spans: &mut Vec<Span>) {
-    // A limit may still refuse such a run, as if it had never been requested.
+    // A limit may still refuse such a run, as if it had never been requested, so it has no spans yet.
     if run_start::is_undecided(run) {
         return;
     }
@@ -125,12 +128,12 @@ impl SpanWriter<'_> {
                 ((span::step_id(trace, step), span::run_id(trace)), step.part.unwrap_or_default().start_ms);
             self.push(trace, ids, (start_ms, end_ms), (status, failure_name), subject);
         }
-        // Each replica moves closed NodeRuns out of the record at another time, so none of them may stay in the list.
+        // A step whose NodeRun may be spilled is dropped from the list, because each replica spills at another time.
         let stays_in_record = is_current || !is_terminal(node_run.status());
         step.progress() != Progress::Ended || has_running_attempt && stays_in_record
     }
 
-    /// Writes the spans of the attempts that have ended. Returns whether a worker has the next one.
+    /// Writes the spans of the attempts that have ended. Returns whether a worker has the next attempt.
     fn write_attempts(&mut self, trace: &RunTrace, step: &mut TracedStep, record: &NodeRecord) -> bool {
         let Some(task_run) = &record.task_run else { return false };
         for attempt in task_run.attempts.iter().skip(step.ended_attempts as usize) {
@@ -168,13 +171,13 @@ impl SpanWriter<'_> {
         subject: SpanSubject,
     ) {
         let source = self.source.get_or_insert_with(|| source_of(self.run, trace, self.is_deleted)).clone();
-        // The clock may have been set back.
+        // The end may lie before the start if the clock was set back.
         let (end_ms, failure_name) = (end_ms.max(start_ms), shorten(failure_name));
         self.spans.push(Span { source, id, parent_id, start_ms, end_ms, status, failure_name, subject });
     }
 }
 
-/// Describes a run. The id of a deleted one is omitted, because it may be the reason for an erasure.
+/// Describes a run. The id of a deleted run is omitted, because it may be the reason for an erasure.
 fn source_of(run: &Run, trace: &RunTrace, is_deleted: bool) -> Arc<SpanSource> {
     let SpanLink { trace_id_high, trace_id_low, .. } = link_to(trace);
     let id = run.wf_run.id.as_ref().filter(|_| !is_deleted);

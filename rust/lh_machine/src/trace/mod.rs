@@ -30,7 +30,7 @@ use crate::{
 const INTERNAL_SUFFIX: &str = "-INTERNAL";
 
 /// Returns the trace of a run that a client or a schedule starts. The context of a caller takes precedence over the
-/// trace of the parent run, and that over a new trace.
+/// trace of the parent run, and the parent's trace over a new trace.
 pub(crate) fn of_start(
     sampled: Option<&TraceContext>,
     parent: Option<&Run>,
@@ -64,7 +64,7 @@ pub(crate) fn of_child(parent: &Run, node_ref: NodeRunRef, now_ms: i64) -> Optio
     Some(new_trace(context, None, now_ms))
 }
 
-/// Returns the trace of a rerun. That of a traced run is always traced, and links to it.
+/// Returns the trace of a rerun. The rerun of a traced run is always traced, and links to the trace of that run.
 pub(crate) fn of_rerun(
     sampled: Option<&TraceContext>,
     origin: &Run,
@@ -98,8 +98,8 @@ pub(crate) fn begin_step(run: &mut Run, node_ref: NodeRunRef, now_ms: i64) {
     });
 }
 
-/// Gives a claimed task the W3C trace context of its attempt, or that of the run if its node has no span. In a run
-/// that is not sampled, it gets that of the caller.
+/// Gives a claimed task the W3C trace context of its attempt, or the context of the run if its node has no span. In a
+/// run that is not sampled, the task gets the context of the caller.
 pub(crate) fn add_context(run: &Run, node_ref: NodeRunRef, task: &mut pb::ScheduledTask) {
     let Some(trace) = run.history.trace.as_deref() else {
         if let Some(TraceContext { trace_id_high, trace_id_low, parent_span_id, trace_state, .. }) =

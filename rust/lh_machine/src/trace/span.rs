@@ -101,7 +101,7 @@ pub(super) fn run_id(trace: &RunTrace) -> u64 {
     run_part_id(trace, trace.part.unwrap_or_default().number)
 }
 
-/// Returns the id of a span of the run, by the number of its part.
+/// Returns the id of a span of the run. A run gets a further span, with the next `number`, after each rescue.
 pub(super) fn run_part_id(trace: &RunTrace, number: u32) -> u64 {
     derive(trace, IdKind::Run, (0, 0), number)
 }
