@@ -17,8 +17,9 @@ pub(super) fn reason(text: &str, version: MachineVersion) -> String {
     exception.or_else(summary).unwrap_or_else(|| main_line(text).to_owned())
 }
 
-/// Shortens a stack trace of Java, .NET or JavaScript to its first line and its first frame, followed by those of its
-/// last cause. Failures are grouped by these lines (04/E-5330). Returns `None` for a text without frames.
+/// Shortens a stack trace of Java, .NET or JavaScript to its first line and its first frame, followed by the first line
+/// and frame of its last cause. Failures are grouped by these lines (04/E-5330). Returns `None` for a text without
+/// frames.
 fn stack_summary(text: &str) -> Option<String> {
     let lines: Vec<&str> = text.lines().collect();
     let is_frame = |line: &&str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("at ");
@@ -36,7 +37,7 @@ fn stack_summary(text: &str) -> Option<String> {
 /// Maximum length of each of the four lines of a summary. Together, they fit into the 8 KiB of a failure.
 const SUMMARY_LINE_BYTES_MAX: usize = 1900;
 
-/// Returns the text after the frames of the last traceback; for a group, also that of its members.
+/// Returns the text after the frames of the last traceback; for an exception group, also the exceptions of its members.
 fn python_exception(text: &str) -> Option<String> {
     let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
     let head = lines.iter().rposition(|line| [TRACEBACK_HEAD, GROUP_HEAD].contains(line))?;
@@ -46,7 +47,8 @@ fn python_exception(text: &str) -> Option<String> {
         let contents = below.filter_map(|line| line.trim_start().strip_prefix("| "));
         contents.filter(|line| !is_frame(line) && !line.ends_with(TRACEBACK_HEAD)).collect()
     } else {
-        // A long traceback is truncated in the middle, so that other lines can be between its frames.
+        // The search starts at the last frame, because a long traceback is truncated in the middle, which leaves other
+        // lines between its frames.
         let last_frame = lines.iter().rposition(|line| line.starts_with("  File \"")).map_or(head, |at| at.max(head));
         lines[last_frame + 1..].iter().copied().skip_while(is_frame).collect()
     };
@@ -56,7 +58,7 @@ fn python_exception(text: &str) -> Option<String> {
 /// First line of a Python traceback. It has no information.
 const TRACEBACK_HEAD: &str = "Traceback (most recent call last):";
 
-/// Returns the most informative line of a worker's error message: the first one, or the last one of a traceback.
+/// Returns the most informative line of a worker's error message: its first line, or the last line of a traceback.
 fn main_line(text: &str) -> &str {
     let first = text.lines().next().unwrap_or_default();
     if first.trim_end() != TRACEBACK_HEAD {

@@ -1,5 +1,6 @@
-//! Executes EXIT nodes: the thread completes once its children have ended, or fails with the failure that the node
-//! defines (03/E-430..432).
+//! Executes EXIT nodes (03/E-430..432).
+//!
+//! The thread completes once its children have ended, or fails with the failure that the node defines.
 
 use super::NodeProgress;
 use crate::{
@@ -69,8 +70,9 @@ enum ChildrenState {
     Done,
 }
 
-/// Returns whether all children have ended. A HALTED child has ended too, unless only its own handlers halt it: it
-/// would resume below a thread that has ended (03/E-430, E-703). Failed children that were not handled fail the thread.
+/// Returns whether all children have ended. A HALTED child has ended too, unless only its own handlers halt it. Such a
+/// child resumes by itself, and must not do so below a thread that has ended (03/E-430, E-703). Failed children that
+/// were not handled fail the thread.
 fn children(run: &Run, number: i32) -> ChildrenState {
     let Some(thread) = run.thread(number) else { return ChildrenState::Done };
     let mut failed = Vec::new();

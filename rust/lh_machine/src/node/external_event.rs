@@ -1,5 +1,4 @@
-//! Executes EXTERNAL_EVENT nodes: they wait for an event of their definition, or until a timeout (03/E-420..422, spec
-//! 05 section 4).
+//! Executes EXTERNAL_EVENT nodes: they wait for an event, or until a timeout (03/E-420..422, spec 05 section 4).
 
 use super::NodeProgress;
 use crate::{
@@ -101,7 +100,8 @@ pub(super) fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Contex
     NodeProgress::Finished { output: Some(content), end_ms: context.now_ms }
 }
 
-/// Returns whether another running thread can claim an event that arrived before the one of this node (03/E-1009).
+/// Returns whether another running thread can claim an event that arrived before this node's event. This node then
+/// waits, so that the workflow gets its events in the order of their arrival (03/E-1009).
 fn is_older_event_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
     let sequence = |node_ref: NodeRunRef| {
         let record = run.nodes.get(&node_ref).filter(|record| !record.is_abandoned)?;
@@ -114,7 +114,7 @@ fn is_older_event_awaited(run: &Run, node_ref: NodeRunRef) -> bool {
     running.filter_map(|thread| sequence(NodeRunRef::current(thread))).any(|other| other < own)
 }
 
-/// Returns whether the next event for a node that has timed out arrived before that, while its thread was halted.
+/// Returns whether a node that has timed out has an event that arrived before the timeout, while its thread was halted.
 fn has_event_in_time(run: &Run, definition: &str, node_ref: NodeRunRef) -> bool {
     let timeout_ms = run.nodes.get(&node_ref).map(|record| record.event_timeout_ms).filter(|ms| *ms != 0);
     let created =
@@ -122,8 +122,8 @@ fn has_event_in_time(run: &Run, definition: &str, node_ref: NodeRunRef) -> bool 
     timeout_ms.zip(created).is_some_and(|(timeout_ms, created)| milliseconds(created) <= timeout_ms)
 }
 
-/// Records that the timeout has expired. The next step of the thread fails the node, unless an event has arrived in time;
-/// a halted thread has no step until it resumes (05/E-37..39).
+/// Records that the timeout has expired. The next step of the thread fails the node, unless an event has arrived in
+/// time; a halted thread has no step until it resumes (05/E-37..39).
 pub fn time_out(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     let is_finished = run.node_run(node_ref).is_none_or(|node_run| is_terminal(node_run.status()));
     if is_finished {

@@ -5,7 +5,7 @@ pub fn parse_ms(text: &str) -> Option<i64> {
     parse(text).as_ref().map(crate::run::milliseconds)
 }
 
-/// Does the same with all digits of the fraction, down to nanoseconds.
+/// Parses an instant like [`parse_ms`], but keeps the digits of the fraction down to nanoseconds.
 pub fn parse(text: &str) -> Option<prost_types::Timestamp> {
     let text = text.trim();
     if !text.is_ascii() || text.len() < 20 {

@@ -1,5 +1,4 @@
-//! Executes SLEEP nodes: they wait for a time given in seconds, as a timestamp or as an ISO-8601 instant
-//! (03/E-460..462).
+//! Executes SLEEP nodes: they wait for some seconds, or until a timestamp or an ISO-8601 instant (03/E-460..462).
 
 use super::{NodeProgress, instant};
 use crate::{

@@ -20,7 +20,7 @@ use crate::{
 /// Maximum number of threads that one node starts. Every pass of the run iterates over all of them.
 const STARTED_MAX: usize = 10_000;
 
-/// Number of the threads of one node with Python rules that run at the same time, unless the node has another one.
+/// Number of the threads of one node with Python rules that run at the same time, unless the node sets a number.
 const AT_ONCE_DEFAULT: i64 = 64;
 
 /// Maximum of that number. Each report of a task costs a pass over these threads.
@@ -54,7 +54,8 @@ pub(super) fn arrive(
     Ok(())
 }
 
-/// Returns the group of the threads that a node with Python rules is about to start (03/E-1005).
+/// Returns the group of the threads that a node with Python rules is about to start (03/E-1005). A group is a range of
+/// thread numbers, of which only `at_once` threads run at the same time.
 fn group(
     run: &Run,
     node_ref: NodeRunRef,
@@ -113,7 +114,7 @@ fn children(
         if let Some(declared) = spec.declared(name, INPUT) {
             let had_masked_fields = value::mask::has_masked_fields(&element);
             let element = value::json_conversion::convert(element, declared, &scope).map_err(|it| it.at(INPUT))?;
-            // The fields lose their masks when a struct becomes JSON.
+            // The fields lose their masks when a struct becomes JSON, so the whole variable is masked instead.
             if had_masked_fields && !value::mask::has_masked_fields(&element) && !masked.iter().any(|it| it == INPUT) {
                 masked.push(INPUT.to_owned());
             }

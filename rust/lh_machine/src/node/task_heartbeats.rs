@@ -1,7 +1,8 @@
 //! Executes ExpireAttempt, and reminds the leader of the attempts that need heartbeats (04/TW-54c).
 //!
-//! Heartbeats never reach the machine: the leader counts them in memory. An effect of the claim names the attempt. A
-//! recurring deadline repeats it, so that a new leader finds the attempt even if its worker has died meanwhile.
+//! Heartbeats never reach the machine: the leader counts them in memory. An effect of the claim tells the leader about
+//! the attempt. A recurring deadline, the *heartbeat check*, repeats that effect, so that a new leader finds the
+//! attempt even if its worker has died meanwhile. If the heartbeats stop, the leader proposes ExpireAttempt.
 
 use crate::{
     Effects, HeartbeatAttempt, MachineVersion, Rejection, Reply, Stamp, State,
@@ -19,12 +20,12 @@ use crate::{
     version::{HEARTBEATS, OUTAGE_TOLERANCE},
 };
 
-/// Interval of reminders, in heartbeat timeouts. Each is a log entry, and matters only if worker and leader fail
-/// together.
+/// Interval of heartbeat checks, in heartbeat timeouts. It is long, because each check is a log entry, and matters only
+/// if worker and leader fail together.
 const TIMEOUTS_PER_CHECK: i64 = 4;
 
-/// Further heartbeat timeouts for which a retry waits if a worker is only silent, because it may have the result. With
-/// the defaults, it waits for the task's timeout.
+/// Further heartbeat timeouts for which a retry waits if a worker is silent but its connection is not closed, because
+/// the worker may have the result. With the defaults, the retry waits for the task's timeout.
 const GRACE_TIMEOUTS: u32 = 3;
 
 impl CommandBehavior for internal::ExpireAttempt {
@@ -61,7 +62,7 @@ impl CommandBehavior for internal::ExpireAttempt {
     }
 }
 
-/// Times out a running attempt whose worker is gone. `evidence` begins its error.
+/// Times out a running attempt whose worker is gone. `evidence` is the start of the attempt's error message.
 pub(crate) fn end_lost_attempt(
     (state, stamp, effects): (&mut State, &Stamp, &mut Effects),
     (run_key, at): (&[u8], TaskRunRef),
@@ -92,7 +93,8 @@ pub(crate) fn begin(run: &mut Run, at: TaskRunRef, claim: &internal::ClaimTask, 
         return false;
     }
     let Some((task_run, task_state)) = run.task_mut(at) else { return false };
-    // A second loss in a row uses no retry (04/E-2311).
+    // A task that was just lost may be repeated even without retries, because a second loss in a row uses no retry
+    // (04/E-2311).
     let may_be_repeated = (task_run.attempts.len() as i32) < task_run.total_attempts || task_state.losses_in_a_row > 0;
     let can_be_cancelled = claim.heartbeat_timeout_ms > 0;
     let outlasts_silence = absence_timeout_ms > 0 && !(may_be_repeated && can_be_cancelled);
@@ -106,7 +108,7 @@ pub(crate) fn begin(run: &mut Run, at: TaskRunRef, claim: &internal::ClaimTask, 
     outlasts_silence
 }
 
-/// Names a running attempt to the leader, at its claim and at each deadline, and sets the next deadline.
+/// Tells the leader about a running attempt, at its claim and at each heartbeat check, and sets the next check.
 pub(crate) fn remind_leader(run: &mut Run, node_ref: NodeRunRef, check: HeartbeatCheck, context: &mut Context<'_>) {
     let at = TaskRunRef { node_run: node_ref, reminder: check.reminder };
     let Some(attempt) = describe(run, at, &check) else { return };
@@ -115,7 +117,7 @@ pub(crate) fn remind_leader(run: &mut Run, node_ref: NodeRunRef, check: Heartbea
     deadline::add(run, node_ref, due_ms, Kind::HeartbeatCheck(check));
 }
 
-/// Names a running attempt to the leader because its claim has changed.
+/// Tells the leader about a running attempt again, because its claim has changed.
 pub(crate) fn update_leader(run: &Run, at: TaskRunRef, effects: &mut Effects) {
     effects.heartbeat_attempts.extend(check_of(&run.deadlines, at).and_then(|check| describe(run, at, check)));
 }
@@ -143,7 +145,7 @@ pub(crate) fn grace_ms(deadlines: &[Deadline], at: TaskRunRef) -> u32 {
     check_of(deadlines, at).filter(|_| !is_closed(deadlines, at)).map_or(0, |check| check.grace_ms)
 }
 
-/// Returns the time between two reminders.
+/// Returns the time between two heartbeat checks.
 pub(crate) fn check_interval_ms(timeout_ms: u32) -> i64 {
     TIMEOUTS_PER_CHECK * i64::from(timeout_ms)
 }

@@ -1,7 +1,11 @@
-//! Prepares the TaskRun of a repair: it keeps the key and the checkpoints of those that it replaces (04/E-1610), and may
-//! get the options of a later version.
+//! Prepares the new TaskRun that a rescue or a rerun creates in place of a failed TaskRun (04/E-1610).
 //!
-//! A replaced TaskRun is listed as the id that its next checkpoint would have had.
+//! The new TaskRun keeps the idempotency key and the checkpoints of the TaskRuns that it *replaces*, so that a payment
+//! provider, for example, sees the same call again. "Key" in this file means that idempotency key, which derives from
+//! the id of the first TaskRun. The new TaskRun may also get the options of a later version.
+//!
+//! A replaced TaskRun is listed as the id that its next checkpoint would have had, which gives both its id and its
+//! number of checkpoints.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +22,12 @@ use crate::{
     state::Context,
 };
 
-/// The variable that selects the node of a job. Its default stands for the options of the task.
+/// A job is a run of a single task, and its workflow has a node for each set of options. This variable selects the
+/// node. Its default stands for the task's own options.
 const JOB_OPTIONS: &str = "job-options";
 
-/// Returns the TaskRuns that a retry of this node replaces: the first one, and the later ones with checkpoints.
+/// Returns the TaskRuns that a retry of this node replaces: the first TaskRun, which gives the key, and the later
+/// TaskRuns that have checkpoints.
 pub(crate) fn replaced_by_retry(record: &NodeRecord) -> Vec<pb::CheckpointId> {
     let Some((task_run, state)) = record.task_run.as_ref().zip(record.task_state.as_ref()) else { return Vec::new() };
     let mut replaced = state.replaced.clone();
@@ -39,7 +45,7 @@ pub(crate) fn set_replaced(run: &mut Run, node_ref: NodeRunRef, replaced: Vec<pb
     }
 }
 
-/// Lets the current task of a thread replace that of a failed node, if it is the same call.
+/// Lets the current task of a thread replace the task of a failed node, if it is the same call.
 pub(crate) fn replace(run: &mut Run, thread: i32, failed: &NodeRecord) {
     let Some(node_ref) = run.current_node_ref(thread) else { return };
     let Some((new, old)) = run.task(TaskRunRef::node(node_ref)).zip(failed.task_run.as_ref()) else { return };
@@ -48,7 +54,7 @@ pub(crate) fn replace(run: &mut Run, thread: i32, failed: &NodeRecord) {
     }
 }
 
-/// Tells a worker which TaskRuns a task replaces, and the run of the first one if that is another.
+/// Tells a worker which TaskRuns a task replaces, and the run of the first TaskRun if that is a different run.
 pub(crate) fn add_replaced(task: &mut pb::ScheduledTask, state: &TaskState) {
     let Some(first) = state.replaced.first().and_then(|first| first.task_run.as_ref()) else { return };
     let text = |it: &pb::CheckpointId| Some(format!("{}:{}", it.task_run.as_ref()?.task_guid, it.checkpoint_number));
@@ -75,8 +81,8 @@ pub(crate) fn call_digest(task_run: &pb::TaskRun) -> Vec<u8> {
     digest(name, task_run.input_variables.iter().map(|input| input.value.as_ref()))
 }
 
-/// Returns the keys that a rerun from a failed step keeps: that of its task, and those of the last tasks of other
-/// threads, unless they have got an answer (04/E-2410).
+/// Returns the keys that a rerun from a failed step keeps: the key of that step's task, and the keys of the last tasks
+/// of other threads. Tasks that have ended with a result or a business exception keep no key (04/E-2410).
 pub(crate) fn keys_to_keep(nodes: &BTreeMap<NodeRunRef, NodeRecord>, failed: NodeRunRef) -> Vec<KeptKey> {
     let tasks = nodes.iter().filter(|(_, record)| record.task_run.is_some() && record.activation.is_none());
     let candidates = tasks.filter(|(at, _)| at.thread != failed.thread || **at == failed);
@@ -113,7 +119,7 @@ pub(super) fn take_replayed_key(run: &mut Run, node_ref: NodeRunRef) {
 }
 
 /// Gives the task that a rescue has just created the timeout and the retries of the latest version (03/E-2412). A job
-/// has no code that its version could keep, so it gets them without being `asked`.
+/// has no code that its version could keep, so it gets them even without `is_asked`.
 pub(crate) fn take_latest_options(run: &mut Run, thread: i32, is_asked: bool, context: &Context<'_>) {
     let Some(node_ref) = run.current_node_ref(thread) else { return };
     let Some(latest) = context.definitions.wf_spec(&run.tenant, &run.spec.id.name, None, None) else { return };
@@ -139,7 +145,8 @@ fn as_task(node: &pb::Node) -> Option<&pb::TaskNode> {
     }
 }
 
-/// Returns the node of a version that has the same task: the one of this name, or any if all have the same options.
+/// Returns the node of a version that has the same task: the node of this name, or any such node if all of them have
+/// the same options.
 fn same_task<'a>(spec: &'a CompiledWfSpec, name: &str, own: &pb::TaskNode) -> Option<&'a pb::TaskNode> {
     let nodes = spec.wf_spec.thread_specs.values().flat_map(|thread| &thread.nodes);
     let tasks = nodes.filter_map(|(name, node)| Some((name, as_task(node)?)));

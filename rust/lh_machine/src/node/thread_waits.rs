@@ -1,5 +1,7 @@
-//! Tracks which entries of the WAIT_FOR_THREADS nodes of a run are out of date, so that a pass updates only those: a
-//! node can wait for thousands of threads, of which few change at a time (03/E-453).
+//! Tracks which entries of the WAIT_FOR_THREADS nodes of a run are out of date (03/E-453).
+//!
+//! Such a NodeRun has an *entry* for each awaited thread. It can wait for thousands of threads, of which few change at
+//! a time, so each pass over the run updates only the outdated entries.
 //!
 //! None of this is stored: the first check of a node updates all of its entries.
 
@@ -86,7 +88,7 @@ impl ThreadWaits {
         wait.add(index, after);
     }
 
-    /// Returns whether the node has to wait, whichever threads have ended so far.
+    /// Returns whether the counts alone show that the node has to wait, so that its entries need not be read.
     pub fn must_wait(&self, waiting: i32, strategy: WaitForThreadsStrategy) -> bool {
         let Some(wait) = self.by_thread.get(&waiting) else { return false };
         wait.total > 0

@@ -1,5 +1,4 @@
-//! Executes WAIT_FOR_CHILD_WF nodes: they wait for the end of a child WfRun and take its output or failure
-//! (03/E-490..492).
+//! Executes WAIT_FOR_CHILD_WF nodes: they wait for a child WfRun and take its output or failure (03/E-490..492).
 
 use super::NodeProgress;
 use crate::{
@@ -42,7 +41,7 @@ fn child_id(
     }
 }
 
-/// Returns the key of the child in this run's records; `None` = the run is not a child of this one.
+/// Returns the key of the child in this run's records; `None` if `id` is not a child of this run.
 fn child_key(run: &Run, id: &pb::WfRunId) -> Option<String> {
     (id.parent_wf_run_id.as_deref() == run.wf_run.id.as_ref()).then(|| id.id.clone())
 }

@@ -1,5 +1,7 @@
-//! Executes WAIT_FOR_THREADS nodes: they wait for threads by one of three strategies. Failures of the threads can have
-//! handlers of their own (03/E-450..456).
+//! Executes WAIT_FOR_THREADS nodes: they wait for threads by one of three strategies (03/E-450..456).
+//!
+//! The NodeRun has an *entry* with the status of each awaited thread. Failures of these threads can have handlers of
+//! their own.
 
 use super::NodeProgress;
 use crate::{
@@ -296,7 +298,7 @@ fn own_failure(run: &Run, number: i32) -> pb::Failure {
     run.threads.get(&number).and_then(|state| state.failure.clone()).unwrap_or_default()
 }
 
-/// Returns the first entry of a failed thread; with Python rules, that of the thread that has failed first.
+/// Returns the first entry of a failed thread; with Python rules, the entry of the thread that has failed earliest.
 pub(crate) fn first_failed<'a>(run: &Run, threads: &'a [WaitForThread]) -> Option<&'a WaitForThread> {
     let failed = threads.iter().filter(|entry| entry.waiting_status() == WaitingThreadStatus::ThreadUnsuccessful);
     let end_ms = |entry: &WaitForThread| entry.thread_end_time.as_ref().map(crate::run::milliseconds);

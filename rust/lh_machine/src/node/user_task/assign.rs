@@ -1,4 +1,7 @@
 //! Assigns UserTaskRuns to a user or a group. Every assignment increments the epoch (06/U-15, U-16, U-27).
+//!
+//! The *epoch* counts the assignments of a task. A deadline stores the epoch at which it was set, and can thus tell
+//! whether the task has been reassigned since.
 
 use super::{is_blank, log, user_task_mut};
 use crate::{
@@ -42,7 +45,8 @@ impl Assignee {
     }
 }
 
-/// Replaces user and group without running hooks. Returns whether the task has got a new user (06/U-56).
+/// Replaces user and group without scheduling the actions of the assignment hook. Returns whether the task has got a
+/// new user (06/U-56).
 pub fn assign(run: &mut Run, node_ref: NodeRunRef, owner: Assignee, at_ms: i64) -> bool {
     let Some(task) = user_task_mut(run, node_ref) else { return false };
     let old_user_id = std::mem::replace(&mut task.user_id, owner.user_id.clone());

@@ -1,5 +1,7 @@
-//! Executes the triggers of a user task: reminders, reassignment and cancellation, as durable deadlines of the run
-//! (06 section 8).
+//! Executes the triggers of a user task: reminders, reassignment and cancellation (06 section 8).
+//!
+//! A trigger is an action with a delay, which counts from its *hook*: the arrival at the node, or an assignment. It is
+//! stored as a deadline of the run, with the task's *epoch*, the number of its assignments so far.
 
 use super::{
     VarSubError, assign, cancel, cancellation, definition, is_open, log, signers, text, user_task, user_task_mut,
@@ -108,7 +110,7 @@ pub fn run_action(
     let Some(task) = user_task(run, node_ref).filter(|task| is_open(task)) else { return };
     let same_epoch = task.epoch == trigger.epoch;
     let is_still_held = same_epoch && task.status() == UserTaskRunStatus::Assigned;
-    // `reassign_to` of a Python workflow applies to any open form, also one of a group (06/E-4708).
+    // `reassign_to` of a Python workflow applies to any open form, also to a form that only a group has (06/E-4708).
     let is_escalation =
         action.hook() == UtHook::OnArrival && spec.is_resumable && context.machine_version.is_at_least(FORM_ESCALATION);
     match &action.action {
@@ -122,7 +124,7 @@ pub fn run_action(
             reassign_to(run, node_ref, reassign, due_ms, context);
         }
         Some(Action::Cancel(_)) => {
-            // A deadline from the time of a previous user does not cancel the task of the new one (06/U-64).
+            // A deadline from the time of a previous user does not cancel the task of the new user (06/U-64).
             if (same_epoch || action.hook() == UtHook::OnArrival)
                 && let Ok(failure) = cancellation(run, node_ref, context)
             {
