@@ -13,8 +13,8 @@ pub const TRACING: BehaviorChange = BehaviorChange::since(10);
 /// (04/TW-54c).
 pub const HEARTBEATS: BehaviorChange = BehaviorChange::since(10);
 
-/// A key of a Python workflow has a series of events, of which a run receives each once. Before
-/// version 11, it had one event, which every wait received again (05/E-86, E-88).
+/// A correlation key of a Python workflow has a series of events, of which a run receives each once. Before version 11,
+/// it had one event, which every wait received again (05/E-86, E-88).
 pub const EVENT_SERIES: BehaviorChange = BehaviorChange::since(11);
 
 /// Only its own workflow can schedule a built-in step, and each workflow has its own queue of them.
@@ -79,7 +79,8 @@ pub const UNREADABLE_RESULT_RETRIES: BehaviorChange = BehaviorChange::since(13);
 /// both kept their encoding (03/E-1374, E-1375, E-1385).
 pub const UNIFORM_ENCODINGS: BehaviorChange = BehaviorChange::since(13);
 
-/// Schemas are read by 03/E-1378 to E-1382 and E-1386, and not as before version 13.
+/// Values are read more strictly by their schemas (03/E-1378 to E-1382, E-1386). Before version 13, those rules did not
+/// apply.
 pub const STRICT_SCHEMAS: BehaviorChange = BehaviorChange::since(13);
 
 /// A required input that is omitted gets the default in its schema. Before version 13, the start
@@ -128,8 +129,8 @@ pub const RERUN_KEYS: BehaviorChange = BehaviorChange::since(14);
 /// had the same guids (04/E-1600).
 pub const INCARNATIONS: BehaviorChange = BehaviorChange::since(14);
 
-/// The task of a rescue knows those that it replaces. Before version 14, it had another idempotency
-/// key and no checkpoints (04/E-1610).
+/// The task of a rescue knows the tasks that it replaces. Before version 14, it had another idempotency key and no
+/// checkpoints (04/E-1610).
 pub const RESCUED_TASK_LINKS: BehaviorChange = BehaviorChange::since(14);
 
 /// A checkpoint that is sent again is stored once. Before version 14, its serial number was ignored,
@@ -140,8 +141,9 @@ pub const CHECKPOINT_SERIALS: BehaviorChange = BehaviorChange::since(14);
 /// version 15, these counted as taken (03/E-1800).
 pub const UNFINISHED_EVENTS: BehaviorChange = BehaviorChange::since(15);
 
-/// A schedule checks a requested id before it cancels a run, and asks for a run's status by the way
-/// of its start. Before version 15, it could cancel a run in vain, and miss one during a split (07/E-1803, E-1704).
+/// A schedule checks a requested id before it cancels a run, and asks for a run's status through the shard that has
+/// sent its start. Before version 15, it could cancel a run in vain, and miss an open run while slots were moving
+/// (07/E-1803, E-1704).
 pub const SCHEDULED_START_CHECK: BehaviorChange = BehaviorChange::since(15);
 
 /// A job gets the present defaults of its task, and keeps a null. Before version 15, both became the
@@ -156,8 +158,8 @@ pub const KEPT_WAITING_STARTS: BehaviorChange = BehaviorChange::since(15);
 /// repetition (03/E-1885).
 pub const START_EVENT_CHECK: BehaviorChange = BehaviorChange::since(15);
 
-/// The starts and events of workflows tell a key from the id of its first run, and a key remembers
-/// events without a start. Before version 15, neither was so (03/E-1808 to E-1810).
+/// The starts and events of workflows distinguish a run key from the id of its first run, and a key remembers events
+/// without a start. Before version 15, neither was so (03/E-1808 to E-1810).
 pub const DISTINCT_KEYS_AND_IDS: BehaviorChange = BehaviorChange::since(15);
 
 /// A rescue continues the child runs that the failure has cancelled. Before version 15, it was
@@ -172,8 +174,8 @@ pub const DECLINED_CLAIM_CHECK: BehaviorChange = BehaviorChange::since(15);
 /// it began again only after that retry (03/E-1822).
 pub const RIVAL_TIMEOUTS: BehaviorChange = BehaviorChange::since(15);
 
-/// The nodes since a failure are kept apart from those since an earlier one. Before version 16, a
-/// refused rescue could name steps that had preceded the failure, or none (03/E-1963).
+/// The nodes since a failure are kept apart from the nodes since an earlier failure. Before version 16, a refused
+/// rescue could name steps that had preceded the failure, or none (03/E-1963).
 pub const LATER_NODES_PER_FAILURE: BehaviorChange = BehaviorChange::since(16);
 
 /// A parent never gets the failure of a child that was rescued since. Before version 16, it did if
@@ -184,8 +186,8 @@ pub const VOID_CHILD_FAILURES: BehaviorChange = BehaviorChange::since(16);
 /// without a handler or a parent did not (03/E-1973).
 pub const EXCEPTIONS_OF_ALL_RUNS: BehaviorChange = BehaviorChange::since(17);
 
-/// A large value can borrow the data that it has in common with earlier ones. Before version 18, only
-/// equal values were stored once (01/E-2050).
+/// A large value can borrow the data that it has in common with earlier values. Before version 18, only equal values
+/// were stored once (01/E-2050).
 pub const BORROWED_DATA: BehaviorChange = BehaviorChange::since(18);
 
 /// Values keep their type notes. Before version 18, they were dropped like any unknown field

@@ -7,8 +7,8 @@ use crate::mutants::Mutant;
 /// apostrophe did (01/ASG-4).
 pub const LITERAL_APOSTROPHES: BehaviorChange = BehaviorChange::since(1);
 
-/// A correlation key may contain `/` and `~`, and an empty one fails the node. Before version 1,
-/// NodeRuns waited for both in vain (05/E-44, E-48).
+/// A correlation key may contain `/` and `~`, and an empty key fails the node. Before version 1, NodeRuns waited for
+/// such keys in vain (05/E-44, E-48).
 pub const ANY_CORRELATION_KEY: BehaviorChange = BehaviorChange::since(1);
 
 /// Texts of a report that are too long are truncated. Before version
@@ -49,24 +49,24 @@ pub const QUOTA_USAGE: BehaviorChange = BehaviorChange::since(4);
 /// Changes are recorded in the tenant's change feed. Before version 5, there was none (07/T-3).
 pub const CHANGE_FEED: BehaviorChange = BehaviorChange::since(5);
 
-/// Stored records omit data that follows from the rest of them. Before version 6, they did not. A
-/// server may receive the data of a newer one.
+/// Stored records omit data that follows from the rest of them. Before version 6, they did not. The change needs a
+/// version because a server may receive a copy of a newer server's store.
 pub const SHORT_RECORDS: BehaviorChange = BehaviorChange::since(6);
 
 /// An INT and a DOUBLE are compared by their numeric values. Before version 7, they could not be
 /// compared (01/CMP-1).
 pub const MIXED_NUMBER_COMPARISON: BehaviorChange = BehaviorChange::since(7);
 
-/// An attempt that its worker returns unfinished is followed by another one that does not count.
-/// Before version 7, it counted as failed (04/TW-55a).
+/// An attempt that its worker returns unfinished is followed by another attempt, and uses no retry. Before version 7,
+/// it counted as failed (04/TW-55a).
 pub const HANDED_BACK_TASKS: BehaviorChange = BehaviorChange::since(7);
 
 /// An input of a task or a child run is masked if it was computed from a masked variable. Before
 /// version 7, only the TaskDef decided (01/MSK-2).
 pub const DERIVED_INPUT_MASKS: BehaviorChange = BehaviorChange::since(7);
 
-/// Masked results, events and struct fields mask what is computed from them, too, and whether that
-/// includes variables, results of threads and error messages. Before version 9, all of these were shown (01/MSK-4).
+/// Masked results, events and struct fields mask what is computed from them, too, including variables, results of
+/// threads and error messages. Before version 9, all of these were shown (01/MSK-4).
 pub const DERIVED_MASKS: BehaviorChange = BehaviorChange::since(9).undone_by(Mutant::MaskLostWithResult);
 
 /// The changes of deleted runs can be removed from the change feed. Before version 7, the command for
@@ -110,8 +110,8 @@ pub const TREE_MOVES: BehaviorChange = BehaviorChange::since(8);
 /// Limits can be defined. Before version 8, they had no effect.
 pub const LIMITS: BehaviorChange = BehaviorChange::since(8);
 
-/// Each value is a key of its own for limits, and a missing one is none. Before version 9, its text
-/// was the key, which was empty for collections and missing values (04/L-9).
+/// Each value is a key of its own for limits, and a missing value has no key. Before version 9, its text was the key,
+/// which was empty for collections and missing values (04/L-9).
 pub const DISTINCT_LIMIT_KEYS: BehaviorChange = BehaviorChange::since(9);
 
 /// A permit pool drops the holder and the value of work that has ended. Before version 9, it kept
@@ -144,9 +144,9 @@ pub const WITHDRAWN_ATTEMPTS: BehaviorChange = BehaviorChange::since(9);
 /// the node when it resumed (05/E-39).
 pub const EVENTS_WHILE_HALTED: BehaviorChange = BehaviorChange::since(9);
 
-/// A rescue is refused if it would revive a parent thread whose failure is being handled, and
-/// whether a refused one leaves all ancestors as they were. Before version 9, only the named thread was checked, and
-/// the runs above the parent were revived (03/E-733, E-735).
+/// A rescue is refused if it would revive a parent thread whose failure is being handled, and a refused rescue leaves
+/// all ancestors as they were. Before version 9, only the named thread was checked, and the runs above the parent were
+/// revived (03/E-733, E-735).
 pub const RESCUED_PARENT_CHECK: BehaviorChange = BehaviorChange::since(9);
 
 /// Expressions can call functions. Before version 9, a call failed as a format that is no text
