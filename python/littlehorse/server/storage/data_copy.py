@@ -195,9 +195,10 @@ def copy_store(original: Path, copy: Path, check_cancelled: Callable[[], None]) 
 
 
 def _copy_file(source: Path, target: Path, check_cancelled: Callable[[], None]) -> None:
-    with source.open("rb") as original, target.open("xb", buffering=0) as copy:
+    with source.open("rb") as original, target.open("xb") as copy:
         while chunk := original.read(CHUNK_BYTES):
             copy.write(chunk)
+            copy.flush()
             sync_file(copy.fileno())
             check_cancelled()
 
