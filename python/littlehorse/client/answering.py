@@ -27,10 +27,11 @@ Results = Mapping[str, VariableValue]
 
 _NULL = VariableValue()
 _MASK = VariableValue(str="*****")
+"""What the server shows in place of a masked result."""
 
 
 def fetch_form(call: Call, id: UserTaskRunId) -> InboxTask:
-    """Returns a user task with its form; without its schema for a caller with rights for certain names only."""
+    """Returns a user task with its form. The schema is missing if the caller may not call GetInboxTask."""
     with ignoring(PERMISSION_DENIED, UNIMPLEMENTED):
         found: InboxTask = call("GetInboxTask", id)
         return found

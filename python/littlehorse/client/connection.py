@@ -44,7 +44,7 @@ def _can_try_another(config: LHConfig, rpc: str, error: grpc.RpcError) -> bool:
 
 
 def _note_answers(direct: Any, outcomes: Sequence[Any]) -> None:
-    """Tells the direct channel, if there is one, that the server has answered calls through gRPC."""
+    """Tells the direct channel (`direct.py`), if any, that the server has answered gRPC, so that it may take over."""
     if direct is not None and outcomes and not isinstance(outcomes[-1], Exception):
         direct.has_answered = True
 

@@ -51,6 +51,7 @@ def failure_of(story: Story, exception: ExceptionDetails | None = None, tracebac
     if exception is not None:
         error.classes, error.text = tuple(exception.classes), exception.text
         fields = json.loads(exception.fields) if exception.fields.startswith("{") else {}
+        # Names with this prefix are the SDK's own data, such as the frames, and no attributes of the exception.
         error.fields = {name: value for name, value in fields.items() if not name.startswith("_@")}
     if traceback:
         error.traceback = traceback

@@ -1,4 +1,9 @@
-"""Defines what `Run.follow` yields, and arranges steps and progress in the order in which they happened."""
+"""Defines what `Run.follow` yields, and arranges steps and progress in the order in which they happened.
+
+A follower can be interrupted and resumed, for example when a browser reconnects. Its *position* therefore has two
+parts: the server's position, which has three numbers of 8 bytes (the server's log of progress, the place in that log,
+and the run's last change), and a summary of the steps that it has yielded (`SeenSteps`).
+"""
 
 from __future__ import annotations
 
@@ -209,7 +214,7 @@ class StepTracker:
         return changes
 
     def last_changes(self, steps: Sequence[RemovedStep]) -> list[StepChange]:
-        """Does the same for the steps of a generation that has ended. Its open steps have ended with it."""
+        """Like `changes`, for the steps of a generation that has ended. Its open steps have ended with it."""
         self._enter_generation(steps[0].generation_start.ToMilliseconds())
         for step in steps:
             if step.node_run.status not in _FINAL:
@@ -217,9 +222,10 @@ class StepTracker:
         return self._changes(step.node_run for step in steps)
 
     def _summarize(self, numbers: Sequence[int]) -> bytes:
-        """`numbers` are those of the open threads."""
+        """Returns the summary for `SeenSteps`. `numbers` are those of the open threads."""
         count = min(numbers[OPEN_THREADS_MAX:], default=self._thread_count)
         step_keys = [(number, self._first_open.get(number, 0)) for number in numbers[:OPEN_THREADS_MAX]]
+        # -1 is no status, so a step that has not been seen yet will count as new.
         threads = (SeenSteps.THREAD.pack(*step_key, self._statuses.get(step_key, -1)) for step_key in step_keys)
         return SeenSteps.HEAD.pack(self._seen.generation, self._latest_ms, count) + b"".join(threads)
 

@@ -109,6 +109,7 @@ def answers_of(instance: Any, fields: tuple[Field, ...]) -> dict[str, Any]:
     if values.keys() <= names:
         return dict(values)
     declared, written = record_schema_of(type(instance)).get("properties", {}), json.loads(json_text(values))
+    # `...` equals no JSON value, so a field without a default is always kept.
     return {it: values[it] for it in values if it in names or written[it] != declared.get(it, {}).get("default", ...)}
 
 

@@ -1,4 +1,9 @@
-"""Registers the definitions that the jobs of a client need, and caches them, so that a job costs one call."""
+"""Registers the definitions that the jobs of a client need, and caches them, so that a job costs one call.
+
+A *job* is a single task that a client starts without a workflow of its own, as `client.run_task` does. The server
+executes only workflows, so each job is a run of the generated workflow `task-NAME`, and the client must register that
+workflow and the TaskDef if they are missing. See `durable/deploying/job_workflow.py`.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,8 @@ from littlehorse.values.converter.json_schema import Schema
 from littlehorse.worker.task_registration import put_task_def
 
 PINNED_SECONDS = 5
-"""How long a job with options of its own may take the others from the version that the client has last read."""
+"""How long the cached version of the workflow is used for jobs that have options of their own. Such a job starts
+exactly that version, so its remaining options are outdated after a new deployment until the cache is renewed."""
 
 
 class _Cached(NamedTuple):
@@ -38,6 +44,7 @@ class JobRegistry:
         # Otherwise each of several concurrent calls would store a version without the options of the others.
         self._registration = threading.Lock()
         self._test = redirection.current
+        """The redirection to a test's server that was in force when the cache was filled, if any."""
 
     def prepare_from_cache(self, job_call: JobCall) -> RunWfRequest | None:
         """Returns the request without its id; None if the cached definitions do not fit, since they may be outdated."""
@@ -53,7 +60,8 @@ class JobRegistry:
         job_call.rules_by_name = workflow.call_rules
         try:
             job = job_call.to_job(workflow.task_def)
-        except TypeError:  # `prepare` raises it again, unless the TaskDef has changed
+        # The call does not fit the cached TaskDef. `prepare` reads it again, and raises if the call still does not fit.
+        except TypeError:
             return None
         request = workflow.request(job)
         if request is None or _follow_latest(request, job):
@@ -84,7 +92,10 @@ class JobRegistry:
 
 
 def _follow_latest(request: RunWfRequest, job: Job) -> bool:
-    """Lets a job without options start the latest version, which has the deployed ones. Returns whether it does."""
+    """Removes the version from the request of a job without options of its own, and returns whether it did so.
+
+    The server then starts the latest version, which has the task's options from the latest deployment.
+    """
     own = job.retries, job.timeout_seconds, job.backoff, job.expiry_seconds
     if OPTIONS in request.variables or any(option is not None for option in own):
         return False

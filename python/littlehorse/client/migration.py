@@ -47,7 +47,7 @@ def fetch_migration(call: Call, old: WfSpec, new: WfSpec, renamed: Mapping[str, 
 
 
 def _with_obstacles(call: Call, old: Version, new: WfSpec, migration: Migration) -> Migration:
-    """Adds why runs cannot move at some steps, if the caller may read the code of both versions."""
+    """Gives each pair of steps the reason why no run can move at it, if any. Needs the right to read both codes."""
     from littlehorse.durable.format.bundle import Bundle  # slow to import
     from littlehorse.durable.migration.pairs import Pairs
 

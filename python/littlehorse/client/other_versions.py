@@ -1,4 +1,11 @@
-"""Keeps values intact between a client's classes and those of another version of the workflow (09/E-1396)."""
+"""Keeps values intact between a client's classes and those of another version of the workflow (09/E-1396).
+
+A client may be older or newer than the deployed workflow. Suppose that its class `Order` has a field that the workflow
+knows by another name, or not at all. The worker would ignore that field, and its value would be lost without an error.
+So the client compares the JSON Schema of its own classes with the schema that the version has stored. It gives renamed
+fields the receiver's names, and refuses to send a value that the receiver would drop. Results are renamed in the other
+direction.
+"""
 
 from __future__ import annotations
 
@@ -57,11 +64,16 @@ def event_schema(name: str, annotation: Any) -> Schema:
     if isinstance(annotation, StoredSchema):
         stored: Schema = json.loads(annotation.text)
         return stored
+    # The event of a request has the form `{"id": ..., "content": ...}`, and the annotation describes only the content.
     return any_schema([annotation], "content" if name.startswith(REQUEST_PREFIX) else None)
 
 
 class Receiver:
-    """The schema by which a client writes named values, compared with that of a version, which may be unknown."""
+    """Adapts inputs or the content of an event to the version of a workflow that will read them.
+
+    `own` is the schema by which the client writes the values, and `theirs` is the version's schema, if it is known.
+    `advice` ends the error for a value that would be dropped.
+    """
 
     def __init__(self, own: Schema, theirs: Schema | None, version: WfSpecId, advice: str) -> None:
         self._advice = advice
@@ -74,17 +86,21 @@ class Receiver:
 
     @classmethod
     def of_inputs(cls, workflow: Any, latest: WfSpec) -> Self:
-        """Compares the parameters of a decorated workflow."""
+        """Returns the receiver for the inputs of a decorated workflow."""
         return cls.of_input_schema(own_inputs(workflow), latest)
 
     @classmethod
     def of_input_schema(cls, own: Schema, latest: WfSpec) -> Self:
-        """Compares the result of `own_inputs`."""
+        """Returns the receiver for inputs with the schema `own`, which comes from `own_inputs`."""
         return cls(own, schemas_of(latest).get("inputs"), latest.id, "Deploy this program first")
 
     @classmethod
     def of_event(cls, name: str, annotation: Any, version: WfSpec) -> Self:
-        """Compares the content of an event (09/E-1406). A class of another name may read a part of it on purpose."""
+        """Returns the receiver for the content of an event (09/E-1406).
+
+        The schemas are compared only if they have the name of a class in common. If the workflow reads the event with a
+        class of another name, it may ignore some fields on purpose.
+        """
         own = event_schema(name, annotation)
         theirs = schemas_of(version).get("events", {}).get(name, {})
         is_same_class = not own.get("$defs", {}).keys().isdisjoint(theirs.get("$defs", ()))
@@ -92,7 +108,10 @@ class Receiver:
         return cls(_named(own, name), _named(theirs, name) if is_same_class else None, version.id, advice)
 
     def adapt(self, values: Mapping[str, VariableValue], keeps_aliases: bool = False) -> None:
-        """Gives fields the version's names. Raises InvalidRequest for a value that the version would drop."""
+        """Gives fields the version's names. Raises InvalidRequest for a value that the version would drop.
+
+        With `keeps_aliases`, a field keeps its name if the version accepts that name as an alias.
+        """
         if self._schemas is None:
             return
         renaming = Renaming(*self._schemas, keeps_aliases)  # it collects what is dropped, so threads cannot share it
@@ -110,7 +129,10 @@ def _named(schema: Schema, name: str) -> Schema:
 
 
 def drop_needless_binding(request: RunWfRequest, latest: WfSpec) -> bool:
-    """Adapts a start to a version without bindings, if its inputs are all its arguments. Returns whether it has."""
+    """Removes the argument binding from a start for a version that takes none, and returns whether it was removed.
+
+    The binding stays if the call needs it, because it carries further arguments or an argument was omitted.
+    """
     is_needed = has_arguments(read_binding(request.variables[BINDING_INPUT])) or any(
         map(is_omitted, request.variables.values())
     )
@@ -128,7 +150,11 @@ def record_type(content: Any) -> Any:
 
 
 def is_same_schedule(stored: ScheduledWfRun, new: ScheduleWfRequest, workflow: Any, inputs: Mapping[str, Any]) -> bool:
-    """Returns whether a schedule differs only in that other releases of the classes wrote its inputs (09/E-1546)."""
+    """Returns whether a stored schedule has the meaning of a new one, although their inputs differ as JSON.
+
+    That happens when another release of the program's classes wrote the stored inputs. They count as the same if the
+    present classes read both as equal objects (09/E-1546).
+    """
     ours = new.wf_spec_name, new.cron_expression, set(new.variables)
     if ours != (stored.wf_spec_id.name, stored.cron_expression, set(stored.variables)):
         return False
@@ -145,6 +171,7 @@ def is_same_schedule(stored: ScheduledWfRun, new: ScheduleWfRequest, workflow: A
 
 
 def _keys(data: Any) -> Iterator[str]:
+    """Yields the keys of all objects in JSON data, at any depth."""
     yield from data if isinstance(data, dict) else ()
     for each in data.values() if isinstance(data, dict) else data if isinstance(data, list) else ():
         yield from _keys(each)
@@ -173,7 +200,7 @@ def may_have_other_names(output: VariableValue, annotation: Any) -> bool:
 
 
 def task_of_job(version: WfSpec) -> TaskDefId | None:
-    """Returns the task whose result a run returns, if it is a job."""
+    """Returns the task if the version is the workflow of a job, which executes that one task; otherwise None."""
     called = (node.task.task_def_id for thread in version.thread_specs.values() for node in thread.nodes.values())
     return next((each for each in called if is_job_workflow(version.id.name, each.name)), None)
 
@@ -181,7 +208,9 @@ def task_of_job(version: WfSpec) -> TaskDefId | None:
 def rename_result(output: VariableValue, annotation: Any, schemas: Mapping[str, Any], is_declared: bool) -> None:
     """Gives the fields in the result of a version or a task the names that an annotation has for them.
 
-    If it `is_declared` by the workflow's function, raises SerdeException for what looks like a renaming without alias.
+    `is_declared` says that the annotation is the return type of the decorated function. Then it raises SerdeException
+    if one field of a class would be dropped while another gets its default, which looks like a renaming without an
+    alias.
     """
     if not (theirs := schemas.get("result")):
         return

@@ -1,8 +1,11 @@
-"""Rescues and cancels a failed run with all choices, for the client, `lh`, the dashboard and the HTTP API.
+"""Rescues and cancels a failed run with all options, for the client, `lh`, the dashboard and the HTTP API.
 
-With `migrate`, a worker replays each run of a Python workflow before it continues (03/E-3000), and these functions wait
-for its answer. A run of the builder cannot accept a plan while it has failed, so it gets the plan afterwards, and only
-the options of its failed task at once.
+With `migrate`, the run continues on the latest version. A worker first *replays* a run of a Python workflow: it
+executes the new code against the run's recorded steps (03/E-3000), and these functions wait for its answer. A run of a
+workflow from the builder cannot accept a migration plan while it has failed. It gets the new options of its failed task
+with the rescue, and the plan afterwards.
+
+A `RescuePlan` says which step a rescue retries. All other plans in this module are migration plans.
 """
 
 from __future__ import annotations
@@ -141,9 +144,9 @@ def execute_rescue(
     migrate: bool = False,
     on_replay: ReplayListener = _warn_if_pending,
 ) -> WfRun:
-    """Sends the request of a plan with all that belongs to it, and returns its response.
+    """Sends the request of a rescue plan, with the migration plans and further rescues that it needs.
 
-    Raises Conflict if a run cannot move. That of a Python workflow then stays as it is.
+    Returns the response. Raises Conflict if a run cannot move; a run of a Python workflow then stays as it is.
     """
     outdated = plan.outdated if migrate else ()
     _put_plans(call, outdated)
@@ -193,7 +196,10 @@ def start_rerun(call: Call, request: RerunWfRunRequest, on_replay: ReplayListene
 
 
 def _put_plans(call: Call, runs: Sequence[OutdatedRun]) -> None:
-    """Stores their plans. A replay can do without one, and uses the pairs that an operator has stored instead."""
+    """Stores the migration plans of these runs. Raises Conflict if the steps of a run cannot be paired.
+
+    That is no error for a run that is replayed: it needs no plan, or uses the one that an operator has stored.
+    """
     for old, new in _version_pairs(runs):
         try:
             put_plan(call, old, new)
@@ -307,7 +313,7 @@ def _problem_of_plan(call: Call, old: WfSpecId, new: WfSpecId) -> str:
 
 
 def _apply_plan(call: Call, run: OutdatedRun) -> str:
-    """Returns the reason if the server refuses."""
+    """Applies the migration plan to a run. Returns the reason if the server refuses, and otherwise an empty text."""
     try:
         call("ApplyWorkflowMigrationPlan", plan_request(run))
     except grpc.RpcError as error:
@@ -318,6 +324,7 @@ def _apply_plan(call: Call, run: OutdatedRun) -> str:
 
 
 def _apply_plan_if_open(call: Call, run: OutdatedRun) -> str:
+    """Like `_apply_plan`, but ignores the refusal for a run that has ended since its rescue."""
     refusal = _apply_plan(call, run)
     return refusal if refusal and not call("GetWfRun", run.wf_run_id).HasField("end_time") else ""
 

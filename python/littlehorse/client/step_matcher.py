@@ -1,4 +1,9 @@
-"""Finds the steps that correspond in two versions of a workflow."""
+"""Finds the steps that correspond in two versions of a workflow.
+
+The *purpose* of a step is its title and kind, such as the task `charge`. A purpose that occurs once in both versions
+gives a pair at once. Several steps of one purpose are told apart by *keys*, such as their arguments, and at last by
+their order. A step is *open* while it has no pair.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +56,8 @@ class StepMatcher:
         while any(rule() for rule in rules):
             pass
         self._require_same_order()
-        # The target of a jump keeps its own counterpart (02/M-23).
+        # If the user has paired a step with a target of another purpose, the target's own counterpart in the old
+        # version still moves there as well (02/M-23).
         for before, after in given.items():
             own = [it for it in self._open_steps()[0] if self._old[it] == self._new[after]]
             if len(own) == 1 and self._old[before] != self._new[after]:

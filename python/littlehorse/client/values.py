@@ -61,7 +61,7 @@ def to_request_value(
 
 
 def _as_native_container(written: VariableValue, name: str, definition: TypeDefinition) -> VariableValue:
-    """Converts JSON that was written before its type was known. Its notes hold for each of its forms."""
+    """Converts JSON that was written before its type was known to a native array or map, with its type notes."""
     if written.WhichOneof("value") not in ("json_arr", "json_obj"):
         return written
     converted = to_request_value(read(written), name, definition)

@@ -123,6 +123,7 @@ class Wait:
             self._outage_began = math.inf
             return False
         if isinstance(error, Unreachable):
+            # The next read gets a new channel, which need not wait for the backoff of the failed connection.
             ChannelCache.generation += 1
         now = time.monotonic()
         self._outage_began = min(self._outage_began, now)

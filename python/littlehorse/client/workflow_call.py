@@ -55,6 +55,7 @@ class _PositionalInput(NamedTuple):
 def _positional_inputs(workflow: WorkflowDefinition[..., Any]) -> list[_PositionalInput] | None:
     """Returns the inputs of a call that gives every argument by position; None if such a call needs more than that."""
     parameters = workflow.signature.parameters.values()
+    # The greater kinds are `*args`, keyword-only parameters and `**kwargs`.
     if workflow.call_rules.needs_binding or any(each.kind > Parameter.POSITIONAL_OR_KEYWORD for each in parameters):
         return None
     return [_PositionalInput(input_name(each), each, has_own_code(each)) for each in parameters]

@@ -61,7 +61,7 @@ class AsyncCompletionWait(Generic[R]):
         return [group[first : first + BATCH_SIZE] for group in groups for first in range(0, len(group), BATCH_SIZE)]
 
     async def _check(self, batch: list[AsyncRun[R]]) -> AsyncIterator[AsyncRun[R]]:
-        """Yields the runs that have ended or do not exist. The others are pending again."""
+        """Yields the runs of a batch that have ended or do not exist, and makes the remaining runs pending again."""
         connection = batch[0]._connection
         await connection.sleep(max(min(self._next_read, self._end) - time.monotonic(), 0))
         sent, pending_before = time.monotonic(), len(self._pending)
@@ -77,7 +77,8 @@ class AsyncCompletionWait(Generic[R]):
                 errors.append(response)
                 self._pending.append(run)
             elif response.status in ENDS:
-                # Only a completed run stays as it is, whatever the caller does with it meanwhile.
+                # While the run is yielded, `result` can use this response instead of reading it again. A failed run is
+                # not cached, because the caller may rescue it meanwhile.
                 run._completed = response if response.status == COMPLETED else None
                 try:
                     yield run

@@ -1,5 +1,9 @@
 """Follows a run: waits at the server for its changes and for the progress of its tasks."""
 
+# FollowWfRun returns the progress of tasks, but of steps it only says that the run has changed. The follower then
+# fetches the steps, and compares them with those that it has seen (`following.py`). `continue_as_new` removes the steps
+# of a run, so FollowWfRun also delivers the removed steps, which can no longer be fetched.
+
 from __future__ import annotations
 
 import math
@@ -43,6 +47,7 @@ class AsyncRunFollower:
         self._news: list[StepChange | Progress] = []
         self._progress: list[Progress] = []
         self._has_lost_steps = False
+        """Whether `continue_as_new` has removed steps since the last fetch."""
         self._has_changed = True
         self._fetched = -math.inf
         self._is_supported = True
@@ -102,7 +107,8 @@ class AsyncRunFollower:
 
     async def _read_page(self, seconds: float) -> bool:
         """Reads progress and removed steps. Returns whether the server has more."""
-        # With no time to wait, the server could give up before it has asked the shard.
+        # The server answers at once if the position lacks its last part. A wait of 0 ms would not do, because the
+        # server could give up before it has asked the shard.
         position = self._server_position if seconds else self._server_position[:LOG_POSITION_BYTES]
         seconds = seconds or CALL_SECONDS
         request = FollowWfRunRequest(wf_run_id=self._wf_run_id, position=position, wait_ms=math.ceil(seconds * 1000))

@@ -1,5 +1,10 @@
 """Describes the start of one run or job, and sends it."""
 
+# A job is a single task that is started without a workflow of the user's. There is one subclass for each kind of
+# target: a decorated workflow, the name of a workflow, or a task. Each builds its request from what the client already
+# knows, so a start usually takes one call. Only after a rejection does it read the definitions and send a corrected
+# request, once.
+
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
@@ -48,7 +53,10 @@ CORRECTABLE = (NotFound, InvalidRequest)
 
 
 def _require_unchanged(sent: RunWfRequest, again: RunWfRequest) -> None:
-    """Raises InvalidRequest if an input now has another value: a generator may reuse one list for all its items."""
+    """Raises InvalidRequest if an input has another value in the corrected request than in the first one.
+
+    That happens if a generator reuses one list for all items of `start_many`, and has changed it since.
+    """
     for name in sent.variables.keys() & again.variables.keys():
         old, new = sent.variables[name], again.variables[name]
         if old != new and old.WhichOneof("value") == new.WhichOneof("value"):
@@ -127,7 +135,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
         return self._run_of(response), warn_if_lost(sent, response.wf_run_id, name)
 
     async def _adapt_event(self, request: RunWfRequest, name: str, content: VariableValue, record: Any) -> None:
-        """Gives the content the form for the open run of the key, or else for the latest version."""
+        """Adapts the content to the version of the key's open run, or else to the latest version."""
         connection, rpcs = self._connection, self._connection.rpcs
         run = await connection.read(rpcs.GetWfRun, await latest_of_key(connection, WfRunId(id=request.id)))
         if run is not None and run.status not in ENDS and self._options.get("if_open") != "replace":
@@ -151,6 +159,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
         return await self._attempt(self._send)
 
     async def _attempt(self, send: Callable[[RunWfRequest], Awaitable[T]]) -> T:
+        """Sends the request with `send`. After a rejection that may be correctable, sends a corrected request once."""
         request = await self._request()
         try:
             return await send(request)
@@ -176,7 +185,10 @@ class AsyncPreparedStart(ABC, Generic[R]):
             return await self._run_with_key(request, refused)
 
     async def _send_and_wait(self, end: float, request: RunWfRequest) -> AsyncRun[R]:
-        """Does the same, but waits in that call for a short time, or until `end` of the monotonic clock (09/E-1971)."""
+        """Starts the run like `_send`, and waits for its end in the same call (09/E-1971).
+
+        The call waits only for a short time, and at most until `end` of the monotonic clock.
+        """
         try:
             found = None if self._options else await start_and_read_at_end(self._connection, request, end)
         except Conflict as refused:
@@ -198,7 +210,7 @@ class AsyncPreparedStart(ABC, Generic[R]):
         return AsyncRun(self._connection, WfRunId(id=request.id), True, self._result_type)._existing(started)
 
     def _existing_run(self, request: RunWfRequest, refused: ClientError, run: WfRun | None) -> AsyncRun[R]:
-        """Returns the run with the key of a failed request. Raises for none, and for one of another workflow."""
+        """Returns the run that has the key of a failed request. Raises if there is none, or it has another workflow."""
         if run is None:  # a limit has refused the run, or the request has not arrived
             raise refused
         if not self._is_own_workflow(run.wf_spec_id.name, request):

@@ -1,5 +1,10 @@
 """Reads a run when it has ended, or after a short time, and then its result."""
 
+# The server can hold a call open until a run ends, which is quicker and cheaper than polling. These RPCs are not part
+# of the contract, so an older server or a proxy may refuse them. `connection.waits` decides whether to try them: it
+# limits the number of such calls, and pauses them for a while after a failure. Callers repeat the read until the run
+# has ended.
+
 from __future__ import annotations
 
 import copy
@@ -32,6 +37,7 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
     Raises ClientError.
     """
     rpcs: Any = connection.rpcs
+    # The count changes if the client is closed during the call.
     closings = connection.waits.closings
     response_seconds = min(max(seconds_left, RESPONSE_SECONDS_MIN), CALL_SECONDS)
     with connection.waits.permit() as is_permitted:
@@ -42,7 +48,8 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
                 return run
             except NotFound:
                 raise
-            except ClientError:  # the read below succeeds, or raises the same error
+            # Unless the client was closed, fall back to the plain read below, which raises if the problem is real.
+            except ClientError:
                 if connection.waits.closings != closings:
                     raise
                 connection.waits.pause()
@@ -50,16 +57,17 @@ async def read_at_end(connection: AsyncConnection, id: WfRunId, seconds_left: fl
 
 
 async def start_and_read_at_end(connection: AsyncConnection, run: RunWfRequest, end: float) -> WfRun | None:
-    """Starts a run and does the same, in one call. Returns None, without a start, if the server cannot wait.
+    """Starts a run and reads it like `read_at_end`, in one call. `end` is a time of the monotonic clock.
 
-    Raises ClientError.
+    Returns None, without a start, if the server cannot wait. Raises ClientError.
     """
     rpcs: Any = connection.rpcs
     with connection.waits.permit() as is_permitted:
         if is_permitted and (left := end - time.monotonic()) > 0:
             request = RunAndAwaitWfRequest(run=run, wait_ms=int(min(left, POLL_SECONDS_MAX) * 1000))
             seconds = min(left + START_SECONDS, CALL_SECONDS)
-            with suppress(NotAllowed), ignoring_status(UNIMPLEMENTED):  # a proxy may pass the contract alone
+            # A proxy may refuse every RPC outside the contract. The caller then starts the run with RunWf.
+            with suppress(NotAllowed), ignoring_status(UNIMPLEMENTED):
                 started: WfRun = await connection.call(rpcs.RunAndAwaitWf, request, seconds)
                 return started
             connection.waits.pause()
@@ -81,7 +89,8 @@ async def read_result(connection: AsyncConnection, run: WfRun, output: VariableV
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
             if (schemas := connection.recent.get(key := run.wf_spec_id.SerializeToString())) is None:
                 version = await connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
-                if not (schemas := schemas_of(version)) and (task := task_of_job(version)):  # 09/E-1545
+                # The workflow of a job (a single task) has no schemas, so those of its TaskDef apply (09/E-1545).
+                if not (schemas := schemas_of(version)) and (task := task_of_job(version)):
                     schemas = await _task_schemas(connection, task)
                 connection.recent.put(key, schemas)
             rename_result(output, annotation, schemas, is_declared=given is Any)

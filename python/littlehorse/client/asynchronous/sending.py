@@ -1,5 +1,8 @@
 """Sends an event in the form that the versions of its receivers read, and finds out whether a run can still take it."""
 
+# An event is *taken* once the workflow has received it, and *lost* if its run has ended for good without taking it.
+# `other_versions.py` explains why the content may have to be adapted to the receiver.
+
 from __future__ import annotations
 
 import time
@@ -54,7 +57,11 @@ async def post_to_run(
     key: Key | None,
     by_key: bool = False,
 ) -> tuple[ExternalEvent | None, bool]:
-    """Returns the stored event, if it can be read, and whether it is new. `record` is its `record_type`."""
+    """Sends an event to a run. Returns the stored event, if it can be read, and whether it is new.
+
+    `record` is the `record_type` of the content, and `key` identifies the event. With `by_key`, the event also counts
+    as a repetition if another run with the same run key has received it.
+    """
     name = event_name(name)
     rpcs, definition, value = connection.rpcs, ExternalEventDefId(name=name), to_request_value(content, name)
     if record and (receiver := await _receiver(connection, id, name, record)):
@@ -69,7 +76,7 @@ async def post_to_run(
 
 
 async def _is_deleted(connection: AsyncConnection, id: WfRunId, started_ms: int) -> bool:
-    """Returns whether the run that began then is gone, even if another has its id. 0 stands for an unknown time."""
+    """Returns whether the run that began at `started_ms` is gone, even if a new run has its id. 0 means any time."""
     try:
         run = await connection.call(connection.rpcs.GetWfRun, id)
     except (NotFound, NotAllowed) as error:  # sending needs no right to read
@@ -91,9 +98,10 @@ async def send_to_run(
 async def follow_event(
     connection: AsyncConnection, event: ExternalEvent | None, is_new: bool, seconds: float = 0
 ) -> SentEvent:
-    """Returns the result for an event for one run once it is taken or lost, or as it is after this time.
+    """Waits up to `seconds` until an event for one run is taken or lost, and returns what is known by then.
 
-    Without a time, an event that has reached its step counts as taken, and `is_lost` is None while it may yet be lost.
+    If `seconds` is 0, an event that has reached its step counts as taken, and `is_lost` is None while it may yet be
+    lost.
     """
     began, end = time.monotonic(), deadline(seconds)
     sent = SentEvent.to_run(event, is_new) if event is None or not seconds else SentEvent(is_new, False, (), None)
@@ -119,9 +127,10 @@ async def follow_event(
 
 
 async def _fate_of(connection: AsyncConnection, event: ExternalEvent) -> tuple[ExternalEvent | None, bool, bool | None]:
-    """Returns the event in the run that has inherited it, or else in its own, and whether it is taken (03/E-1671).
+    """Returns the present state of an event, whether it is taken, and whether its run is over (03/E-1671).
 
-    The last item says whether that run has ended so that no rescue can continue it; None if it cannot be read.
+    If another run has taken over the key and inherited the event, the result describes that run. A run is over if it
+    has ended so that no rescue can continue it. The event or the last item is None if it cannot be read.
     """
     rpcs, definition, guid = connection.rpcs, event.id.external_event_def_id, event.id.guid
     while True:
@@ -171,7 +180,7 @@ async def send_to_key(
 async def adapt_to_waiters(
     connection: AsyncConnection, key: CorrelatedEventId, value: VariableValue, record: Any
 ) -> None:
-    """Does to an event for a key what `Receiver.adapt` does, for each run that waits for it (09/E-1764)."""
+    """Applies `Receiver.adapt` to an event with a correlation key, for each run that waits for it (09/E-1764)."""
     rpcs: Any = connection.rpcs
     waiters: list[WfRunId] = []
     with ignoring_status(*ABSENT_CODES):  # sending needs neither this right nor a server that has the RPC

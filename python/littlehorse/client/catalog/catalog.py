@@ -88,7 +88,10 @@ class Catalog:
         return self._kind(wf_spec, await self.struct_defs_of(types), signature, await self._task_schemas(wf_spec))
 
     async def _task_schemas(self, wf_spec: WfSpec) -> str:
-        """Returns the schemas of the task of jobs; empty if there are none, or if the caller may not read them."""
+        """Returns the schemas of the task if the workflow was generated for jobs, which execute that one task.
+
+        The result is empty for other workflows, if there are no schemas, or if the caller may not read them.
+        """
         if (task := task_of_jobs(wf_spec)) is not None:
             with ignoring_status(*ABSENT_CODES):
                 async with self._slots:
@@ -96,7 +99,7 @@ class Catalog:
         return ""
 
     async def struct_defs_of(self, types: Iterable[TypeDefinition]) -> StructDefs:
-        """Fetches the StructDefs of these types, and those that these mention, as far as the caller may read them."""
+        """Fetches the StructDefs that these types use, at any depth, as far as the caller may read them."""
         used = dict[tuple[str, int], StructDef]()
         pending = [id for declared in types for id in struct_ids(declared)]
         while pending:

@@ -54,7 +54,7 @@ def key_and_values(found: RunSummary) -> dict[str, object]:
 
 
 async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> InboxTask:
-    """Returns a user task with its form; without its schema for a caller with rights for certain names only."""
+    """Returns a user task with its form. The schema is missing if the caller may not call GetInboxTask."""
     return await connection.fetch_with(partial(fetch_form, id=id))
 
 

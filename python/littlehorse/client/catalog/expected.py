@@ -60,6 +60,7 @@ class ExpectedValue:
         try:
             return self._converted(content)
         except ValueError:
+            # If the schema constrains nothing, the server would not find the mistake either.
             if self.schema.get(UNCHECKED) or not self.schema.keys() - {"$defs", "default"}:
                 raise
             return self.read(content)  # the server names the wrong part in the terms of the schema

@@ -16,7 +16,7 @@ _EXPANSIONS_MAX = 200
 
 
 def plain_schema(root: Schema) -> Schema:
-    """Returns a schema whose values `root` accepts, as far as these keywords can say."""
+    """Returns a simpler schema that describes the values of `root` as closely as the common keywords allow."""
     return _Simplifier(root).plain(root, ())
 
 
@@ -25,7 +25,7 @@ class _Simplifier:
         self._root, self._expansions = root, 0
 
     def plain(self, schema: Schema, outer: tuple[str, ...]) -> Schema:
-        """`outer` has the names of the definitions that contain the schema."""
+        """Simplifies a part of the schema. `outer` has the names of the definitions around it, to stop at recursion."""
         own = {key: it for key, it in schema.items() if not key.startswith(("x-", "$")) and key != "propertyNames"}
         if own.get("default", 0) is None:
             del own["default"]
@@ -48,6 +48,7 @@ class _Simplifier:
             if isinstance(own.get(keyword), dict):
                 own[keyword] = self.plain(own[keyword], outer)
         if own.get("type") == "integer":
+            # The bounds that every 64-bit integer has would tell an assistant nothing.
             return {key: it for key, it in own.items() if key == "type" or INTEGER.get(key, ()) != it}
         return _plain_text(own, schema.get(BOUNDS, {})) if own.get("format") in PATTERNS else own
 

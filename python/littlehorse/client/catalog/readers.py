@@ -1,8 +1,9 @@
-"""Checks JSON against a schema of the document, and returns it as the Python client would have sent it.
+"""Checks JSON against a JSON Schema, and returns it as the Python client would have sent it.
 
-It reads the API's own requests, and values for definitions without a stored schema, which the server does not check.
-Those compute with the stored form, so `2` becomes `2.0` for a float, a time gets the spelling of `isoformat`, and a
-missing field its default. Errors never quote a value, because it may be masked.
+It reads the requests of the HTTP API, and values for definitions without a stored schema, which the server does not
+check. Such workflows compute with a value exactly as it is stored, so it is normalised here: `2` becomes `2.0` for a
+float, a time gets the spelling of `isoformat`, and a missing field gets its default. Errors never quote a value,
+because it may be masked.
 """
 
 from __future__ import annotations
@@ -171,11 +172,15 @@ class _ReaderBuilder:
         return read
 
     def _union(self, schemas: list[Schema]) -> Reader:
-        """At most one record reads an object: trying each would take exponential time for one that contains itself."""
+        """Returns the reader of a union.
+
+        An object is read only by the record that fits it best. Trying each record in turn would take exponential time
+        for a record that contains itself.
+        """
         resolved = [self._definitions[_name_in(each)] if "$ref" in each else each for each in schemas]
         members = [(schema, self.reader(each)) for schema, each in zip(resolved, schemas, strict=True)]
         records = [member for member in members if "properties" in member[0]]
-        # A whole number stays one in `float | int`.
+        # Floats are tried last, so that a whole number stays an integer in `float | int`.
         others = sorted(members, key=lambda member: member[0].get("type") == "number")
 
         def distance(record: Schema, data: dict[str, Any]) -> tuple[int, ...]:

@@ -90,7 +90,7 @@ def _struct_schema(fields: Mapping[str, StructFieldDef], struct_defs: StructDefs
 
 
 def struct_ids(declared: TypeDefinition) -> list[StructDefId]:
-    """Returns the ids of the StructDefs that a type mentions, without those that these mention."""
+    """Returns the ids of the StructDefs that a type mentions directly."""
     kind = declared.WhichOneof("defined_type")
     if kind == "inline_array_def":
         return struct_ids(declared.inline_array_def.array_type)
@@ -124,7 +124,7 @@ def converted(content: Any, declared: TypeDefinition, struct_defs: StructDefs) -
 def converted_with(
     content: Any, declared: TypeDefinition, find_struct: Callable[[StructDefId], StructDef] | None
 ) -> VariableValue:
-    """Does the same with a function that finds StructDefs."""
+    """Like `converted`, with a function that finds StructDefs."""
     return _plain_value(content, declared) or typed_value(content, declared, _primitive, find_struct)
 
 
@@ -137,7 +137,7 @@ def struct_def_in(struct_defs: StructDefs, id: StructDefId) -> StructDef:
 
 
 def _plain_value(content: Any, declared: TypeDefinition) -> VariableValue | None:
-    """Converts the most frequent values directly, which the general way formats and parses again; None for others."""
+    """Converts the most frequent values directly, because `typed_value` is slower; None for all other values."""
     cls, kind = type(content), declared.primitive_type
     if cls is str and kind == VariableType.STR and content.isascii():
         return VariableValue(str=content)
@@ -181,7 +181,7 @@ def to_json(value: VariableValue) -> Any:
 
 
 def to_exact_json(value: VariableValue) -> Any:
-    """Does the same, but numbers in JSON keep their digits, and times theirs. JSON that is invalid stays text."""
+    """Like `to_json`, but numbers in JSON and timestamps keep all their digits. Invalid JSON stays text."""
     if value.HasField("utc_timestamp") and not notes_of(value):
         return value.utc_timestamp.ToJsonString()
     text = value.json_obj or value.json_arr

@@ -110,7 +110,7 @@ class TimeDescriber:
         return contents, {"keys": keys, "parts": parts} if keys or parts else None
 
     def _struct(self, fields: dict[str, object], id: StructDefId, schema: Schema) -> NotedPart:
-        """Notes name the attributes of the class, which may have the name of a field in snake case."""
+        """Describes a Struct. Each note is also stored under the snake-case name, which an attribute may have."""
         contents = dict(fields)
         times: dict[str, Note] = {}
         given_names = {folded_name(name): name for name in fields}
@@ -135,7 +135,7 @@ class TimeDescriber:
 
 
 def _note_of(time: WrittenTime) -> Note:
-    """The details of a `datetime` are its offset, its zone and its `fold`. A time in UTC needs no note."""
+    """Returns the note of a time; None for UTC, which needs none. `with` has the offset, the zone and the `fold`."""
     offset = time.instant.utcoffset()
     seconds = int(offset.total_seconds()) if offset else 0
     if time.is_naive:
@@ -144,7 +144,7 @@ def _note_of(time: WrittenTime) -> Note:
 
 
 def _first_of_each_instant(times: list[NotedPart]) -> list[NotedPart]:
-    """Returns the items of a set that the server keeps."""
+    """Returns the items that the server keeps of a set of times: the first one for each instant."""
     kept: dict[object, NotedPart] = {}
     for content, note in times:
         try:

@@ -1,4 +1,12 @@
-"""Describes the inputs of a version of a workflow, and converts JSON to them."""
+"""Describes the inputs of a version of a workflow, and converts JSON to them.
+
+The description comes from the first of these sources that exists:
+
+    the schemas of the TaskDef   for the generated workflow of jobs, which executes one task
+    the schemas in the WfSpec    for a Python workflow
+    the signature in its source  for a Python workflow that an earlier release has compiled
+    the declared types           for all other workflows
+"""
 
 from __future__ import annotations
 
@@ -119,7 +127,10 @@ class Workflow:
         return self._of_jobs() if self.task_schemas else schemas_of(self.wf_spec) or _schemas_in(self.signature)
 
     def _of_jobs(self) -> dict[str, Any]:
-        """Returns the inputs of the task, and the options. Released programs may send further fields in a record."""
+        """Returns the schema of a job's inputs: the task's inputs and the job's options; empty if they do not match.
+
+        Records accept unknown fields, because released programs may send some.
+        """
         inputs = json.loads(self.task_schemas)["inputs"]
         if not self.variables.keys() <= {*inputs["properties"], DELAY, EXPIRES, OPTIONS}:
             return {}
@@ -168,7 +179,7 @@ class Workflow:
 
     @cached_property
     def keys(self) -> dict[str, str]:
-        """The names of the arguments by those of the variables."""
+        """The name under which a caller passes each variable, by the variable's name. Subclasses may change them."""
         return {name: name for name in self.variables}
 
     @cached_property
@@ -285,7 +296,7 @@ class Workflow:
         return values
 
     def _by_variable(self, arguments: dict[str, Any], allowed: Collection[str]) -> dict[str, Any]:
-        """An argument has its key, or the name of its variable."""
+        """Returns arguments by the names of their variables. Callers may use those names, or the names in `keys`."""
         names = {self.keys[name]: name for name in allowed}
         found = {names.get(key, key): content for key, content in arguments.items()}
         if unknown := ", ".join(sorted(name for name in found if name not in allowed)):

@@ -1,4 +1,10 @@
-"""Pairs the steps of two versions of a Python workflow, and keeps the pairs at which a run can move."""
+"""Pairs the steps of two versions of a Python workflow, and keeps the pairs at which a run can move.
+
+Steps with the same title and kind are told apart by the statements around them, their source lines and their arguments
+(`step_matcher.py`). For *resumable* WfSpecs, whose code workers execute in activations, that is all. Earlier releases
+compiled a function into nodes and generated variables instead, and `_Obstacles` checks that a run's variables mean the
+same in the new version.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +85,7 @@ def _inputs_of(version: Version, thread: str) -> list[str]:
 class _Obstacles:
     """Finds the pairs at which a run would get a wrong value, or repeat or skip a step without the server's notice.
 
-    It serves the WfSpecs that earlier releases have compiled. A worker moves the runs of resumable ones.
+    It is only needed for the WfSpecs that earlier releases have compiled. In the reasons, "they" are the runs.
     """
 
     def __init__(self, old: Version, new: Version, pairs: Mapping[str, str]) -> None:
@@ -121,6 +127,7 @@ class _Obstacles:
         return found
 
     def _of_thread(self, old: NodeKey, new: NodeKey) -> str:
+        """Returns why the thread around a pair keeps runs from moving; empty if it does not."""
         threads = old[0], new[0]
         if threads == self._entrypoints:
             return ""
@@ -133,6 +140,7 @@ class _Obstacles:
         return ""
 
     def _of_values(self, old: NodeKey, new: NodeKey) -> str:
+        """Returns why the variables or handlers at a pair keep runs from moving; empty if they do not."""
         before, after = self._old.node(old), self._new.node(new)
         # A thread can move after a failure that only the old version has caught.
         if {it.handler_spec_name for it in before.failure_handlers} - {

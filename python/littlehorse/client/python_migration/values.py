@@ -1,7 +1,8 @@
-"""Finds out which variables a thread still needs at a node, which ones it has set, and what generated ones hold.
+"""Finds out which variables a thread still needs at a node, which it has set, and what generated variables hold.
 
-The server carries variables over by name. An edit can give the name of a generated variable to another value, so equal
-names prove nothing.
+The compiler of earlier releases generated variables for intermediate values. In a migration, the server carries
+variables over by name, but an edit can give the name of a generated variable to another value. So equal names prove
+nothing, and `equal_values` compares how the values are computed.
 """
 
 from __future__ import annotations
@@ -96,9 +97,9 @@ class Values:
         return found
 
     def definitions(self, pairs: Mapping[NodeKey, int]) -> dict[Value, list[Definition]]:
-        """Returns all that sets each generated variable, and what each internal node computes.
+        """Returns the expressions that set each generated variable, and what each internal node computes.
 
-        `pairs` has a number for each step, which is that of its counterpart in the other version.
+        `pairs` numbers the steps so that a step and its counterpart in the other version have the same number.
         """
         found: dict[Value, list[Definition]] = defaultdict(list)
         for thread in self._version.wf_spec.thread_specs:

@@ -64,7 +64,7 @@ class Version:
         return found
 
     def future(self, start: NodeKey, *, with_loops: bool) -> set[NodeKey]:
-        """Returns the nodes that can follow one, in its thread and in those that it has still to start."""
+        """Returns the nodes that can follow `start`, in its thread and in the threads that it has still to start."""
         found: set[NodeKey] = set()
         pending = [start]
         while pending:
@@ -84,7 +84,7 @@ class Version:
             yield self.nodes(thread)[0]
 
     def _rank(self, thread: str) -> None:
-        """Numbers the nodes of a thread. Those of a thread that it starts follow the node that does."""
+        """Numbers the nodes of a thread. The nodes of a child thread directly follow the node that starts it."""
         for key in self.nodes(thread):
             if key in self._ranks:
                 return

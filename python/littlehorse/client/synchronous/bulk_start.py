@@ -44,12 +44,13 @@ class BulkStart:
         self._connection = connection
         self._concurrency = concurrency
         self._outcomes: list[Any] = []
-        """By position; None for an item that has not been sent."""
+        """The run or the error of each item, by position; None for an item that has not been sent."""
         self._batch: dict[str, _Item] = {}
         self._batch_bytes = 0
         self._last_batch = time.monotonic()
         self._outage: ClientError | None = None
-        """The error of all further items once the server has failed to answer: each could wait for its deadline."""
+        """Set once the server has failed to answer. All further items get this error without being sent, because each
+        of them could wait for its whole deadline."""
 
     def start_all(self, starts: Iterable[PreparedStart[Any]]) -> list[Any]:
         """Returns the run or the error of each item, in their order."""
@@ -121,6 +122,7 @@ class BulkStart:
             self._fail(item.position, error)
 
     def _find_existing(self, refused: list[tuple[_Item, Conflict]]) -> None:
+        """Gives each refused item the existing run of its key, or else the error."""
         runs = self._connection.call_many("GetWfRun", [run_with_key(item.request, why) for item, why in refused])
         for (item, conflict), run in zip(refused, runs, strict=True):
             if isinstance(run, ClientError) and not isinstance(run, (NotFound, NotAllowed)):

@@ -29,7 +29,11 @@ def corrections(connection: Connection, run: WfRunId, values: Mapping[str, objec
 
 
 def unambiguous(connection: Connection, receiver: str | WfRunId, inputs: Mapping[str, object]) -> Mapping[str, object]:
-    """Protects the dicts and records among some inputs from being taken for the stored form of a union (03/E-5301)."""
+    """Protects the dicts and records among some inputs from being taken for the stored form of a union (03/E-5301).
+
+    A value of a union is stored as `{"value": ...}`, so a user's dict with just that key is ambiguous. `receiver` is
+    the name of a workflow, or the id of a run.
+    """
     written = {
         name: to_request_value(value, name)
         for name, value in inputs.items()

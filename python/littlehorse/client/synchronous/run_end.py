@@ -3,6 +3,11 @@
 Made of `asynchronous/run_end.py` by `python -m tests.client.make_twin`: change that file, not this one.
 """
 
+# The server can hold a call open until a run ends, which is quicker and cheaper than polling. These RPCs are not part
+# of the contract, so an older server or a proxy may refuse them. `connection.waits` decides whether to try them: it
+# limits the number of such calls, and pauses them for a while after a failure. Callers repeat the read until the run
+# has ended.
+
 from __future__ import annotations
 
 import copy
@@ -35,6 +40,7 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
     Raises ClientError.
     """
     rpcs: Any = connection.rpcs
+    # The count changes if the client is closed during the call.
     closings = connection.waits.closings
     response_seconds = min(max(seconds_left, RESPONSE_SECONDS_MIN), CALL_SECONDS)
     with connection.waits.permit() as is_permitted:
@@ -45,7 +51,8 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
                 return run
             except NotFound:
                 raise
-            except ClientError:  # the read below succeeds, or raises the same error
+            # Unless the client was closed, fall back to the plain read below, which raises if the problem is real.
+            except ClientError:
                 if connection.waits.closings != closings:
                     raise
                 connection.waits.pause()
@@ -53,16 +60,17 @@ def read_at_end(connection: Connection, id: WfRunId, seconds_left: float) -> WfR
 
 
 def start_and_read_at_end(connection: Connection, run: RunWfRequest, end: float) -> WfRun | None:
-    """Starts a run and does the same, in one call. Returns None, without a start, if the server cannot wait.
+    """Starts a run and reads it like `read_at_end`, in one call. `end` is a time of the monotonic clock.
 
-    Raises ClientError.
+    Returns None, without a start, if the server cannot wait. Raises ClientError.
     """
     rpcs: Any = connection.rpcs
     with connection.waits.permit() as is_permitted:
         if is_permitted and (left := end - time.monotonic()) > 0:
             request = RunAndAwaitWfRequest(run=run, wait_ms=int(min(left, POLL_SECONDS_MAX) * 1000))
             seconds = min(left + START_SECONDS, CALL_SECONDS)
-            with suppress(NotAllowed), ignoring_status(UNIMPLEMENTED):  # a proxy may pass the contract alone
+            # A proxy may refuse every RPC outside the contract. The caller then starts the run with RunWf.
+            with suppress(NotAllowed), ignoring_status(UNIMPLEMENTED):
                 started: WfRun = connection.call(rpcs.RunAndAwaitWf, request, seconds)
                 return started
             connection.waits.pause()
@@ -84,7 +92,8 @@ def read_result(connection: Connection, run: WfRun, output: VariableValue, given
         with suppress(NotAllowed, NotFound):  # the result is then read as it is
             if (schemas := connection.recent.get(key := run.wf_spec_id.SerializeToString())) is None:
                 version = connection.call(connection.rpcs.GetWfSpec, run.wf_spec_id)
-                if not (schemas := schemas_of(version)) and (task := task_of_job(version)):  # 09/E-1545
+                # The workflow of a job (a single task) has no schemas, so those of its TaskDef apply (09/E-1545).
+                if not (schemas := schemas_of(version)) and (task := task_of_job(version)):
                     schemas = _task_schemas(connection, task)
                 connection.recent.put(key, schemas)
             rename_result(output, annotation, schemas, is_declared=given is Any)

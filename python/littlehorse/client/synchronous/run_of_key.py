@@ -3,6 +3,9 @@
 Made of `asynchronous/run_of_key.py` by `python -m tests.client.make_twin`: change that file, not this one.
 """
 
+# A *key* is the name that a program gives to a run, such as an order number. The first run of a key has an id that is
+# derived from it. Later starts and reruns may take the key over, and the history of the first run lists them.
+
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
@@ -36,7 +39,7 @@ def latest_of_key(connection: Connection, first: WfRunId) -> WfRunId:
 def find_after_outage(connection: Connection, request: RunWfRequest, broken: Unreachable, end: float) -> WfRun | None:
     """Returns the run of a start whose call has broken off, once a server answers; None if there is none before `end`.
 
-    It is not sent again: its run may have ended, and retention may have deleted it.
+    The start is not sent again: retention may already have deleted its run, which would then be executed twice.
     """
     if had_no_effect(cast(grpc.RpcError, broken.__cause__)):
         return None
@@ -65,7 +68,7 @@ def _iterating_over_latest(method: Method) -> Method:
 
 
 class RunOfKey(Run[R]):
-    """Each call concerns the run that is the latest when it begins. `id` is that of the previous call."""
+    """The run of a key. Each method first looks up the latest run, so `id` is that of the previous call's run."""
 
     def __init__(self, connection: Connection, first: WfRunId, result_type: Any) -> None:
         super().__init__(connection, first, result_type=result_type)
@@ -103,7 +106,8 @@ class RunOfKey(Run[R]):
     ) -> Any:
         run = self._latest()
         if key is not None and (run._fetch()).status not in ENDS:
-            # The run that has got the request replies, and takes the call below for a repetition.
+            # A repeated request may have reached an earlier run of the key, which is the one that replies. So send it
+            # by key first to find that run. `run.request` below is then recognised as a repetition, and only waits.
             sent, record = {"id": new_id(key), "content": content}, record_type(content)
             event, _ = post_to_run(
                 self._connection, run.wf_run_id, REQUEST_PREFIX + name, sent, record, key, by_key=True
