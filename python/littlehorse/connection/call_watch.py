@@ -1,7 +1,8 @@
 """Stops waiting for a call whose server the client has left, if it knows several servers (03/E-1331).
 
-A slow call proves nothing, so it only causes a probe. A write is given up only if its server is silent: one that is cut
-off says within seconds whether it has done anything, and the write can then go to another server.
+A client *leaves* a server when a probe finds another one in better health (`server_choice.py`). A slow call proves
+nothing, so it only causes such a probe. A write is given up only if its server is silent. A server that is merely cut
+off from its cluster says within seconds whether it has done anything, and the write can then go to another server.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ class CallWatch:
         return outcome.result()
 
     async def wait(self, call: Awaitable[T]) -> T:
-        """Does the same for an asyncio call, which is cancelled if it is given up."""
+        """Like `run`, for an asyncio call, which is cancelled if it is given up."""
         if self.server is None:
             return await call
         loop = asyncio.get_running_loop()

@@ -80,7 +80,8 @@ class ChannelCache:
     """The open channels of a configuration. It is thread-safe, and empty in a forked process and in a copy."""
 
     generation = 0
-    """Is raised when a connection has failed, so that later channels share neither it nor its backoff."""
+    """Is incremented when a connection has failed. It is an option of each channel, so gRPC gives later channels a new
+    connection, without the backoff of the failed one."""
 
     def __init__(self) -> None:
         self._channels: dict[_Key, Any] = {}

@@ -141,7 +141,11 @@ class ClientSettings:
         return list(addresses)
 
     def names_server_of_test(self, test_server: str) -> bool:
-        """Returns whether they name this HOST:PORT, or a port of this machine that the program has chosen itself."""
+        """Returns whether these settings point to a server that belongs to a test, so that they need no redirection.
+
+        That is `test_server` (HOST:PORT), or a local port that the program has loaded from a dict, as a test does for a
+        further server that it has started.
+        """
         try:
             addresses = self.addresses()
         except ValueError:  # a test needs no valid address of another server

@@ -52,6 +52,7 @@ class HttpServer(socketserver.ThreadingMixIn, HTTPServer):
         self._permits = threading.BoundedSemaphore(connections)
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         super().__init__((host, port), handler)
+        # `close` writes to `_closer`, which makes `_closed` readable and so wakes the serving thread.
         self._closed, self._closer = socket.socketpair()
 
     @property

@@ -31,7 +31,9 @@ CHECK_PAUSE_SECONDS = 1.0
 # The standard health service, whose messages are too small to justify a dependency.
 _CHECK_PATH = "/grpc.health.v1.Health/Check"
 _CHECK_REQUEST = b"\x0a\x0elhadmin.Shards"
+"""A serialized HealthCheckRequest for the service `lhadmin.Shards`."""
 _NOT_SERVING = b"\x08\x02"
+"""A serialized HealthCheckResponse with the status NOT_SERVING."""
 
 # The main processes of containers all have the same id, so the id alone would not spread them.
 _SALT = os.urandom(8).hex()
@@ -48,6 +50,7 @@ class Health(enum.IntEnum):
     DOWN = 2
     """No connection is possible. Calls in progress end by themselves."""
     SILENT = 3
+    """The server does not answer in time, so calls in progress may hang."""
 
 
 Probe = Callable[[str, float], Health]
@@ -211,7 +214,7 @@ class FailureObserver(_Observer, grpc.UnaryUnaryClientInterceptor):  # type: ign
 
 
 class AsyncFailureObserver(_Observer, grpc.aio.UnaryUnaryClientInterceptor):  # type: ignore[type-arg]  # generic in the stubs only
-    """Does the same for asyncio calls."""
+    """Observes the asyncio calls to one server."""
 
     async def intercept_unary_unary(self, continuation: Any, client_call_details: Any, request: Any) -> Any:
         call = await continuation(client_call_details, request)

@@ -79,8 +79,10 @@ def is_tls_refusal(details: str) -> bool:
 
 
 def is_closed_at_once(details: str) -> bool:
-    """Returns whether they show a connection that was accepted, but never began: by a server that needs other TLS
-    settings, or by a proxy without a server."""
+    """Returns whether the details of an error show a connection that was closed right after it was accepted.
+
+    The cause is a server that needs other TLS settings, or a proxy without a server behind it.
+    """
     return NOT_SENT in details and any(sign in details for sign in (_CLOSED, "Connection reset", "Broken pipe"))
 
 
@@ -90,7 +92,7 @@ def has_no_leader(details: str | None) -> bool:
 
 
 def is_connection_failure(details: str) -> bool:
-    """Returns whether the details of an UNAVAILABLE error are from gRPC, which found no server, and not from one."""
+    """Returns whether an UNAVAILABLE error comes from gRPC, which has reached no server, and not from a server."""
     return not details or any(sign in details for sign in _CONNECTION_FAILURES)
 
 

@@ -61,7 +61,7 @@ def summary(cluster: ClusterView) -> Advice:
 
 
 def _tolerance(cluster: ClusterView) -> Advice:
-    """Returns how many servers may fail. That is the signal for the next restart, so only sure voters count."""
+    """Returns how many servers may fail. Operators rely on it for the next restart, so doubtful voters do not count."""
     doubtful = cluster.doubtful_servers & cluster.all_voters
     spare = min(
         spare - sum(cluster.is_up_to_date(shard, server) for server in doubtful & cluster.voters[shard])

@@ -78,7 +78,7 @@ class ClusterView:
 
     @cached_property
     def groups(self) -> dict[str, ShardStatus]:
-        """The leader's report on each shard, or else the one with the longest log."""
+        """For each shard, the leader's report, or else the report of the replica with the longest log."""
         return {
             shard: reports.get(self.leaders[shard])
             or max(reports.values(), key=lambda it: it.last, default=self._known[shard])
@@ -162,7 +162,8 @@ class ClusterView:
         """Returns whether neither the caller nor another server gets an answer from a server."""
         if server in self.reports or server in self._reached:
             return False
-        # A leader's memory of an answer outlasts a stop, so it only counts if that leader does not report its links.
+        # A leader still counts a server as heard for a while after it has stopped. So that is used only for leaders
+        # that do not report which servers they reach.
         shards = (shard for shard in self.stored(server) if self.leaders[shard] not in self._with_health)
         return not any(self._progress[shard].get(server, MemberProgress()).is_heard for shard in shards)
 

@@ -30,7 +30,11 @@ _CODE_SUFFIX = "-python-step"
 
 
 def companions(kind: str, name: str) -> list[tuple[OwnedKind, str]]:
-    """Returns the definition that is generated for a task or a workflow, and the one for which it may be generated."""
+    """Returns the definitions that share their owner with this one, because one is generated from the other.
+
+    A task `NAME` has the workflow `task-NAME`, which runs it on its own, and a workflow `NAME` has the task
+    `NAME-python-step`, which executes its code.
+    """
     generated: dict[str, tuple[OwnedKind, str]] = {
         "task": ("workflow", _JOBS_PREFIX + name),
         "workflow": ("task", name + _CODE_SUFFIX),
@@ -39,7 +43,7 @@ def companions(kind: str, name: str) -> list[tuple[OwnedKind, str]]:
 
 
 def origin_of(kind: str, name: str) -> tuple[OwnedKind, str] | None:
-    """Returns the task of a workflow for jobs, and the workflow of a task that executes its code."""
+    """Returns the definition from which `task-NAME` or `NAME-python-step` is generated; None for other names."""
     if kind == "workflow" and name.startswith(_JOBS_PREFIX):
         return "task", name.removeprefix(_JOBS_PREFIX)
     if kind == "task" and name.endswith(_CODE_SUFFIX):
@@ -65,7 +69,10 @@ def stray_advice(application: str) -> str:
 
 
 class Owners:
-    """The owners in a tenant. Unless it `is_required`, it may be withheld, and then empty. Raises grpc.RpcError."""
+    """The application that owns each definition of a tenant. Raises grpc.RpcError.
+
+    If the caller may not list the owners, or the server cannot, there are none, unless the list `is_required`.
+    """
 
     def __init__(self, call: Call, is_required: bool = False) -> None:
         self.are_supported = True

@@ -63,7 +63,7 @@ def set_times(
 
 
 def set_policies(request: ChangeScheduleRequest, overlap: str | None, catch_up: str | None) -> None:
-    """Sets those that are not None. Raises ValueError for an unknown one."""
+    """Sets the policies that are not None. Raises ValueError for an unknown policy."""
     for name, value, known in (("overlap", overlap, OVERLAPS), ("catch_up", catch_up, CATCH_UPS)):
         if value is not None and value not in known:
             raise ValueError(f"{name} must be one of {', '.join(known)}, not {value!r}")
@@ -82,7 +82,7 @@ def set_dates(request: ChangeScheduleRequest, dates: Mapping[str, date | None]) 
 
 
 def date_of(number: int) -> date | None:
-    """Converts the first or the last date of a schedule."""
+    """Converts the first or the last date of a schedule from the number YYYYMMDD; 0 means that there is none."""
     return date(number // 10_000, number // 100 % 100, number % 100) if number else None
 
 
@@ -103,7 +103,8 @@ def start_now(call: Call, schedule_id: str, run_id: str) -> ScheduleStart:
     start = ScheduleStart(wf_run_id={"id": run_id}, time={"schedule_id": schedule_id, "is_manual": True})
     if schedule.schedule.HasField("parent_wf_run_id"):
         start.wf_run_id.parent_wf_run_id.CopyFrom(schedule.schedule.parent_wf_run_id)
-    # The schedule remembers only its latest starts, and may cancel a run to make room for this one (07/E-1708).
+    # A repeated request must be recognised here, by its run: the schedule remembers only its latest starts, and might
+    # cancel a run to make room for the repetition (07/E-1708).
     if earlier := _scheduled_time(call, start.wf_run_id):
         if earlier.schedule_id == schedule_id:
             start.time.CopyFrom(earlier)

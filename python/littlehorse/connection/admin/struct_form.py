@@ -173,7 +173,7 @@ def _to_integer(field: Field, number: float) -> int:
     """Converts a number. Only unsigned fields, which have numbers of objects and positions, reject fractions."""
     if field.cpp_type in _UNSIGNED and not (number >= 0 and number.is_integer()):
         raise InvalidStruct(f"'{field.json_name}' must be a whole number.")
-    # Larger numbers fit no field. The handler rejects the limit like them.
+    # A number beyond 64 bits fits no field, so it is clamped. The handler rejects the clamped value as too large.
     return 0 if math.isnan(number) else int(max(-_INTEGER_MAX, min(number, _INTEGER_MAX)))
 
 
