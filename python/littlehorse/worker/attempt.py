@@ -114,14 +114,15 @@ class RunningAttempt:
         """Time at which the function must have stopped; an estimate until `has_lease` is true."""
         self.has_lease = False
         self.heartbeat_end = math.inf
-        """The same for lack of confirmed heartbeats; infinite if the attempt needs none."""
+        """Time at which the function must stop unless a server confirms a heartbeat; infinite if it needs none."""
         self.outlasts_silence = False
-        """Whether its function continues after that time, because no other attempt could begin (04/E-2820)."""
+        """Whether its function continues after `heartbeat_end`, because no other attempt could begin (04/E-2820)."""
         self.is_extra = False
         """Whether it has arrived in excess of the concurrency of its function."""
         self.is_quarantined = False
-        """Whether it has the one turn of the attempts that are quarantined."""
+        """Whether it is the one quarantined attempt that this process may run at a time."""
         self.turn_began: float | None = None
+        """Time at which it got its turn, the right to call the function (see `Slots`); None without a turn."""
         self.ended = math.inf
         """Time at which its function returned, or at which it was cancelled as ENDED."""
 
@@ -135,7 +136,7 @@ class RunningAttempt:
         self.is_interrupted = False
         """Whether a cancellation has reached the function. Only then is its exception no failure."""
         self.arguments: Mapping[str, Any] = _NO_ARGUMENTS
-        """Those of the function as hooks see them, if a hook or a handler of failures needs them."""
+        """The arguments of the function as hooks see them, if a hook or a handler of failures needs them."""
         self.sent_progress: TaskProgressStream | None = None
         self.checkpoint_writes: frozenset[asyncio.Task[None]] = frozenset()
         """The writes of its checkpoints that no server has answered. They outlast its function (04/E-2802)."""
@@ -146,14 +147,14 @@ class RunningAttempt:
         self.report: ReportTaskRun | None = None
         """The whole report of any other outcome. After a success, it has only the rare fields, such as the log."""
         self.activation: Activation | None = None
-        """The activation that the attempt consists of, or the preview of the activation that follows it."""
+        """The activation that the attempt consists of, or the early activation that follows its task."""
 
         self._has_failed = False
         self._task: ScheduledTask | None = None
 
     @property
     def task(self) -> ScheduledTask:
-        """The task as the contract has it. A usual attempt needs only its view, `delivered`."""
+        """The task as the contract has it. Usually `delivered` suffices, a cheaper message with the same encoding."""
         if self._task is None:
             self._task = ScheduledTask.FromString(self.delivered.SerializeToString())
         return self._task
@@ -183,7 +184,7 @@ class RunningAttempt:
 
     @property
     def has_own_server(self) -> bool:
-        """Whether its server is one of ours as far as is known, so that a report counts after any outage."""
+        """Whether its server is one of ours as far as is known, so that a report is worth sending after any outage."""
         return self._watch is not None and self._watch.is_supported
 
     @property
@@ -212,9 +213,9 @@ class RunningAttempt:
         return Cancellation.ENDED if self.has_lease and is_by_lease else Cancellation.LOST
 
     def must_stop(self) -> bool:
-        """Returns whether the function must stop, which it then counts as knowing. May be called from any thread.
+        """Returns whether the function must stop. If so, the attempt counts as interrupted from now on.
 
-        The end of the lease is noticed even while the event loop is blocked.
+        May be called from any thread. The end of the lease is noticed even while the event loop is blocked.
         """
         if self.cancellation is not None or self.is_overdue():
             self.is_interrupted = True
@@ -251,7 +252,7 @@ class RunningAttempt:
             log_failure(error, fields_of(self.task), self.arguments)
 
     def on_timeout(self) -> None:
-        """Does the same at the end of the lease, if the function has begun and not ended before."""
+        """Logs a timeout as a failure at the end of the lease, if the function has begun and not ended before."""
         if self.has_begun and self.ended == math.inf:
             self.on_failure(TimeoutError(f"The task {self.task.task_def_id.name} has timed out"))
 

@@ -110,7 +110,8 @@ class AttemptWatch:
             return
         if self.session is not None and self.session.is_open:
             self._is_reachable = True
-        # Shards respond in any order, so an attempt may belong to the old poll that another one has just used up.
+        # Each attempt is counted against the oldest open poll, but shards respond in any order. So for a moment after a
+        # poll that had waited long was used up, further attempts may belong to it, and are assumed to be as old.
         if attempt.received < self._old_poll_until:
             polled = min(polled, self._old_poll)
         elif attempt.received - polled > settings.LATE_START_SECONDS:
@@ -230,7 +231,8 @@ class AttemptWatch:
         if response.state == WatchTaskAttemptResponse.STOPPED:
             attempt.cancel(Cancellation.STOPPED)
         if response.state == WatchTaskAttemptResponse.ENDED or remaining <= settings.LEASE_MARGIN_SECONDS:
-            if response.state != WatchTaskAttemptResponse.ENDED or attempt.has_ended():  # else perhaps its run has
+            # An attempt that the server has ended early may belong to a deleted run, which is no timeout.
+            if response.state != WatchTaskAttemptResponse.ENDED or attempt.has_ended():
                 attempt.on_timeout()
             attempt.cancel(Cancellation.ENDED)
         else:
@@ -246,6 +248,7 @@ class AttemptWatch:
             attempt.lease_end = max(attempt.lease_end, end)
         elif end > now:  # otherwise the call was too slow to prove anything
             attempt.lease_end, attempt.has_lease = end, True
+            # The task's timeout lies between these bounds. It is the estimate for the leases of later attempts.
             least, most = sent + remaining - attempt.received, now + remaining - attempt.claimed_after
             if most - least <= _MEASUREMENT_ERROR_MAX_SECONDS:
                 self._record_timeout(max(1, round((least + most) / 2)))

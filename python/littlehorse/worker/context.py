@@ -37,8 +37,9 @@ T = TypeVar("T")
 _SERIAL_TAG = b"\xa0\x47"
 """Tag of the number in field 1140, which the server adds to `PutCheckpointRequest` (rust/lh_proto/build.rs)."""
 _REPLACED_FIELD = 1141
+"""Field that the server adds to `ScheduledTask`, with the tasks that a rescue has replaced by this one."""
 _RUN_OF_KEY_FIELD = 1240
-"""The server adds both to `ScheduledTask`."""
+"""Field that the server adds to `ScheduledTask` in a rerun, with the run whose idempotency key the task keeps."""
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
@@ -88,7 +89,7 @@ class WorkerContext(_Log):
         super().__init__(scheduled_task.variables)
         self._attempt = RunningAttempt(scheduled_task) if attempt is None else attempt
         self._is_in_worker = attempt is not None
-        """Otherwise, the client may be a unit test's fake, which takes only the requests of the published SDK."""
+        """False in a unit test, whose client may be a fake that takes only the requests of the published SDK."""
         self._scheduled_task = scheduled_task
         self._client = client
         self._checkpoints = 0
@@ -97,6 +98,8 @@ class WorkerContext(_Log):
         self._next_number: int | None = scheduled_task.total_observed_checkpoints
         self._loop = _running_loop()
         self._serial = scheduled_task.attempt_number << 32
+        """Number of the latest write of a checkpoint, by which the server recognises a repeated request. The attempt is
+        in the upper bits, so that later attempts have greater numbers."""
         self.resources = resources
 
     def log(self, entry: Any) -> None:

@@ -4,6 +4,11 @@
     activation:  arrives ─────────────────────────────────► batch: the activation ───► report
 
 An activation gets an asyncio task only if it is late, slow or fails.
+
+A *turn* is the right to call the function, of which there are as many as its concurrency (`slots.py`). A *preview* is
+the early activation that follows a task, and is sent with its report. The *batch* executes the activations and reports
+of attempts that end together (`batching/`). An attempt of the workflow's own TaskDef is an activation if it has one
+more input than that TaskDef declares.
 """
 
 from __future__ import annotations
@@ -141,6 +146,7 @@ class Dispatcher:
                 self._heartbeats.begin(attempt)
             if self._is_handing_back:
                 attempt.cancel(Cancellation.SHUTDOWN)
+            # The server sets this field for a quarantined task.
             if attempt.delivered.apart_claim:
                 self._spawn(self._start_quarantined(attempt))
             elif self._host is not None and len(attempt.delivered.variables) > self._input_count:
@@ -165,6 +171,7 @@ class Dispatcher:
         attempt.is_extra = self.slots.unfinished >= self.slots.limit
         self.slots.unfinished += 1
         prefetch = self.slots.prefetch
+        # The death of a worker would fail a prefetched task that has no retry left, so prefetching pauses.
         if prefetch is not None and not attempt.delivered.has_retry_left:
             prefetch.paused_until = attempt.received + settings.PREFETCH_PAUSE_SECONDS
             if prefetch.extra_polls:
@@ -345,7 +352,7 @@ class Dispatcher:
                 await self.claims.wait_until_reconciled()
 
     async def _interrupt(self, attempt: RunningAttempt, waits: bool) -> bool:
-        """Cancels an attempt, unless its task would fail by that and the worker `waits`. Returns whether it has."""
+        """Cancels an attempt, unless its task would then fail and the worker `waits`. Returns False if it continues."""
         if waits and attempt.has_begun and not attempt.is_activation and await self._must_finish(attempt):
             return False
         if attempt in self.running.values():
@@ -353,7 +360,10 @@ class Dispatcher:
         return True
 
     async def _must_finish(self, attempt: RunningAttempt) -> bool:
-        """Returns whether a task may lack retries. Without a lease, there would be no end to the wait for it."""
+        """Returns whether the worker must wait for a function, because its task has no retries or they are unknown.
+
+        It never waits if the server grants no leases, because nothing would end that wait.
+        """
         try:
             async with asyncio.timeout(settings.HAND_BACK_SECONDS):
                 if has_retries(await self._reports.read_task_run(attempt)):

@@ -48,6 +48,7 @@ def report_of_cancelled(attempt: RunningAttempt) -> ReportTaskRun | None:
 
 
 def _hand_back_reasons(task_run: TaskRun) -> list[str]:
+    """Returns the message of each attempt that was handed back, which is recognised by the type of its error."""
     return [attempt.error.message for attempt in task_run.attempts if attempt.error.type == LHErrorType.INTERNAL_ERROR]
 
 
@@ -74,7 +75,8 @@ async def limit_hand_backs(
         returns = _hand_back_reasons(task_run)
         count = sum(reason not in _NOT_COUNTED for reason in returns)
         may_repeat = has_retries(task_run)
-    except grpc.RpcError as error:  # without the right to read runs, all earlier attempts count, and no retries
+    # Without the right to read runs, all earlier attempts count as hand-backs, and the task as having no retries.
+    except grpc.RpcError as error:
         if error.code() in UNREACHABLE_CODES:
             raise
     cause = report.error.message.removeprefix(_PREFIX)

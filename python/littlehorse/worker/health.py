@@ -1,4 +1,7 @@
-"""Describes the health of a worker (spec 09 section 7.1)."""
+"""Describes the health of a worker (spec 09 section 7.1).
+
+A *heartbeat* is here the worker's periodic RegisterTaskWorker call, and not the heartbeat of an attempt.
+"""
 
 from __future__ import annotations
 

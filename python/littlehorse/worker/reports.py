@@ -70,7 +70,10 @@ def text_limit(most_bytes: int, attempt_number: int) -> int:
 
 
 def encode_report(attempt: RunningAttempt, timestamp: bytes) -> bytes:
-    """Returns the serialized report of an attempt whose activation, if it has one, is done."""
+    """Returns the serialized report of an attempt whose activation, if it has one, is done.
+
+    The report of a success is assembled from encoded fields, which is quicker than building a message.
+    """
     early = b""
     if (output := attempt.output) is not None:
         if attempt.activation is not None and (early := attempt.activation.output):

@@ -163,7 +163,7 @@ USE_EARLY_ACTIVATIONS: bool = True
 """Whether a worker that serves the workflow of a task executes the next activation before it reports the task."""
 
 PREVIEW_SECONDS: float = 1
-"""Maximum duration of such a task. A longer one gains little, and its run is more likely to have changed."""
+"""Maximum duration of a task that gets an early activation. After a longer one, its run has more likely changed."""
 
 EARLY_WAIT_SECONDS: float = 0.25
 """How long its report waits for the activation."""

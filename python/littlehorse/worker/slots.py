@@ -88,7 +88,7 @@ class Slots:
 
     @classmethod
     def of(cls, config: LHConfig, concurrency: int | None) -> Slots:
-        """Returns the slots for a given concurrency, or for that of the configuration. Only the default is exceeded."""
+        """Returns the slots for a given concurrency, or else the configured one. Only the default may prefetch."""
         if concurrency is not None:
             return cls(concurrency)
         return cls(config.num_worker_threads, may_prefetch=config.num_worker_threads == WORKER_THREADS_DEFAULT)
@@ -179,9 +179,10 @@ class Slots:
         self.release(0)
 
     def _move_idle_polls(self) -> None:
-        """Moves polls on while few servers have any, because those servers may be frozen or cut off.
+        """Withdraws idle polls so that they go to other servers, because the servers that have them may be frozen.
 
-        Moving has a price: leaders look for polls where they have found some before.
+        This happens only while few servers have polls, because leaders look for polls where they have found some
+        before.
         """
         self._timer = None
         in_session = [stream for stream in self._streams if stream.is_in_session]

@@ -1,4 +1,8 @@
-"""Tells workers and servers whose built-in steps a program executes (04/TW-79)."""
+"""Tells workers and servers whose built-in steps a program executes (04/TW-79).
+
+Earlier releases compiled the computations of a Python workflow into *built-in steps*: tasks of the TaskDef
+`python-step`, which all workflows share. A worker names a workflow in its requests to get only that workflow's steps.
+"""
 
 from __future__ import annotations
 
@@ -44,5 +48,6 @@ def built_in_steps_of(functions: object) -> Mapping[str, Callable[..., Any]]:
 def for_workflow(request: Request, workflow: str) -> Request:
     """Returns the request after limiting it to the built-in steps of a workflow, unless the name is empty."""
     if workflow:
+        # The contract's messages lack the field, so it is appended as bytes. `[1:]` drops the wrapper's own tag.
         request.MergeFromString(_WORKFLOW_TAG + StringValue(value=workflow).SerializeToString()[1:])
     return request

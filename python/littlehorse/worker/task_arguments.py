@@ -50,7 +50,7 @@ def misplaced_parameters(declared: Sequence[str], task_def: TaskDef) -> Iterator
 def in_order_of(task_def: TaskDef, parameters: Sequence[Parameter]) -> list[Parameter]:
     """Returns parameters in the order of the inputs of a TaskDef: by name, and the remaining ones by position.
 
-    Raises TaskSchemaMismatchException if an input has none, but a later one has.
+    Raises TaskSchemaMismatchException if an input has no parameter although a later input has one.
     """
     if all(input_name(each) == it.name for each, it in zip(parameters, task_def.input_vars, strict=False)):
         return list(parameters)
@@ -91,7 +91,7 @@ class TaskArguments:
         # Number of parameters that were compared with the TaskDef. It may gain further inputs while the worker runs.
         self.checked_count = min(len(parameters), len(task_def.input_vars))
         self._usual_count = len(ordered) if self._positions is None else -1
-        """The number of inputs that need neither defaults nor another order."""
+        """The number of inputs that need neither defaults nor another order; -1 if they always have to be reordered."""
 
     def read(self, variables: Sequence[VarNameAndVal]) -> list[Any]:
         """Returns a value for each parameter.
@@ -139,9 +139,11 @@ class TaskArguments:
         }
 
     def completed(self, variables: Sequence[VarNameAndVal], arguments: Sequence[Any]) -> dict[str, VariableValue]:
-        """Returns the inputs that need further fields to give these results of `read` again (03/E-1762).
+        """Returns the inputs for whose omitted fields a class has computed defaults, with these fields added.
 
-        Raises ValueError if no fields do that, and whatever the code of a class raises.
+        `arguments` is the result of `read`. A retry that reads the returned inputs gets the same arguments, even if a
+        default is a new UUID each time (03/E-1762). Raises ValueError if it would not, and whatever the code of a class
+        raises.
         """
         found = {}
         for at in (each for each in self.with_factories if each < self._matching(variables)):
@@ -160,9 +162,10 @@ class TaskArguments:
         return len(variables) > self.checked_count and bool(self._unusable(variables))
 
     async def require_parameters(self, task: ScheduledTask, client: LittleHorseAsyncStub) -> None:
-        """Raises CannotExecute for a task that needs a newer function. For any other one, `read` decides.
+        """Raises CannotExecute if a task has a value for an input that only a newer function takes.
 
-        Ignoring the input would silently do something else than the caller has requested.
+        Ignoring the input would silently do something else than the caller has requested, unless it has its default. An
+        input that even the present TaskDef lacks is left to `read`.
         """
         try:
             timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS

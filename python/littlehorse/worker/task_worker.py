@@ -1,4 +1,8 @@
-"""A worker: registers with the servers, maintains a connection to each assigned one, and stops gracefully."""
+"""A worker: registers with the servers, maintains a connection to each assigned one, and stops gracefully.
+
+In this module, a *heartbeat* is the contract's periodic RegisterTaskWorker call, whose response lists the servers to
+poll. The heartbeats of attempts are in `session/heartbeats.py`.
+"""
 
 from __future__ import annotations
 

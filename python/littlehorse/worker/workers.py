@@ -95,7 +95,10 @@ def _concurrency_limits(names: Collection[str], given: int | Mapping[str, int] |
 def _share_total_limit(
     workers: Mapping[str, LHTaskWorker], given: int | None, chosen: Collection[str], config: LHConfig
 ) -> None:
-    """Gives the tasks a common limit. The default leaves out those with a `chosen` concurrency. Raises ValueError."""
+    """Gives the tasks a common maximum concurrency, `given` or the default. Raises ValueError.
+
+    The default does not apply to the tasks in `chosen`, whose concurrency the program has set.
+    """
     if given is not None and (not isinstance(given, int) or given < 1):
         raise ValueError(f"total_concurrency is {given!r}: give 1 or more")
     if given is None and config._settings.is_given(NUM_WORKER_THREADS):
@@ -303,7 +306,7 @@ class Workers:
         return any(worker.stuck_functions() for worker in self._all)
 
     def _clogged(self) -> list[str]:
-        """Returns the TaskDefs that have lost half of their own or of the total concurrency to such code."""
+        """Returns the TaskDefs that have lost half of their own or of the total concurrency to stuck functions."""
         stuck = [(name, it.slots, count) for name, it in self._workers.items() if (count := it.stuck_functions())]
         in_total = sum(count for _, slots, count in stuck if slots.total is not None)
         return [

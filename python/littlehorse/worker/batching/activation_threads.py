@@ -27,10 +27,10 @@ _WAIT_SECONDS = 0.01
 """Time for which the event loop waits for one stage."""
 
 _PAUSE_SECONDS = 0.1
-"""Time for which it waits for none after one has taken longer, so that slow calls cannot block it."""
+"""Time for which the event loop does not wait after a stage was slower, so that slow calls cannot block it."""
 
 _WAKING_SECONDS = 5
-"""Time for which it waits for a thread that is about to wake it. A signal may have taken the place of that wake-up."""
+"""Time for which the loop waits for a thread that is about to wake it. A signal may have replaced that wake-up."""
 
 _PAUSING_CALLS_MIN = 4
 """Size of a batch from which taking turns gains more than it costs."""
@@ -56,7 +56,8 @@ def _finish(call: ThreadCall) -> Callable[[], None]:
 class _Batch:
     """Calls that take turns in one thread.
 
-    When the event loop stops waiting, it empties the queue. A call belongs to whichever of them has removed it.
+    When the event loop stops waiting, it empties the queue. A call belongs to the side that has removed it from the
+    queue: the batch's thread or the event loop.
     """
 
     def __init__(self, calls: deque[ThreadCall], affinity: Affinity) -> None:
@@ -66,7 +67,8 @@ class _Batch:
         self._running = threading.Lock()
         self._running.acquire()
         self._ending = threading.Lock()
-        """Is taken by the side that ends the wait, so that the loop's thread is bound only while it sleeps."""
+        """Is taken by the side that ends the wait, so that the loop's thread is bound to a processor only while it
+        sleeps."""
 
     def _work(self) -> Callable[[], None]:
         self._affinity.release()
@@ -80,7 +82,8 @@ class _Batch:
             if call.advance(pauses):
                 calls.append(call)
             self._finished += 1
-        if not unfinished_calls and self._ending.acquire(blocking=False):  # a task may be counting the processors
+        # Nothing is bound while a task runs in a thread: it may count the processors, and would find only one.
+        if not unfinished_calls and self._ending.acquire(blocking=False):
             self._affinity.bind(self._affinity.loop_thread)
         return self._running.release
 

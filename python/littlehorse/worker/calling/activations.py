@@ -45,7 +45,7 @@ _log = Log("worker", former="LHTaskWorker")
 class CannotExecute(Exception):
     """This worker cannot execute a task or a run, but another one may. The text says why.
 
-    With `is_of_version`, that applies to all of the same TaskDef and version of a workflow.
+    With `is_of_version`, it can execute no task of this TaskDef for the same version of the workflow.
     """
 
     def __init__(self, text: str, is_of_version: bool = False) -> None:
@@ -164,9 +164,10 @@ class ActivationCall:
         self.is_done = True
 
     async def wait(self, attempt: RunningAttempt | None = None) -> None:
-        """Returns when it is done. Its code is interrupted shortly before the `attempt` that it makes up times out."""
+        """Returns when the call is done. If it is an `attempt` itself, it is interrupted shortly before the timeout."""
         self._waiter = self.host.loop.create_future()
-        if self.is_done:  # tested last, so that the thread either has set it or will see the waiter
+        # Tested after the waiter is set, so that the thread either has set `is_done` already or will see the waiter.
+        if self.is_done:
             return
         self._own_attempt = attempt
         self._slow_since = time.monotonic()

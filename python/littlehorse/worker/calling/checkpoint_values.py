@@ -1,6 +1,7 @@
 """Stores the result of a checkpoint like any other value, and restores it for a retry (09/E-1886, E-3102).
 
-The effect has happened by then, so storing never fails. If a retry cannot have the result, the label says why.
+The checkpoint's function has had its effect by then, so storing never fails. A *label*, a small JSON object in the
+checkpoint's log, says how to read the value, or why a retry cannot have it.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from littlehorse.values.passing.sending import Sender
 Label = dict[str, Any]
 
 _FOR_EARLIER_WORKERS = "the checkpoint of a newer worker"
-"""They know only the key `changed`, and fail with its text."""
+"""Workers of earlier releases do not know the label `by`. With this text as `changed`, they fail and do not guess."""
 
 _COPIED_NOTES_BYTES_MAX = 256
 """Size up to which the label has a copy of the notes, for a server that drops them."""
@@ -46,7 +47,7 @@ def return_annotation(function: Callable[..., Any]) -> Any:
 def encode_checkpoint(
     result: object, annotation: object, task: ScheduledTask, keeps_secrets: bool = True
 ) -> tuple[VariableValue, Label]:
-    """Returns the value to store, and its label. Only a value that the server itself stores `keeps_secrets`."""
+    """Returns the value to store, and its label. Without `keeps_secrets`, a result with a secret is not stored."""
     if isinstance(result, VariableValue):
         return result, {"raw": True}
     try:
@@ -62,7 +63,7 @@ def encode_checkpoint(
 
 
 def _written(result: object, annotation: object) -> tuple[VariableValue, Label]:
-    """Prefers the annotation, which still reads the value after its classes have moved."""
+    """Returns the value and its label. The annotation is preferred, since it still fits after classes have moved."""
     if annotation is Any and is_plain_json(result):
         return json_value(result), {}
     if annotation is not Any:
@@ -76,7 +77,7 @@ def _written(result: object, annotation: object) -> tuple[VariableValue, Label]:
 
 
 def _label(result: object, value: VariableValue, annotation: object, read_by: str) -> Label:
-    """Returns no label if any worker reads the value as it was."""
+    """Returns the label that says how to read a value; an empty one if workers of all releases read it unchanged."""
     with suppress(Exception):  # only its notes make it readable
         if is_kept(result, restore_by_label({}, value, annotation)):
             return {}

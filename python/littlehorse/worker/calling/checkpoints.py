@@ -1,6 +1,14 @@
 """Decides which stored checkpoint belongs to a call (09/E-1608, E-1805).
 
-The contract identifies a checkpoint by its number alone. Where that is not enough, its log begins with a label.
+A retry must get the result that the same call had in an earlier attempt. The contract only numbers checkpoints in the
+order in which they were stored, which is not enough if they are nested, or concurrent as here:
+
+    await asyncio.gather(context.execute_and_checkpoint(charge), context.execute_and_checkpoint(ship))
+
+So each call gets a *place*: `=KEY` if it has a key, and otherwise its position, such as `1`, or `1.0` for the first
+call inside checkpoint 1. The *parent* of `1.0` is the prefix `1.`, and that of `1` is empty. Where the number does not
+identify the call, the checkpoint's log begins with a *label* that has the place, and digests of the function and its
+values. If a retry cannot be sure that a result belongs to its call, it fails and asks for keys.
 """
 
 from __future__ import annotations
@@ -63,20 +71,22 @@ class Calls:
     def __init__(self) -> None:
         self._stored: dict[str, tuple[Label, VariableValue]] = {}
         self._has_stored = False
+        """Whether an earlier attempt has stored a checkpoint without a key."""
         self._positions: dict[str, Iterator[int]] = {}
         self._keys = Counter[str]()
         self._open: dict[str, Call] = {}
         self._failed: dict[str, Call] = {}
         self._concurrent: set[str] = set()
+        """The parents whose checkpoints have no fixed order in this attempt."""
         self._were_concurrent: set[str] = set()
-        """The parents whose checkpoints have no fixed order, in this attempt and in earlier ones."""
+        """The parents whose checkpoints had no fixed order in an earlier attempt."""
         self._doubtful: set[str] = set()
-        """The parents of calls that have got a result although they have changed. That is right in a fixed order."""
+        """The parents of calls that have found a result with other digests, which is only safe in a fixed order."""
         self._ambiguous: set[tuple[str, str, str]] = set()
         """Parent and digests of concurrent calls that differ only in their objects."""
         self._first: dict[tuple[str, str, str], Call] = {}
         self._previous: dict[str, tuple[object, Collection[object]]] = {}
-        """The latest caller below each parent, and those that existed at that time."""
+        """For each parent, the latest caller and the asyncio tasks or threads that existed at that time."""
         self._owner: object = None
         with suppress(RuntimeError):  # a unit test may have no event loop yet
             self._owner = asyncio.current_task()
@@ -121,7 +131,7 @@ class Calls:
             del self._open[call.place]
 
     def _note_rivals(self, call: Call, parent: str, caller: object) -> None:
-        """Records whether a call could have come before an earlier one, and could be mistaken for it."""
+        """Records whether a call could have come before an earlier sibling, and could be mistaken for that sibling."""
         for other in list(self._open.values()):
             if not other.is_named and _parent_of(other.place) == parent:
                 other.is_concurrent = True
@@ -209,6 +219,7 @@ def _digests(function: Any) -> tuple[str, str, list[Any]]:
             values.append(cell.cell_contents)
     name = getattr(function, "__name__", type(function).__name__)
     code = (name, function.__code__.co_names if name == "<lambda>" else ())
+    # A text with a memory address differs in each process, so such values are left out of the digest.
     texts = [repr(it) if _is_data(it) else " at 0x" for it in values]
     objects = [it for it, text in zip(values, texts, strict=True) if " at 0x" in text]
     objects += [] if isinstance(function, FunctionType) else [getattr(function, "__self__", function)]

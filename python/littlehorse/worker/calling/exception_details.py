@@ -47,9 +47,12 @@ def describe(error: BaseException) -> bytes:
 def fields_of(
     error: BaseException, others: dict[str, Any], used_bytes: int = 0, has_causes: bool = True
 ) -> dict[str, Any]:
-    """Returns the public attributes of an exception, `others`, and the rest of it in the bytes that remain."""
+    """Returns the public attributes of an exception with the fields in `others`, and its other data as far as it fits.
+
+    `used_bytes` is the part of the maximum size that the description already takes.
+    """
     fields = public_attributes(error) | others
-    # JSON has no enums, and the members of a group have data of their own.
+    # An attribute counts as sent only if JSON preserves it exactly, which it does not for enums or a group's members.
     own = vars(error)
     sent = {name for name in fields.keys() & own.keys() if repr(json.loads(json.dumps(own[name]))) == repr(own[name])}
     if isinstance(error, LHTaskException) and (is_plain_json(error.content) or error.content == VariableValue()):

@@ -1,4 +1,9 @@
-"""Decides whether a task function fits the schemas that the caller of a task expects (04/E-1302)."""
+"""Decides whether a task function fits the schemas that the caller of a task expects (04/E-1302).
+
+During a deployment, a run of one release may call a task on a worker of another. The task then carries the JSON Schemas
+that its *caller*, the run's version of the workflow, was compiled with. The worker compares them with its own: it
+renames fields that have an alias, and declines the task if data would be lost or misread.
+"""
 
 from __future__ import annotations
 
@@ -40,16 +45,20 @@ class Caller:
 
     def __init__(self, own: Mapping[str, Any], text: bytes) -> None:
         expected = json.loads(text)
-        # Those of a TaskDef stand in for a caller without any, whose values may be of any release.
+        # If the caller has no schemas, the server sends those of the TaskDef. They are not exact, because the values
+        # may have been written by any release.
         self._is_exact = "function" not in expected
         inputs = differences(expected["inputs"], own["inputs"])
         result = result_differences(own, expected) if self._is_exact else []
         lost = [each for each in inputs if each.kind in (Kind.REFUSED, Kind.DROPPED)]
-        # `TaskArguments` decides on these by their values: it accepts the default.
+        # Optional parameters are left to `TaskArguments`, which accepts an unknown input if it has its default.
         self._unfit = [each for each in lost if not is_optional_parameter(each, expected["inputs"])]
         earlier = (each for it in expected.get("earlier", ()) for each in differences(it, own["inputs"]))
-        self._cut_from_jobs = [each for each in earlier if each.kind is Kind.DROPPED]  # 04/E-1405
-        # The default of a field that an older function lacks is no answer: `flagged=False` would pass a payment.
+        # A job, which is a single task, may have been started with earlier schemas of the TaskDef. The worker must not
+        # drop their fields either (04/E-1405).
+        self._cut_from_jobs = [each for each in earlier if each.kind is Kind.DROPPED]
+        # A result must have every field that the caller expects, even one with a default: if an older function lacks
+        # `flagged`, the default `False` would let a payment pass.
         self._misread = [
             each.sentence("result", "the worker", "the run")
             for each in result
@@ -104,7 +113,7 @@ def _lacking(raised: Mapping[str, list[list[str]]]) -> Iterator[str]:
 
 
 def _shows(difference: Difference, task: ScheduledTask) -> bool:
-    """Returns whether an input has a field that the worker would drop, or a fraction where it takes an integer."""
+    """Returns whether a difference affects this task: an input has a dropped field, or a fraction for an integer."""
     name, *fields = difference.path
     value = next((each.value for each in task.variables if each.var_name == name), VariableValue())
     if difference.kind is Kind.REFUSED:
@@ -137,7 +146,8 @@ class OwnSchemas:
             "required": [names.get(name, name) for name in schemas["inputs"]["required"]],
         }
         renamed = {names[it]: each for it, each in schemas["inputs"]["properties"].items() if names.get(it, it) != it}
-        unclear = [name for name, each in renamed.items() if list(renamed.values()).count(each) > 1]  # 04/E-1399
+        # Renamed parameters are matched by position, so two of the same type may have been swapped (04/E-1399).
+        unclear = [name for name, each in renamed.items() if list(renamed.values()).count(each) > 1]
         own = {**schemas, "inputs": inputs, "unclear": unclear}
         self._caller = functools.lru_cache(_CALLERS_MAX)(functools.partial(Caller, own))
 

@@ -46,8 +46,10 @@ class _FunctionQueue:
         self._waiting: deque[_Call] = deque()
         self._finished: deque[_Call] = deque()
         self._has_spare = threading.Lock()
+        """Is locked while a spare thread is on its way to `_waiting`."""
         self._has_wake_up = threading.Lock()
-        """Both are flags, which `acquire` tests and sets in one step. Each is cleared before its queue is read."""
+        """Is locked while the event loop is about to read `_finished`. Both locks are flags, which `acquire` tests and
+        sets in one step. Each is cleared before its queue is read, so that no call is missed."""
 
     def add(self, call: _Call) -> None:
         self._waiting.append(call)

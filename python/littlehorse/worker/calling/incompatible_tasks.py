@@ -55,6 +55,7 @@ class IncompatibleTasks:
         while fit.declined and fit.ByteSize() > space:
             del fit.declined[0]
         if 0 < fit.ByteSize() <= space:
+            # The contract's message lacks the field, so it is appended as bytes. `[1:]` drops the wrapper's own tag.
             poll.MergeFromString(_FIT_TAG + BytesValue(value=fit.SerializeToString()).SerializeToString()[1:])
         return poll
 
@@ -64,6 +65,7 @@ class IncompatibleTasks:
         `worker` is the client id of the poll, which makes it safe to repeat the report (04/E-1845).
         """
         id, reason = task.source.wf_spec_id, truncate_text(sendable(str(error)), _REASON_BYTES_MAX)
+        # A key without `+` declines all tasks of the version; with it, only those that have been declined.
         key = f"{id.name}/{id.major_version}.{id.revision}{'' if error.is_of_version else '+'}"
         incompatibility = Misfit(key=key, reason=reason)
         self._warn(task, reason)

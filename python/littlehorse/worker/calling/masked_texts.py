@@ -31,7 +31,7 @@ _ESCAPED = re.compile(r"""[\x00-\x1f"'\\]""")
 
 
 class MaskedTexts:
-    """The texts of the masked inputs, and of the masked fields of the others. They are computed at the first use."""
+    """The texts of masked inputs, and of the masked fields in other inputs. They are computed at the first use."""
 
     def __init__(self, inputs: Iterable[VarNameAndVal] = ()) -> None:
         self._inputs = inputs
@@ -62,7 +62,7 @@ class MaskedTexts:
         return pattern.sub(lambda found: found["kept"] or MASK, text)
 
     def mask_data(self, data: Any) -> Any:
-        """Does the same for JSON data that a workflow reads, in which values of one or two characters stay."""
+        """Masks JSON data that a workflow reads. Values of one or two characters and the names of classes stay."""
         if isinstance(data, list):
             return list(map(self.mask_data, data))
         if isinstance(data, dict):

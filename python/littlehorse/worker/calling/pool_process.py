@@ -42,6 +42,7 @@ BEGIN, SKIP, MEASURE = b"begin", b"skip", b"measure"
 _NOTE_BYTES = 128
 """Space for the note of a truncated log, so that the worker does not truncate that again."""
 _PR_SET_PDEATHSIG = 1
+"""The option of Linux's `prctl` that signals a process when its parent ends."""
 _OWN_FOLDER = str(Path(__file__).parent)
 
 

@@ -15,14 +15,14 @@ from littlehorse.worker.calling.traits import traits_of
 _log = Log("worker")
 
 _DELAY_SECONDS_MAX = 10**9
-"""That of the server, about 30 years."""
+"""The longest delay that the server accepts, about 30 years."""
 
 current_function: ContextVar[Callable[..., Any] | None] = ContextVar("littlehorse_task_function", default=None)
 """The function of the running task. A predicate on its exceptions must run in the process that has raised them."""
 
 
 def call_as(function: Callable[..., Any], call: Callable[[], Any]) -> Any:
-    """Makes a call of a function in a process of the pool."""
+    """Sets `current_function` in a process of the pool, and then makes the call."""
     current_function.set(function)
     return call()
 

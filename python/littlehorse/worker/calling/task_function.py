@@ -26,7 +26,8 @@ from littlehorse.worker.calling.traits import is_coroutine_function
 class TaskFunction:
     """A function with its hooks. `processes` is the pool in which it runs, if any.
 
-    Its arguments have a value for each of the `parameters`. Without these, they are the pair of `args` and `kwargs`.
+    The arguments of `call` are a list with a value for each of the `parameters`. If `parameters` is None, the list is
+    `[args, kwargs]` instead.
     """
 
     def __init__(
@@ -118,7 +119,8 @@ def _within_lease(awaitable: Awaitable[Any], attempt: RunningAttempt) -> Generat
         except GeneratorExit as error:  # its callers would take it for the end of the event loop
             raise RuntimeError("the task function raised GeneratorExit") from error
         except BaseException:
-            # Both may have the exception, which refers to this frame and to the locals of the function.
+            # Both variables may refer to the exception, which refers to this frame. That cycle would keep the
+            # function's locals alive until the next garbage collection.
             awaited = thrown = None
             raise
         thrown = None

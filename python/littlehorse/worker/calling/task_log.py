@@ -38,7 +38,7 @@ A workflow stores its context variables, so `current_log` cannot have that log.
 
 
 class TaskLog:
-    """The first and the last lines of a log, without the masked ones of `inputs`."""
+    """The first and the last lines of a log. The values of masked `inputs` are replaced in them."""
 
     # An attempt that logs nothing sets none of these.
     _masked: MaskedTexts | None = None
@@ -96,9 +96,10 @@ class TaskLog:
                 log.add(f"{record.levelname} The record of line {record.lineno} is invalid: {type(error).__name__}")
 
     def _of_current_branch(self) -> TaskLog:
-        """Returns the log of the running asyncio task, which joins this one only if it ends before the attempt does.
+        """Returns the log of the running asyncio task, which is added to this log only if it ends before the attempt.
 
-        One that outlives the attempt works for other runs too, whose values this log could neither mask nor erase.
+        An asyncio task that outlives the attempt works for other runs too, whose values this log could neither mask nor
+        erase.
         """
         branch = asyncio.current_task() if asyncio._get_running_loop() else None
         if branch is None or branch is self.owner:

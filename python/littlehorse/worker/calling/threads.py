@@ -1,7 +1,8 @@
 """Provides the one pool of threads in which all tasks and activations of a process run.
 
 The thread that has finished last is used first, so a process keeps only as many threads as it runs calls at once. That
-matters to libraries with a database connection per thread. The pool has no limit: the slots of the functions are one.
+matters to libraries with a database connection per thread. The pool needs no maximum size, because the concurrency of
+each function already bounds its calls.
 """
 
 from __future__ import annotations

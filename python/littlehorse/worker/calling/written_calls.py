@@ -53,7 +53,8 @@ def written_call(
     """Returns the arguments for a function. Raises TypeError and ValueMismatch for a binding that evades a check."""
     call = joined(parameters, values, argument_binding)
     is_by_name = argument_binding == {"positional": 0}
-    if is_by_name and not _accepts(outermost_signature(function), call):  # its sender could not use positions
+    # A sender that knows only the names of the inputs cannot pass them by position, so do that for it if necessary.
+    if is_by_name and not _accepts(outermost_signature(function), call):
         return joined(parameters, values, ArgumentBinding())
     if has_arguments(argument_binding):
         _check_arguments(function, parameters, call, argument_binding)

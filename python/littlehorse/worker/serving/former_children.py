@@ -28,7 +28,8 @@ from littlehorse.worker.transport import HEARTBEAT_CHANNEL
 _log = Log("worker", former="LHTaskWorker")
 
 STAND_IN = "/former-child"
-"""Ends the id with which a worker registers for a former child, so that others do not take it for the child's own."""
+"""Suffix of the id with which a worker registers for a former child. Other workers ignore such ids when they check
+whether the child has workers of its own."""
 REFUSED_SECONDS = 600
 """How long a refused request is not repeated, because the audit log records each refusal."""
 
@@ -62,7 +63,7 @@ class FormerChildren:
             await asyncio.sleep(settings.RECONNECT_MAX_SECONDS)
 
     async def without_workers(self) -> set[str]:
-        """Returns those that have no workers of their own. Raises AioRpcError.
+        """Returns the former children that have no workers of their own. Raises AioRpcError.
 
         A worker that also serves the parent does not count: it is an earlier or another instance of this program.
         """

@@ -141,7 +141,11 @@ class RetryingWorker(LHTaskWorker):
 
 
 class ActivationWorker(RetryingWorker):
-    """Serves `WORKFLOW-python-step`. Versions of earlier releases may have run without that TaskDef and its rights."""
+    """Serves `WORKFLOW-python-step`, the TaskDef of a workflow's activations.
+
+    A version that an earlier release has compiled runs without that TaskDef, and its workers may have no right to it.
+    While such a version is the latest, this worker does not count for the health of its program.
+    """
 
     async def _fetch_task_def(self) -> TaskDef | None:
         task_def = await super()._fetch_task_def()
@@ -151,7 +155,10 @@ class ActivationWorker(RetryingWorker):
         return task_def
 
     async def _on_accepted(self) -> None:
-        """Reports the keys only now, because deployments must ignore a worker that a closed application refuses."""
+        """Calls `on_start`, which reports the worker's code keys, only after the server has accepted the worker.
+
+        Deployments must ignore a worker that is refused because its application is closed to workers without its key.
+        """
         activations = traits_of(self._callable).activations
         if activations is not None:
             await activations.on_start(self._config)
@@ -178,7 +185,8 @@ class ActivationWorker(RetryingWorker):
 class EarlierStepsWorker(RetryingWorker):
     """Executes the built-in steps of a workflow's runs of earlier releases, if it has the right (04/TW-79).
 
-    The present code does not depend on it, so it sets `registered` also when it cannot work.
+    Those releases compiled the computations between two calls into tasks of the TaskDef `python-step`. The present code
+    does not depend on this worker, so it sets `registered` also when it cannot work.
     """
 
     async def start(self) -> None:

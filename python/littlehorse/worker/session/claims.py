@@ -1,10 +1,11 @@
-"""Has the attempts offered again that were claimed for this worker and have never arrived (04/E-2300, decision 069).
+"""Returns the attempts to their queues that were claimed for this worker but never arrived (04/E-2300, decision 069).
 
 Each claim records the worker and the poll stream for which it was made. After a stream has broken, the worker asks for
-its claims. If a claim belongs to a stream that has ended and the worker does not hold its attempt, the attempt cannot
-begin here any more: responses for an ended stream are dropped. So it is safe to return it without using a retry.
+its claims, in several *rounds*. If a claim belongs to a stream that has ended and the worker does not hold its attempt,
+the attempt cannot begin here any more: responses for an ended stream are dropped. So it is safe to return it without
+using a retry.
 
-Nothing is recorded for the usual attempt.
+An attempt that arrives and is reported as usual costs nothing here.
 """
 
 from __future__ import annotations
@@ -45,13 +46,13 @@ _ROUNDS_BEFORE_EXIT = 3
 """Number of these rounds for which a worker that stops waits."""
 
 _EXIT_WAIT_SECONDS = 5
-"""Maximum time for which it waits."""
+"""Maximum time for which a worker that stops waits for these rounds."""
 
 CALL_SECONDS = 5
 """Deadline of a call. A server waits 1.5 s for a shard without a leader."""
 
 CLAIMS_PER_CALL = 1000
-"""The limit of a server."""
+"""Maximum number of claims that a server accepts in one call."""
 
 _OLD_RESULT_SECONDS = 10
 """Age of an unreported attempt from which a server may have given it up."""
@@ -81,7 +82,8 @@ class Claims:
         self._last_stream = 0
         self._open_streams: set[int] = set()
         self._last_abandoned_stream = 0
-        """The claims of the streams up to this number are never returned."""
+        """The claims of the streams up to this number are never returned: after a refusal of the server, the worker has
+        forgotten which of their attempts it has executed."""
         self._connections: dict[Servers, Collection[RunningAttempt]] = {}
         self._unconfirmed: set[_AttemptKey] = set()
         """Attempts that have arrived, that no connection holds any more, and that a server may consider running."""
@@ -240,7 +242,10 @@ class Claims:
         return not listed.is_partial
 
     def _forget_ended(self, unlisted: set[_AttemptKey]) -> None:
-        """Forgets the unconfirmed attempts that two rounds have not listed. One may miss a run that is moving."""
+        """Forgets the unconfirmed attempts that two rounds in a row have not listed.
+
+        A single round is no proof, because it may miss a run that is moving between shards.
+        """
         self._unconfirmed -= unlisted & self._unlisted
         self._unlisted = unlisted
 

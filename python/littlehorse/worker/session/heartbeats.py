@@ -40,6 +40,8 @@ class Heartbeats:
         self._is_cancellable = timeouts.silence > 0
         self._attempts = unreported
         self._rescues: dict[RunningAttempt, asyncio.Task[None]] = {}
+        """For each attempt whose receipts are overdue, the asyncio task that sends its heartbeats outside the
+        session."""
         self._timer: asyncio.TimerHandle | None = None
         self._responses = self._silent_checks = 0
         session.receipt_listeners.append(self._on_receipts)

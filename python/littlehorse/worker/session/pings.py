@@ -13,7 +13,8 @@ import littlehorse.worker.settings as settings
 from littlehorse.connection.debugger import is_debugged
 
 _UNANSWERED_MIN = 3
-"""Pings without any response after which a connection is replaced. Unlike a time, they stop while a process pauses."""
+"""Number of pings without any response after which a connection is replaced. Unlike a time, this count does not grow
+while the process is paused."""
 
 _UNANSWERED_MAX = 48
 """That number doubles up to this one with each replacement, because a large task may need longer on a slow link."""
@@ -41,7 +42,7 @@ class Pings:
             self._ping()
 
     def stop(self) -> None:
-        """Must be called when it has ended."""
+        """Must be called when the connection has ended."""
         if self._timer is not None:
             self._timer.cancel()
 

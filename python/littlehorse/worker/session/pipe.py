@@ -35,9 +35,11 @@ class Pipe(Protocol):
         """The function that sends a request. It never blocks, and drops the request if the call has ended."""
 
     def take(self) -> tuple[bytes | None, grpc.RpcError | None]:
-        """Returns the new responses, one after the other, and the error if the call has ended after them.
+        """Returns the concatenated new responses, and the error if the call has ended after them.
 
-        The responses are None if there is no new one, because a response may be empty. May be called from any thread.
+        Protobuf parses concatenated messages as one message in which their repeated fields are joined, so the responses
+        need no framing. They are None if there is no new one, because a response may be empty. May be called from any
+        thread.
         """
 
     def close(self) -> None:
@@ -74,6 +76,8 @@ class GrpcPipe:
         while True:
             if (now := time.monotonic()) >= due:
                 due = now + settings.SESSION_HEARTBEAT_SECONDS
+                # The field is a reading of this process's clock. Receipts echo it, so the worker knows when it was
+                # sent.
                 yield WorkerSessionRequest(heartbeat_seconds=now).SerializeToString()
             with contextlib.suppress(queue.Empty):
                 if (request := self._requests.get(timeout=due - now)) is None:

@@ -1,7 +1,8 @@
 """Executes one at a time of the attempts that the server has *quarantined* (04/E-2311, decision 070).
 
-Such a task was lost twice with its worker. One of the tasks that were lost together may be the cause, and the server
-blames the one that has announced its beginning when the process dies again.
+Such a task was lost twice with its worker. Any of the tasks that were lost together may have killed the process. So a
+worker runs them one by one, and tells the server before each begins. If the process dies again, the server knows which
+task to blame.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ async def begin_quarantine(attempt: RunningAttempt, claims: Claims) -> bool:
 
 
 def end_quarantine(attempt: RunningAttempt) -> None:
-    """Lets the next attempt begin. The server must have the report by now, or it would be lost with that attempt."""
+    """Lets the next quarantined attempt begin. Deliver the report first: that attempt may kill the process."""
     attempt.is_quarantined = False
     _turn.release()
 

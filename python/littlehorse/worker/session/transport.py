@@ -69,7 +69,7 @@ class SessionStream(PollStream):
             self._session.half_close(self.number)
 
     def abort(self) -> None:
-        """See `PollStream`. The attempts that it has delivered need heartbeats in calls of their own afterwards."""
+        """See `PollStream`. The attempts that it has delivered need heartbeats outside the session afterwards."""
         self._session.cancel_stream(self.number)
 
 
@@ -129,7 +129,8 @@ class Transport:
         """Returns whether the server has a session. Raises grpc.RpcError if it is unavailable."""
         error = await session.open()
         if error is not None and error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-            # A proxy may pass the contract alone, with any error. A server that is just starting must not look like it.
+            # A proxy may refuse every RPC outside the contract, with any error. To tell it from a server that is just
+            # starting, call an RPC of the contract, and then try the session once more.
             try:
                 await client.GetServerVersion(Empty(), timeout=settings.SESSION_OPEN_SECONDS)
             except grpc.aio.AioRpcError as probe_error:

@@ -1,4 +1,8 @@
-"""Shares one stream to a server among the workers of an event loop, and reopens it on request."""
+"""Shares one stream to a server among the workers of an event loop, and reopens it on request.
+
+The session is one gRPC stream. It carries numbered *poll streams*, one for each function, and numbered *calls*:
+reports, progress and watches. All that the event loop sends in one turn becomes a single request.
+"""
 
 from __future__ import annotations
 
@@ -255,6 +259,7 @@ class WorkerSession:
             responses, end = (None, None) if self._pipe is None else self._pipe.take()
             try:
                 if responses is not None:
+                    # Several concatenated responses are parsed as one, with their repeated fields joined.
                     news = SessionNews.FromString(responses)
                     self.responses += 1
                     if news.receipts:
