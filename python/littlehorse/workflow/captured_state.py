@@ -2,6 +2,13 @@
 
 These functions are called after the function that has named them has ended (02/C-2). By then, a list of compensations
 has all its items, and the variable of a loop its last value (PY-52).
+
+    for item in items:
+        step = thread.execute("ship", item)
+        thread.handle_error(step, lambda handler: handler.execute("refund", item))
+
+Each handler must refund its own item. So the contents of the closure are copied when the function is named (the *early*
+state) and when the naming thread is complete (the *late* state). The early state is put back while the function runs.
 """
 
 from __future__ import annotations
@@ -38,9 +45,9 @@ class CapturedState:
 
     @contextlib.contextmanager
     def restored(self) -> Iterator[None]:
-        """Reverts the changes meanwhile. Raises RuntimeError if the block changes these places, too.
+        """Restores the early state during the block. Raises RuntimeError if the block changes these containers, too.
 
-        Places that other threads have changed stay as they are: they are shared on purpose, e.g. a counter.
+        Containers that other threads have changed since stay as they are: they are shared on purpose, e.g. a counter.
         """
         changes = [
             (container, early, late) for container, early, late in self._changes if _is_same(_content(container), late)
@@ -118,7 +125,10 @@ def _is_same(one: Any, other: Any) -> bool:
 
 
 def _is_progress(early: Any, late: Any) -> bool:
-    """Returns whether a place has changed. One that was only reserved, without a value or with None, has not."""
+    """Returns whether a container has changed in a way that must be reverted.
+
+    A variable or key that had no value or None was only reserved, so the function is meant to see its later value.
+    """
     if isinstance(early, tuple):
         is_reserved = not early or early[0] is None or not late
     else:

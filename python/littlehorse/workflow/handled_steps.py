@@ -31,9 +31,9 @@ def _use_of(mutation: VariableMutation) -> _Use:
 
 
 def _split(mutations: list[VariableMutation], node_name: str) -> tuple[list[VariableMutation], list[VariableMutation]]:
-    """Returns the mutations that need the output of the node, and those that can follow behind a NOP node.
+    """Returns the mutations that need the output of the node, and the mutations that can follow behind a NOP node.
 
-    A mutation stays before one that needs the output if their order matters.
+    An independent mutation also stays on the first edge if it must precede a mutation that needs the output.
     """
     uses = [_use_of(mutation) for mutation in mutations]
     stays = [node_name in use.nodes for use in uses]

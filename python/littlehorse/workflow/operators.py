@@ -274,6 +274,7 @@ class PythonOperators(RuntimeValue):
         def __bool__(self) -> bool:
             if self.is_same_object() is not None:
                 return self.is_same_object()
+            # `x and None`, which makes a lambda return None, needs a truth value but decides nothing by it.
             if decides_nothing(sys._getframe(1)):
                 return True
             raise TypeError(_NO_TRUTH_VALUE)

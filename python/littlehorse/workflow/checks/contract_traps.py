@@ -22,7 +22,9 @@ _NATIVE_TYPES = {
     ("JSON_OBJ", "inline_map_def"),
     ("JSON_OBJ", "struct_def_id"),
 }
+"""The pairs of a JSON type and a native type between which values can be converted."""
 _QUOTED = re.compile(r"''|'\{(?:[^']|'')*(?:'|$)")
+"""The quoted parts of a format string, in which braces are no placeholders."""
 _PLAIN_PLACEHOLDER = re.compile(r"\{(\d+)\}")
 
 

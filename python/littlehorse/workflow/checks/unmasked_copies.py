@@ -62,7 +62,7 @@ class _Flow:
         return None if wf_spec is None else _Flow(wf_spec, self.get, (self, thread, node), self.depth + 1)
 
     def _origins(self, thread: str, source: Message, seen: set[object]) -> Iterator[str]:
-        """Yields the masked values from which a thread computes `source`. `seen` ends cycles."""
+        """Yields descriptions of the masked values from which a thread computes `source`. `seen` ends cycles."""
         for read in reads_copied_by(source):
             key = (self.depth, self.wf_spec.id.name, thread, read.SerializeToString(deterministic=True))
             if key in seen:
