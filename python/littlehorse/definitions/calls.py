@@ -48,7 +48,8 @@ WORKER_DEFAULT: Final = "<the default of the worker>"
 """Makes a parameter optional in stored code. No call passes it."""
 
 _OMITTED_NOTES = b"dnull"
-"""A kind of its own and an empty note, so that the clients of all releases can read the value."""
+"""The type notes that mark an input as omitted: the kind `d`, which is used for nothing else, and the empty note
+`null`. The clients of all releases can read a value with these notes."""
 
 
 class _Omitted(enum.Enum):
@@ -171,7 +172,11 @@ class CallRules:
         )
 
     def _matched_positions(self, parameters: Sequence[Parameter], call: Arguments) -> int:
-        """Returns how many positional arguments are inputs. If a decorator adds or takes one, any may have moved."""
+        """Returns how many positional arguments are inputs.
+
+        It is 0 if the call does not fit the signature below its decorator. The decorator then adds or takes an
+        argument, so the position of an argument does not tell its parameter.
+        """
         count = min(len(call.args), self.positions)
         if not self.is_wrapped:
             return count
@@ -320,6 +325,7 @@ def keywords_as_inputs(keywords: Mapping[str, object], spec: WfSpec) -> dict[str
 
 
 def _is_local(variable: ThreadVarDef, spec: WfSpec) -> bool:
+    """Returns whether a variable shows a local variable of a Python workflow, and so is no input."""
     return is_resumable(spec) and not variable.required and not variable.var_def.HasField("default_value")
 
 

@@ -33,7 +33,10 @@ def breaks_callers(old: Mapping[str, Any], new: Mapping[str, Any], adapts_result
 
 
 def unadapted(written: Schema, read: Schema) -> list[Difference]:
-    """Returns the differences in the result of a child that a Python parent cannot take."""
+    """Returns the differences in a child's result that a Python parent cannot take.
+
+    The parent ignores new fields, and the server gives most renamed fields the names that the parent knows.
+    """
     found = (difference for difference in differences(written, read) if difference.kind is not Kind.DROPPED)
     return [
         difference
@@ -43,7 +46,10 @@ def unadapted(written: Schema, read: Schema) -> list[Difference]:
 
 
 def _is_renamed_by_server(path: tuple[str, ...], written: Schema, read: Schema) -> bool:
-    """Returns whether only records, lists and dicts lead to a field (`schema/renaming.rs` in the machine)."""
+    """Returns whether the server can rename the field at a path: only records, lists and dicts may lead to it.
+
+    This must agree with `schema/renaming.rs` in the machine.
+    """
     writer, reader = written, read
     for step in path:
         writer, reader = _only_member(writer, written), _only_member(reader, read)

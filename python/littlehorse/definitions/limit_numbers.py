@@ -36,7 +36,7 @@ def starts_text(message: admin.Limit) -> str:
 
 
 def rate_text(message: admin.Limit) -> str:
-    """Returns the same for people, with what is counted, as in "9000 tokens/1m"."""
+    """Returns `starts_text` with the name of what is counted, as in "9000 tokens/1m"."""
     return starts_text(message).replace("/", f" {message.weight_by}/" if message.weight_by else "/")
 
 
@@ -52,7 +52,7 @@ def subjects_of(message: admin.Limit) -> list[tuple[str, str]]:
 
 
 def set_subjects(message: admin.Limit, subjects: Iterable[tuple[str, str]]) -> None:
-    """Replaces them by at least one other subject of the same kind."""
+    """Replaces the tasks or workflows that a limit applies to. `subjects` has at least one, all of the same kind."""
     (kind, first), *others = sorted(set(subjects))
     setattr(message, kind, first)
     message.shared_with[:] = [name for _, name in others]

@@ -32,6 +32,7 @@ from littlehorse.model.service_pb2 import PutWfSpecRequest
 from littlehorse.model.wf_spec_pb2 import WfSpec
 
 _EXIT = "1-exit-EXIT"
+"""The contract has no field for schemas, so they are the result of this node in the thread PYTHON_RULES."""
 
 
 def set_schemas(request: PutWfSpecRequest, schemas: dict[str, Any]) -> None:
@@ -44,7 +45,10 @@ def set_schemas(request: PutWfSpecRequest, schemas: dict[str, Any]) -> None:
 
 
 def task_of_jobs(wf_spec: WfSpec) -> TaskDefId | None:
-    """Returns the task whose jobs are the runs of a workflow, if any. Its TaskDef has their schemas (03/E-1249)."""
+    """Returns the task if the workflow was generated to run it on its own, as a *job*; otherwise None.
+
+    The schemas of such a workflow are those of the TaskDef (03/E-1249).
+    """
     names = {each.var_def.name for thread in wf_spec.thread_specs.values() for each in thread.variable_defs}
     is_job = wf_spec.id.name.startswith("task-") and "delay-seconds" in names
     return TaskDefId(name=wf_spec.id.name.removeprefix("task-")) if is_job else None

@@ -28,7 +28,7 @@ def release_of(spec: WfSpec | PutWfSpecRequest) -> int | None:
 
 
 def is_outdated(release: int | None, stored: WfSpec) -> bool:
-    """Returns whether the server has kept this version of a newer release, instead of the one that was registered."""
+    """Returns whether `stored` belongs to a newer release, so that the server has ignored the registration."""
     in_force = release_of(stored)
     return release is not None and in_force is not None and in_force > release
 
