@@ -5,6 +5,8 @@ makes that rare: it is the time from which any worker may send the row.
 
 The rows of a key are always sent from the first one on, including refused rows, so that no row overtakes another one
 that the server would accept by now.
+
+A row's *stream* is the hash of its key, so the rows of a stream are those that must stay in order.
 """
 
 from __future__ import annotations

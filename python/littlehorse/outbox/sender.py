@@ -1,4 +1,8 @@
-"""Sends messages so that each has one effect, and those of a key arrive in order (09/E-2521, E-2522)."""
+"""Sends messages so that each has one effect, and those of a key arrive in order (09/E-2521, E-2522).
+
+A message is a row of the outbox: an event, or the start of a workflow or of a *job*, which is a single task. If a start
+is refused, the events for its run are *held* back until a start of that key is accepted.
+"""
 
 from __future__ import annotations
 
@@ -145,7 +149,10 @@ def _update_holds(holds: Holds, messages: dict[int, Message], outcomes: Outcomes
 
 
 def _confirmed(start: PreparedStart[Any]) -> object:
-    """Repeats a start that had a conflict, in the form that finds its run without the right to read runs."""
+    """Repeats a start that had a conflict, and returns its run or its error.
+
+    With options, the server itself returns the existing run of the key, so the sender needs no right to read runs.
+    """
     try:
         return start._with({"if_open": "return", **start._options})._start()
     except Exception as error:

@@ -116,7 +116,7 @@ class Outbox:
         return row
 
     def _add_draft(self, session: orm.Session, draft: Draft) -> None:
-        """Waits for the next flush, because that of an AsyncSession would need an `await`."""
+        """Adds a row whose message is updated after the next flush. Flushing an AsyncSession now would need `await`."""
         row = self._add(session, draft.message)
         if (self, Draft) not in session.info:
             session.info[self, Draft] = {}

@@ -31,10 +31,11 @@ from littlehorse.worker.task_definition import task_inputs
 P = ParamSpec("P")
 
 VALUE_BYTES_MAX = 3 * 1024 * 1024
-"""That of the server. The caller learns of a larger value while it can still roll back."""
+"""The largest value that the server accepts. It is checked here, while the caller can still roll back."""
 
 written_tasks: dict[str, Task] = {}
-"""The tasks of which this process has written jobs. Its sender can register them before any worker has."""
+"""The tasks for which this process has written jobs, the runs of single tasks. The sender uses the functions to
+register their TaskDefs if no worker has done that yet."""
 
 _task_defs: dict[str, tuple[Callable[..., Any], TaskDef]] = {}
 """The inputs of the function that was last used for each task. Resolving annotations takes as long as a call."""
@@ -50,7 +51,10 @@ class KeyOptions(TypedDict, total=False):
 
 @dataclass
 class Draft:
-    """A message with rows of SQLAlchemy that have not been flushed. Its receiver would save them again."""
+    """A message whose values contain objects of SQLAlchemy that have not been flushed.
+
+    Its receiver would take them for unsaved objects and save them again, so `build` converts them after the flush.
+    """
 
     message: Message
     unsaved_rows: list[Any]
