@@ -31,7 +31,7 @@ _log = Log("django")
 
 @dataclass(slots=True)
 class Program:
-    """What `lh` would find in a single source."""
+    """The definitions of a project, in the form in which `lh` would find them in a single source file."""
 
     values: dict[str, Any] = field(default_factory=dict)
     """Tasks, workflows, limits and objects with tasks as methods, by their dotted paths."""
@@ -106,7 +106,10 @@ def _add_listed(program: Program, module: ModuleType) -> None:
 
 
 def _require_distinct_names(program: Program) -> None:
-    """In a single source, a task replaces an imported one with its name. Between apps, that is never meant."""
+    """Raises ImproperlyConfigured if two tasks have the same name.
+
+    In a single source file, a task replaces an imported task with its name. Between apps, that is never meant.
+    """
     tasks = [discovery.task_below(value) or value for value in program.values.values()]
     named = [(task.name, task) for task in tasks if isinstance(task, TaskDefinition) and not task.is_external]
     locations: dict[str, str] = {}

@@ -1,7 +1,8 @@
 """The backend for `django.tasks`, from Django 6 on (09/E-2532).
 
-Each of Django's queues is one task here, and each of its tasks is a job of that. Priorities therefore order all the
-tasks of a queue, and `lh work --only` chooses queues.
+Each of Django's queues becomes one LittleHorse task, `execute_django_task` under the name of the queue. Enqueuing a
+task of Django starts a *job*, a run of that single task, with the path and the arguments as inputs. Priorities
+therefore order all the tasks of a queue, and `lh work --only` chooses queues.
 """
 
 from __future__ import annotations

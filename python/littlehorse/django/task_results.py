@@ -1,4 +1,7 @@
-"""Converts between the tasks and results of `django.tasks` and jobs."""
+"""Converts between the tasks and results of `django.tasks` and jobs.
+
+A *job* is the run that executes one enqueued task; see `task_backend.py`.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ class Request(NamedTuple):
     path: str
     """The dotted path of the task."""
     arguments: str
-    """The list of the positional ones and the dict of the named ones."""
+    """JSON with the list of the positional arguments and the dict of the named arguments."""
     priority: int
     details: str
     """The backend, the queue and the times."""
@@ -122,7 +125,8 @@ def find_result(id: str, *, skips_outbox: bool = False) -> TaskResult:
     result = _result_of_inputs(id, {variable.id.name: variable.value for variable in variables})
     tasks = connection.call(connection.rpcs.ListTaskRuns, model.ListTaskRunsRequest(wf_run_id=run_id)).results
     claimed = [attempt for task in tasks for attempt in task.attempts if attempt.HasField("start_time")]
-    begun = [attempt for attempt in claimed if attempt.error.type != model.LHErrorType.INTERNAL_ERROR]  # handed back
+    # An attempt with this error was handed back by its worker, and does not count as an attempt for Django.
+    begun = [attempt for attempt in claimed if attempt.error.type != model.LHErrorType.INTERNAL_ERROR]
     return _with_attempts(result, run, sorted(begun, key=lambda attempt: attempt.start_time.ToNanoseconds()))
 
 

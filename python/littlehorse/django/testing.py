@@ -115,7 +115,7 @@ class WorkersMixin:
 
 
 class _LastPatch:
-    """Stands among the `mock.patch` decorators of a method, and replaces nothing."""
+    """Poses as the last `mock.patch` decorator of a test method, to deploy the helpers that the others have patched."""
 
     attribute_name = None
     new = None

@@ -104,7 +104,7 @@ async def _relay(alias: str) -> AsyncIterator[None]:
 
 
 def _send_due(alias: str) -> bool:
-    """Keeps its connection whatever CONN_MAX_AGE is, because it queries every second."""
+    """Sends the rows that are due. Its connection ignores CONN_MAX_AGE, because it is used every second."""
     try:
         return delivery().send_due(DjangoTable(alias))
     except Exception:

@@ -70,7 +70,7 @@ def _export_settings() -> None:
 
 
 def _for_project(words: list[str]) -> list[str]:
-    """Adds the source, and options that a later word may replace."""
+    """Adds the project as the source of definitions, and default options, which the user's own options override."""
     command, options = words[:1], words[1:]
     if command in (["work"], ["deploy"]):
         # The project's web processes do not read the file in the home directory either.
