@@ -18,6 +18,7 @@ _RELEASED_MODULES = {
     "littlehorse.values.passing.passage": "littlehorse.durable.values.passing",
     "littlehorse.values.passing.": "littlehorse.durable.values.",
 }
+"""The released path of each module that has moved, by its present path. Stored class names keep the released path."""
 
 
 def cached_by_class(function: Callable[[type], T]) -> Callable[[type], T]:
@@ -86,9 +87,9 @@ def _keys_of_module(module: str) -> list[str]:
 
 
 def has_library_folder(cls: type) -> bool:
-    """Returns whether a class lies in a folder of libraries. Stored versions depend on this answer.
+    """Returns whether a class lies in a folder of libraries.
 
-    Everything else asks `values.classes.is_installed`.
+    Stored versions depend on this answer, so the rule must not change. Other code uses `values.classes.is_installed`.
     """
     file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
     return cls.__module__.partition(".")[0] in sys.stdlib_module_names or "-packages" in file

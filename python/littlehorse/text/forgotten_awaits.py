@@ -45,6 +45,7 @@ class _Uses:
         self._followed: set[tuple[ast.AST, str]] = set()
 
     def may_await(self, node: ast.AST) -> bool:
+        """Returns whether the value of an expression can reach an `await`. In doubt, it returns True."""
         parent = self._parents.get(node)
         match parent:
             case ast.IfExp():
@@ -77,6 +78,7 @@ class _Uses:
         return not (is_read or isinstance(parent, ast.Expr))
 
     def _may_await_target(self, target: ast.expr) -> bool:
+        """Returns whether a value that is assigned to this target can be awaited later."""
         if not isinstance(target, ast.Name):
             return not isinstance(target, (ast.Tuple, ast.List))
         scopes = [node for node in self._ancestors(target) if isinstance(node, (*_FUNCTIONS, ast.ClassDef))]

@@ -83,7 +83,8 @@ def _value(key: str, text: str, path: str | Path) -> str:
     if len(text) > 1 and text[0] + text[-1] in _QUOTES:
         return trimmed(text[1:-1])
     comment = _COMMENT.search(text)
-    # A secret may contain any character. An earlier release may have created a data directory with the comment's name.
+    # The comment is kept in two cases: a secret may contain any character, and an earlier release may have created a
+    # data directory whose name includes the comment.
     if (
         comment
         and not any(word in key for word in ("SECRET", "PASSWORD", "CODE_KEY"))
