@@ -103,7 +103,8 @@ class LHConfig:
 
     def __init__(self) -> None:
         self._settings = client_settings.ClientSettings()
-        if redirection.current is None:  # they belong to another server than that of a test
+        # The program's defaults name its real server, which a test must not reach.
+        if redirection.current is None:
             self._settings.load_program_defaults()
         self._choice = ServerChoice(order=order_of_process)
         self._channels = ChannelCache()
@@ -294,8 +295,9 @@ class LHConfig:
         return shared.wrapped  # type: ignore[no-any-return]
 
     def _channel_options(self, target: str) -> list[tuple[str, int]]:
-        # Newer versions of gRPC ignore the keepalive timeout, and wait a minute. This option applies to all pings, even
-        # during a call, so the default would close connections to a server that is only slow.
+        # Newer versions of gRPC ignore the keepalive timeout, and wait a minute unless `ping_timeout_ms` is set. That
+        # applies to all pings, even during a call, so our default would close connections to a server that is only
+        # slow. It is therefore set only if the user has chosen a timeout.
         has_timeout = self._settings.is_given(GRPC_KEEPALIVE_TIMEOUT_MS)
         return [
             *([("grpc.http2.ping_timeout_ms", self.grpc_keepalive_timeout_ms)] if has_timeout else []),
@@ -304,7 +306,8 @@ class LHConfig:
             ("grpc.keepalive_timeout_ms", self.grpc_keepalive_timeout_ms),
             ("grpc.keepalive_permit_without_calls", 1),
             ("grpc.http2.max_pings_without_data", 0),
-            # By default up to two minutes, for which a worker would get tasks but no leases after an outage.
+            # gRPC's default backoff grows to two minutes, in which a worker would get tasks but no leases after an
+            # outage.
             ("grpc.max_reconnect_backoff_ms", 1000),
             # gRPC shares a connection between channels with equal options, even one that a process has inherited.
             ("littlehorse.process_id", os.getpid()),
