@@ -210,7 +210,7 @@ class Steps:
 
     def _park(self, task: Task, is_idle: bool) -> None:
         """Moves a thread to the node of the `await` at which its branch waits for other branches."""
-        path = [] if task is None else _await_call_sites(frames_of(task), self._program)
+        path = _await_call_sites(frames_of(task), self._program)
         node = self._program.plan.node_of("wait", None, path[-1] if path else None)
         if is_idle or node != task.node:
             touch(task).node = node
