@@ -261,9 +261,17 @@ def test_a_retry_is_reported_before_the_code_continues(served: Served) -> None:
         assert seen == [number]
         return served.counts()[0] - before
 
-    with_retry = count_reports(0)
-    # A worker may always take two trips, so one run with the expected count is the proof.
-    eventually(lambda: with_retry - count_reports(1) == 2, "a run without a retry takes two reports less")
+    # A worker may always take an extra trip, which could hide a missing report. So each side counts with its minimum.
+    with_retry: list[int] = []
+    without_retry: list[int] = []
+
+    def measure_both() -> bool:
+        has_begun.clear()  # the next attempt fails
+        with_retry.append(count_reports(0))
+        without_retry.append(count_reports(1))
+        return len(with_retry) >= 5 and min(with_retry) - min(without_retry) == 2
+
+    eventually(measure_both, "a run without a retry takes two reports less")
 
 
 def test_a_slow_activation_delays_no_report_and_runs_once(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
