@@ -107,12 +107,19 @@ def test_a_deployment_says_that_it_undoes_the_change_of_an_operator(company: Com
     assert "changed" not in release.deploy()
 
 
-def test_an_older_release_lists_nothing_that_it_has_not_stored(company: Company) -> None:
+def test_an_older_release_lists_nothing_that_it_has_not_stored(company: Company, call: Call) -> None:
     """02/E-4206."""
     company.release(app=NAME + tasks(charge="")).deploy(LHC_WORKFLOW_RELEASE="2")
-    output = company.release(app=NAME + tasks(charge=f"{BANK}, {NIGHTLY}")).deploy(LHC_WORKFLOW_RELEASE="1")
+    release = company.release(app=NAME + tasks(charge=f"{BANK}, {NIGHTLY}"))
+    output = release.deploy(LHC_WORKFLOW_RELEASE="1")
+    assert "release 2 stays in force, because release 1 is older" in output
     assert "nightly" not in output
     assert "bank" not in output
+    assert (schedules(call), limits(call)) == (set(), {})
+    output = release.deploy(LHC_WORKFLOW_RELEASE="3")
+    assert "nightly" in output
+    assert "bank" in output
+    assert (schedules(call), limits(call)) == ({"nightly"}, {"bank": "charge"})
 
 
 def parent(name: str, options: str, awaited: str) -> str:
