@@ -79,3 +79,21 @@ def draw_plan(draw: random.Random) -> Node:
         return Node(kind, slots.pop(), parts)
 
     return Node(draw.choice(("untouched", "untouched", "cancel", "event")), slots.pop(), [node(0)])
+
+
+def failing_group_plans() -> list[Node]:
+    """Returns plans in which the error of a TaskGroup replaces a cancellation. Random plans hardly ever do that.
+
+    The group is cancelled at tick 5, and a cleanup in it fails at tick 8. A handler catches the group's error and calls
+    a task. The cancellation must spare that task, and prevent the task after the handler.
+    """
+    failing = Node("finally", 41, [Node("sleep", 30), Node("declining", 8)])
+    sleeping = Node("sleep", 31)
+    plans = []
+    for parts in ([failing, sleeping], [sleeping, failing]):  # the cleanup is in a branch, or in the group's own block
+        handled = Node("fallback", 42, [Node("group", 40, parts), Node("retrying", 12)])
+        work = Node("sequence", 44, [handled, Node("threaded", 15)])
+        plans.append(Node("cancel", 5, [work]))
+        plans.append(Node("event", 5, [work]))
+        plans.append(Node("untouched", 45, [Node("timeout", 5, [work])]))
+    return plans

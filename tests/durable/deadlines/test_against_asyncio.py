@@ -12,7 +12,7 @@ from littlehorse.testing.in_memory.catalog import Catalog
 from tests.durable.deadlines.in_world import outcome_in_world
 from tests.durable.deadlines.on_asyncio import Case
 from tests.durable.deadlines.on_server import Performance
-from tests.durable.deadlines.plans import Mode, Outcome
+from tests.durable.deadlines.plans import Mode, Outcome, failing_group_plans
 from tests.support.driver import ServerProcess
 
 pytestmark = [pytest.mark.parametrize("mode", Mode, ids=lambda mode: mode.value), pytest.mark.timeout(900)]
@@ -30,6 +30,19 @@ def test_in_a_world(mode: Mode, seeds: int) -> None:
     catalog = Catalog()
     with contextlib.closing(catalog.executor):
         require_agreement(cases, [outcome_in_world(case, mode, catalog) for case in cases], mode)
+
+
+def test_a_cancellation_outlasts_the_error_of_a_task_group(mode: Mode, monkeypatch: pytest.MonkeyPatch) -> None:
+    """03/E-2901. CPython differs here, so each plan must need the rule that `deferring_groups` adds to it."""
+    cases = [Case(seed, plan, mode) for seed, plan in enumerate(failing_group_plans())]
+    catalog = Catalog()
+    with contextlib.closing(catalog.executor):
+        outcomes = [outcome_in_world(case, mode, catalog) for case in cases]
+    monkeypatch.setattr("tests.durable.deadlines.on_asyncio.deferring_groups", contextlib.nullcontext)
+    for case, outcome in zip(cases, outcomes, strict=True):
+        assert not case.exclusion
+        assert not case.difference(outcome)
+        assert Case(case.seed, case.plan, mode).difference(outcome), f"{case.plan} does not need the rule"
 
 
 @pytest.mark.parametrize("seeds", [10, pytest.param(100, marks=pytest.mark.slow)])
