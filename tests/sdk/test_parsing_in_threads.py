@@ -5,7 +5,7 @@ import gc
 import sys
 import threading
 
-from littlehorse.durable.compiler.freezing.sources import Module
+from littlehorse.durable.analysis.sources import Module
 
 
 def test_another_thread_parses_during_a_garbage_collection() -> None:

@@ -57,9 +57,11 @@ LAYERS: dict[str, Sequence[str]] = {
         "task_defaults",
         "declarations applications",
         "options direct policy_settings",
-        "limit schedule values format awaited_calls signatures debugging policies",
+        "limit schedule values format awaited_calls signatures debugging",
         "wrappers",
         "written_values",
+        "analysis",
+        "policies",
     ),
     "durable.compiler.": (
         "variants",
@@ -148,7 +150,6 @@ FACADES = ("durable.__init__", "durable.compiler.__init__", "worker.__init__")
 TABLE = "integrations.__init__"
 # Imports that may point up, because what users hold has methods that the higher layers implement.
 UPWARD = {
-    "durable.written_values": {"durable.compiler.freezing.settings.origins"},
     "durable.definitions": {
         "durable.compiler.__init__",
         "durable.serving.worker",
@@ -231,7 +232,11 @@ def test_python_imports_point_down() -> None:
 
 @pytest.mark.parametrize(
     "folder",
-    ["server.", "worker.", *(f"durable.{name}." for name in ("compiler", "format", "activation", "migration"))],
+    [
+        "server.",
+        "worker.",
+        *(f"durable.{name}." for name in ("analysis", "compiler", "format", "activation", "migration")),
+    ],
 )
 def test_the_modules_of_a_folder_have_no_cycle(folder: str) -> None:
     assert cycle({module: others for module, others in ordered_imports().items() if module.startswith(folder)}) == []

@@ -21,10 +21,10 @@ FROZEN = (
     "durable/format/host.py",
     "durable/policies.py",
     # These choose that code, and their answers are in digests.
+    "durable/analysis/origins.py",
     "durable/compiler/_releases.py",
     "durable/compiler/freezing/decorator_uses.py",
     "durable/compiler/freezing/decorators.py",
-    "durable/compiler/freezing/settings/origins.py",
 )
 
 

@@ -1,4 +1,9 @@
-"""Converts the call of a task to the inputs and options of a job."""
+"""Converts the call of a task to the inputs and options of a job.
+
+A *job* is a single task that a client starts without a workflow of its own. The task may be given as a decorated
+function, a plain function or a name, so its parameters come from the function if this program has it, and otherwise
+from the TaskDef. An *external* task is only declared in this program, and implemented by another one.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +18,10 @@ from littlehorse.client.errors import InvalidRequest
 from littlehorse.client.values import to_request_value
 from littlehorse.client.workflow_call import checked_input, inputs_with_binding, require_valid
 from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS, USUAL_BINDING, Arguments, CallRules, as_omitted
+from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.definitions import TaskDefinition
 from littlehorse.durable.deploying.job_workflow import TIMEOUT_SECONDS_DEFAULT, Job
-from littlehorse.durable.discovery import is_mock, task_below
+from littlehorse.durable.discovery import task_below
 from littlehorse.durable.options import whole_seconds
 from littlehorse.durable.replacements import task_behind, task_behind_fake
 from littlehorse.exceptions import SerdeException
@@ -48,8 +54,8 @@ Task = str | Callable[..., Any]
 class PlainFunction(Protocol):
     """Any callable without a decorator of `littlehorse.durable`.
 
-    An overload that takes every callable would hide the mistakes in calls of decorated ones from type checkers. For
-    them, these therefore lack `__sizeof__`, which all other objects have.
+    An overload that takes every callable would hide the mistakes in calls of decorated functions from type checkers. So
+    this protocol requires `__sizeof__`: all objects have it, but decorated functions hide it from type checkers.
     """
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any: ...
@@ -82,7 +88,10 @@ def _parameters_of(function: Callable[..., Any], task_def_name: str) -> list[Par
 
 
 def _declared_task(task: Task) -> Task:
-    """Returns the task behind a mock, or below other decorators unless their result is listed as a plain function."""
+    """Returns the task that a mock or a wrapper stands for.
+
+    A wrapper that is itself registered or listed in `TASKS` is a task of its own, and is returned unchanged.
+    """
     if is_mock(task) or task_behind_fake(task):  # its test server's workers execute the replacement
         return task_behind(task) or task
     if isinstance(task, str | TaskDefinition) or (below := task_below(task)) is None:
@@ -104,7 +113,7 @@ class JobCall:
     name: str = field(init=False)
     """Name of the TaskDef."""
     rules_by_name: CallRules = PLAIN_CALLS
-    """Those of the task's workflow. They apply unless this program has the decorated function."""
+    """The call rules that the server has stored for the task. They apply unless this program has the decorated task."""
     is_deployed: bool = False
     """Whether a deployment has stored the options of the task. Those in this program may then be outdated."""
     input_schema: Schema = field(default_factory=dict)
@@ -131,7 +140,7 @@ class JobCall:
 
     @property
     def call_rules(self) -> CallRules:
-        """How the call travels."""
+        """The rules by which the arguments become inputs; see `definitions/calls.py`."""
         definition = self._definition()
         return self.rules_by_name if definition is None or definition.is_external else definition.call_rules
 
@@ -167,7 +176,11 @@ class JobCall:
         return replace(job, masks_binding=True) if rules.is_masked else job
 
     def _own_options(self) -> Job:
-        """Returns the options that the task object sets, instead of leaving them to the server (09/E-4233)."""
+        """Returns the options that the job takes from the task object in this program (09/E-4233).
+
+        Once the task is deployed, the server's options apply, because this program may be outdated. Only those that
+        were set with `with_options`, or in the declaration of another application's task, still override them.
+        """
         task = self.task
         if not isinstance(task, TaskDefinition):
             return Job({})
@@ -281,7 +294,10 @@ class JobCall:
         return [] if function is None else _parameters_of(function, self.name)
 
     def _separate_keywords(self, open_parameters: list[str]) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Returns the named inputs and the options. Raises TypeError for a keyword that may be both."""
+        """Returns the named inputs and the options. Raises TypeError for a keyword that may be both.
+
+        `open_parameters` are the parameters that have not been filled by position.
+        """
         named, options = dict(self.named), dict(self.options)
         if not self.shares_keywords:
             return named, options

@@ -53,9 +53,12 @@ MOVED = {
     "durable.compiler.freezing.choices": "durable.compiler.freezing.settings.choices",
     "durable.compiler.freezing.installed": "text.installed",
     "durable.compiler.freezing.live": "durable.compiler.freezing.worker_supplied",
-    "durable.compiler.freezing.origins": "durable.compiler.freezing.settings.origins",
-    "durable.compiler.freezing.replaced": "durable.compiler.freezing.settings.replaced",
+    "durable.compiler.freezing.origins": "durable.analysis.origins",
+    "durable.compiler.freezing.replaced": "durable.analysis.replaced",
     "durable.compiler.freezing.services": "durable.compiler.freezing.settings.services",
+    "durable.compiler.freezing.settings.origins": "durable.analysis.origins",
+    "durable.compiler.freezing.settings.replaced": "durable.analysis.replaced",
+    "durable.compiler.freezing.sources": "durable.analysis.sources",
     "durable.compiler.graph": "durable.compiler.spec.graph",
     "durable.compiler.guessed_types": "durable.compiler.spec.guessed_types",
     "durable.compiler.interfaces": "durable.compiler.spec.interfaces",
@@ -64,14 +67,16 @@ MOVED = {
     "durable.compiler.lowering.templates": "durable.compiler.syntax.templates",
     "durable.compiler.masked_defaults": "durable.compiler.spec.masked_defaults",
     "durable.compiler.masked_sources": "durable.compiler.masking.masked_sources",
-    "durable.compiler.names": "durable.compiler.syntax.names",
-    "durable.compiler.origins": "durable.compiler.freezing.settings.origins",
+    "durable.compiler.names": "durable.analysis.names",
+    "durable.compiler.origins": "durable.analysis.origins",
     "durable.compiler.places": "durable.compiler.spec.call_sites",
     "durable.compiler.provenance": "durable.compiler.freezing.settings.provenance",
     "durable.compiler.source_map": "durable.compiler.spec.source_map",
-    "durable.compiler.sources": "durable.compiler.freezing.sources",
+    "durable.compiler.sources": "durable.analysis.sources",
     "durable.compiler.spec.places": "durable.compiler.spec.call_sites",
-    "durable.compiler.trees": "durable.compiler.syntax.trees",
+    "durable.compiler.syntax.names": "durable.analysis.names",
+    "durable.compiler.syntax.trees": "durable.analysis.trees",
+    "durable.compiler.trees": "durable.analysis.trees",
     "durable.deploying.check.borders": "durable.deploying.check.boundaries",
     "durable.deployment": "durable.deploying.deployment",
     "durable.job_options": "durable.deploying.job_options",
@@ -181,7 +186,8 @@ class MovedModuleImporter:
         assert module.__spec__ is not None
         released, present = module.__name__, module.__spec__.loader_state
         sys.modules[released] = import_module(present)
-        # An import of one of these would otherwise bind it in its package again, over a function of the same name.
+        # Register the loaded submodules under their released paths, too. Importing one later would set it as an
+        # attribute of its package again, and so replace a function of the same name.
         for name, loaded in sys.modules.copy().items():
             if name.startswith(f"{present}.") and present_path(path := released + name.removeprefix(present)) == name:
                 sys.modules[path] = loaded

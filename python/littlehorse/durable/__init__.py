@@ -28,6 +28,7 @@
 | `serving/` | gets the code and the state of a run on a worker, and returns the result of its activation |
 | `activation/` | executes frozen code for a run |
 | `memory/` | keeps a run in memory in place of the server |
+| `analysis/` | reads the source of a program, and decides which values follow from it |
 | `library/`, `machine/` | asyncio, frames and operations in a form that can be stored |
 | `state/` | stores objects as rows |
 | `migration/` | moves a run to another version |

@@ -16,6 +16,7 @@ from typing import (
 )
 
 from littlehorse.definitions.calls import CallRules
+from littlehorse.durable.analysis.objects import DecoratedFunction
 from littlehorse.durable.applications import application_of
 from littlehorse.durable.declarations import InstanceSignature, NeedsCall, declare, running_module
 from littlehorse.durable.options import (
@@ -49,7 +50,7 @@ def _name_on_server(function: Callable[..., Any], name: str | None, kind: str) -
     return definition_name(given)
 
 
-class _Definition(NeedsCall):
+class _Definition(NeedsCall, DecoratedFunction):
     """A decorated function with its name on the server."""
 
     __name__: str

@@ -6,9 +6,9 @@ import inspect
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
-from types import FunctionType
 from typing import Any
 
+from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.declarations import called_as_function, declared
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.worker.calling.traits import is_coroutine_function
@@ -44,15 +44,6 @@ def value_of_name(definition: Definition) -> object:
     namespace = getattr(sys.modules.get(definition.__module__), "__dict__", {})
     value = namespace.get(getattr(definition, "__qualname__", ""))
     return definition if is_mock(value) else value
-
-
-def is_mock(value: object) -> bool:
-    """Returns whether `unittest.mock` has made a value, with or without `autospec`."""
-    mocks = sys.modules.get("unittest.mock")
-    if mocks is None:
-        return False
-    inner = vars(value).get("mock") if type(value) is FunctionType else value
-    return issubclass(type(inner), mocks.NonCallableMock)
 
 
 def location(definition: Definition) -> str:

@@ -16,7 +16,7 @@ from types import FunctionType
 from typing import Any, Self
 from unittest import mock
 
-from littlehorse.durable.discovery import is_mock
+from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.values.notes.describing import is_kept
 
 ArgumentBinding = tuple[tuple[Any, ...], dict[str, Any]]

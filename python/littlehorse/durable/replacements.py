@@ -24,9 +24,10 @@ from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.declarations import declared
 from littlehorse.durable.definitions import TaskDefinition
-from littlehorse.durable.discovery import is_mock, task_below
+from littlehorse.durable.discovery import task_below
 from littlehorse.text.python_syntax import parse_module
 from littlehorse.worker.calling.traits import is_coroutine_function
 

@@ -22,6 +22,7 @@ from inspect import Parameter
 from types import FunctionType
 from typing import NamedTuple
 
+from littlehorse.durable.analysis.origins import follows_from_source
 from littlehorse.text.python_syntax import parse_module
 from littlehorse.values.classes import is_installed
 from littlehorse.values.notes.annotations import AnyArgument
@@ -55,11 +56,7 @@ class _Expression(NamedTuple):
 
     def follows_from_source(self) -> bool:
         """Returns whether it is written out, or computed from the constants of the program."""
-        if self.is_written_out():
-            return True
-        from littlehorse.durable.compiler.freezing.settings.origins import follows_from_source  # rarely needed
-
-        return follows_from_source(self.tree, self.variables)
+        return self.is_written_out() or follows_from_source(self.tree, self.variables)
 
     def _are_written_out(self, trees: list[ast.expr]) -> bool:
         return all(self._replace(tree=tree).is_written_out() for tree in trees)

@@ -14,7 +14,7 @@
 | `lowering/` | rewrites coroutines and generators into blocks |
 | `frozen_workflow.py` | freezes a workflow function, and describes its interface |
 | `freezing/` | collects what the workflow reaches, and decides what stays the worker's own |
-| `syntax/` | walks, copies and builds syntax trees |
+| `syntax/` | builds syntax trees, and rewrites them scope by scope |
 | `_failures.py` | turns a bug of the compiler into a safe answer or a refusal |
 | `refusal.py` | the error for a workflow that cannot be deployed |
 

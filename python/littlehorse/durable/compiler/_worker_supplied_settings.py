@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from littlehorse.durable.compiler.freezing._variables import VariableKey
+from littlehorse.durable.analysis.variables import VariableKey
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
 from littlehorse.durable.definitions import AnyWorkflow, TaskDefinition

@@ -19,6 +19,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from littlehorse.definitions.workflow_source import shown_path
+from littlehorse.durable.analysis.names import Function, is_lowered
+from littlehorse.durable.analysis.trees import Replacement, Transformer, children, copied, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.lowering.assembly import AssembledTree, assemble
@@ -26,10 +28,8 @@ from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, Site
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions, lower_functions
 from littlehorse.durable.compiler.spec.call_sites import CallSites, Numbering, Target
 from littlehorse.durable.compiler.spec.graph import Graph
-from littlehorse.durable.compiler.syntax.names import Function, is_lowered
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, children, copied, walk
 from littlehorse.durable.format.bundle import LIBRARY_FILE, UnitLines
 from littlehorse.durable.format.functions import FUNCTION_LINE, StoredAwait, StoredFunction, StoredSite
 from littlehorse.durable.format.nodes import StoredNode

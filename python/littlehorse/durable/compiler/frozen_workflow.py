@@ -10,10 +10,11 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from littlehorse.durable.compiler.freezing._variables import VariableKey
+from littlehorse.durable.analysis.names import NamedFunction
+from littlehorse.durable.analysis.sources import Project
+from littlehorse.durable.analysis.variables import VariableKey
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import Location
@@ -21,7 +22,6 @@ from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.spec.masked_defaults import hidden_defaults
 from littlehorse.durable.compiler.spec.signatures import require_signature
 from littlehorse.durable.compiler.spec.variables import assigned_results, local_annotations, shown_locals
-from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.bundle import Interface
 from littlehorse.durable.format.rows import ConstantRows

@@ -21,8 +21,8 @@ import grpc
 
 from littlehorse.definitions.spec_extensions import class_name
 from littlehorse.durable.activation.program import Program
+from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.compiler.freezing.settings.provenance import digest_of
-from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import Bundle, FrozenGlobal, Provenance
 from littlehorse.durable.format.own_code import OwnCode
 from littlehorse.durable.format.rows import ConstantRows

@@ -21,7 +21,5 @@ name that the workflow function reaches, and decides for each object how a later
 | `classes.py` | decides whether the statement of a class can be executed again |
 | `worker_supplied.py` | finds the classes that worker-supplied code can reach |
 | `settings/` | decides whether a variable follows from the source, or belongs to the worker |
-| `_variables.py` | defines the variables of modules and closures |
-| `sources.py` | reads the source of the project |
 | `shared_packages.py` | decides which installed packages are frozen like the project |
 """

@@ -19,14 +19,14 @@ from functools import partial
 from types import FunctionType, ModuleType
 
 from littlehorse.durable import primitives
+from littlehorse.durable.analysis.names import NamedFunction, own_nodes
+from littlehorse.durable.analysis.objects import is_mock
+from littlehorse.durable.analysis.sources import changed_path
+from littlehorse.durable.analysis.trees import Replacement, path_of, without_call
 from littlehorse.durable.compiler.freezing.classes import is_async_function
 from littlehorse.durable.compiler.freezing.lookup import Binding, CannotFreeze, Lookup
 from littlehorse.durable.compiler.freezing.methods import ANY_METHOD
-from littlehorse.durable.compiler.freezing.sources import changed_path
-from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
-from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call
-from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.library.substitutes import substitute
 from littlehorse.durable.machine.statements import affects_process
 from littlehorse.text.forgotten_awaits import task_line

@@ -20,11 +20,11 @@ import inspect
 import sys
 from types import FunctionType, MemberDescriptorType
 
-from littlehorse.durable.compiler.freezing._variables import variable_at
-from littlehorse.durable.compiler.freezing.settings.origins import contradicts, is_empty_container
-from littlehorse.durable.compiler.freezing.sources import ClassSource, Project, attribute, changed_path, globals_of
-from littlehorse.durable.compiler.syntax.names import NamedFunction, bound_names, targets_of
-from littlehorse.durable.compiler.syntax.trees import copied, path_of, walk, without_call
+from littlehorse.durable.analysis.names import NamedFunction, bound_names, targets_of
+from littlehorse.durable.analysis.origins import contradicts, is_empty_container
+from littlehorse.durable.analysis.sources import ClassSource, Project, attribute, changed_path, globals_of
+from littlehorse.durable.analysis.trees import copied, path_of, walk, without_call
+from littlehorse.durable.analysis.variables import variable_at
 from littlehorse.durable.definitions import TaskMethod
 
 _PLAIN_PACKAGES = ("attr", "attrs", "dataclasses", "enum", "functools", "pydantic", "typing", "typing_extensions")

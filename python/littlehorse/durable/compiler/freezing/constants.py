@@ -17,7 +17,7 @@ from inspect import Parameter
 from types import BuiltinFunctionType, ModuleType
 
 from littlehorse.definitions.calls import PLAIN_CALLS, WORKER_DEFAULT, CallRules, null_selects_default
-from littlehorse.durable.compiler.freezing._variables import CODE_CLASSES, Global, is_record_class, items_of
+from littlehorse.durable.analysis.variables import CODE_CLASSES, Global, is_record_class, items_of
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit

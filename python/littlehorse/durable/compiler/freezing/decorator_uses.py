@@ -14,14 +14,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeGuard
 
+from littlehorse.durable.analysis.names import Definition
+from littlehorse.durable.analysis.trees import Replacement, path_of, without_call
+from littlehorse.durable.analysis.variables import variable_at
 from littlehorse.durable.compiler.freezing import decorators
-from littlehorse.durable.compiler.freezing._variables import variable_at
 from littlehorse.durable.compiler.freezing.checks import Checks
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines
 from littlehorse.durable.compiler.freezing.settings._stored import path_of_options
-from littlehorse.durable.compiler.syntax.names import Definition
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, resolve
-from littlehorse.durable.compiler.syntax.trees import Replacement, path_of, without_call
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.units import Entry
 from littlehorse.durable.library.decorators.calls import resumable

@@ -22,11 +22,11 @@ from collections.abc import Callable
 from functools import partial
 from types import FunctionType, ModuleType
 
+from littlehorse.durable.analysis.objects import is_mock
+from littlehorse.durable.analysis.sources import LIBRARY, attribute
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
-from littlehorse.durable.compiler.freezing.sources import LIBRARY, attribute
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.policies import RETRY_FACTORIES, LibraryFunction, package_of
 from littlehorse.durable.policy_settings import OptionsPath, apply_with_settings
 from littlehorse.durable.state.shapes import Shape

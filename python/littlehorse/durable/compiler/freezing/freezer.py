@@ -21,8 +21,11 @@ from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import stable_module_name
+from littlehorse.durable.analysis.origins import Origin
+from littlehorse.durable.analysis.sources import Module, Namespace, Project, attribute, globals_of
+from littlehorse.durable.analysis.trees import copied
+from littlehorse.durable.analysis.variables import Global, is_table
 from littlehorse.durable.compiler.freezing import classes, constants, decorators
-from littlehorse.durable.compiler.freezing._variables import Global, is_table
 from littlehorse.durable.compiler.freezing.constants import ConstantTable
 from littlehorse.durable.compiler.freezing.lookup import CannotFreeze, Use
 from littlehorse.durable.compiler.freezing.methods import Methods
@@ -30,10 +33,8 @@ from littlehorse.durable.compiler.freezing.references import References
 from littlehorse.durable.compiler.freezing.review import review
 from littlehorse.durable.compiler.freezing.settings._closures import trace_closure
 from littlehorse.durable.compiler.freezing.settings._stored import path_of_wrapper
-from littlehorse.durable.compiler.freezing.settings.origins import Origin
 from littlehorse.durable.compiler.freezing.settings.services import code_to_freeze, find_services
 from littlehorse.durable.compiler.freezing.shared_packages import shared_package_of
-from littlehorse.durable.compiler.freezing.sources import Module, Namespace, Project, attribute, globals_of
 from littlehorse.durable.compiler.freezing.unit_table import Revisions, UnitTable
 from littlehorse.durable.compiler.freezing.units import (
     Cells,
@@ -44,7 +45,6 @@ from littlehorse.durable.compiler.freezing.units import (
     renew_defaults,
 )
 from littlehorse.durable.compiler.refusal import Location
-from littlehorse.durable.compiler.syntax.trees import copied
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.units import (
     ClassUnit,

@@ -16,13 +16,7 @@ import inspect
 from types import ModuleType
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing._variables import Global, is_record_class, is_unbound_proxy
-from littlehorse.durable.compiler.freezing.constants import holds_coroutines
-from littlehorse.durable.compiler.freezing.methods import Methods
-from littlehorse.durable.compiler.freezing.settings.origins import Origin
-from littlehorse.durable.compiler.freezing.unit_table import UnitTable
-from littlehorse.durable.compiler.freezing.units import Unit, lasting_key
-from littlehorse.durable.compiler.syntax.names import (
+from littlehorse.durable.analysis.names import (
     NamedFunction,
     bound_names,
     imported_name,
@@ -30,9 +24,15 @@ from littlehorse.durable.compiler.syntax.names import (
     own_nodes,
     parameter_names,
 )
+from littlehorse.durable.analysis.origins import Origin
+from littlehorse.durable.analysis.trees import path_of
+from littlehorse.durable.analysis.variables import Global, is_record_class, is_unbound_proxy
+from littlehorse.durable.compiler.freezing.constants import holds_coroutines
+from littlehorse.durable.compiler.freezing.methods import Methods
+from littlehorse.durable.compiler.freezing.unit_table import UnitTable
+from littlehorse.durable.compiler.freezing.units import Unit, lasting_key
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN
 from littlehorse.durable.compiler.syntax.scopes import ScopedTransformer
-from littlehorse.durable.compiler.syntax.trees import path_of
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskMethod
 from littlehorse.durable.discovery import with_decorators
 from littlehorse.durable.format.units import Entry

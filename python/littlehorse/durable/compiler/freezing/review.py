@@ -12,8 +12,8 @@ import sys
 from types import ModuleType
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.compiler.freezing._variables import Global
-from littlehorse.durable.compiler.freezing.sources import attribute, globals_of
+from littlehorse.durable.analysis.sources import attribute, globals_of
+from littlehorse.durable.analysis.variables import Global
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.freezing.worker_supplied import Reach, changed_by

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from types import FunctionType, ModuleType
 
+from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
-from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 
 _SDK = "littlehorse.durable"

@@ -9,14 +9,14 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.compiler.freezing._variables import Global, VariableKey
+from littlehorse.durable.analysis.names import is_lowered
+from littlehorse.durable.analysis.origins import Origins
+from littlehorse.durable.analysis.sources import Namespace, Project, globals_of
+from littlehorse.durable.analysis.trees import walk
+from littlehorse.durable.analysis.variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.methods import Methods
-from littlehorse.durable.compiler.freezing.settings.origins import Origins
-from littlehorse.durable.compiler.freezing.sources import Namespace, Project, globals_of
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.compiler.refusal import Location, Refusals
-from littlehorse.durable.compiler.syntax.names import is_lowered
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.durable.format.units import (
     UNIT_PREFIX,

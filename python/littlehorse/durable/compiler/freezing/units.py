@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from types import CellType, FunctionType
 
-from littlehorse.durable.compiler.freezing._variables import Global, VariableKey
+from littlehorse.durable.analysis.names import Function, names_in
+from littlehorse.durable.analysis.origins import Origin, Origins
+from littlehorse.durable.analysis.sources import LIBRARY, Module, Namespace, Project, attribute
+from littlehorse.durable.analysis.variables import Global, VariableKey
 from littlehorse.durable.compiler.freezing.classes import ClassStatement
-from littlehorse.durable.compiler.freezing.settings.origins import Origin, Origins
-from littlehorse.durable.compiler.freezing.sources import LIBRARY, Module, Namespace, Project, attribute
 from littlehorse.durable.compiler.refusal import Location
-from littlehorse.durable.compiler.syntax.names import Function, names_in
 from littlehorse.durable.compiler.syntax.templates import statement
 from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.units import Entry, StoredUnit, ValueUnit

@@ -19,10 +19,10 @@ from collections.abc import Iterable, Iterator
 from types import FunctionType, ModuleType
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing._variables import Global, VariableKey, imported_globals, variable_at
-from littlehorse.durable.compiler.freezing.settings.origins import Origins
-from littlehorse.durable.compiler.freezing.sources import Namespace, Project, globals_of
-from littlehorse.durable.compiler.syntax.trees import children, path_of
+from littlehorse.durable.analysis.origins import Origins
+from littlehorse.durable.analysis.sources import Namespace, Project, globals_of
+from littlehorse.durable.analysis.trees import children, path_of
+from littlehorse.durable.analysis.variables import Global, VariableKey, imported_globals, variable_at
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 
 

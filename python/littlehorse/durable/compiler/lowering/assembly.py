@@ -9,12 +9,12 @@ from __future__ import annotations
 import ast
 from dataclasses import dataclass, field
 
+from littlehorse.durable.analysis.names import NamedFunction, own_nodes, parameter_names, type_parameter_names
+from littlehorse.durable.analysis.trees import Transformer
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions
 from littlehorse.durable.compiler.lowering.tracked import Tracking
-from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes, parameter_names, type_parameter_names
 from littlehorse.durable.compiler.syntax.templates import statement, statements
-from littlehorse.durable.compiler.syntax.trees import Transformer
 from littlehorse.durable.format.functions import STEP_NAME, FrameKind
 
 _LINEAR_BLOCKS_MAX = 4

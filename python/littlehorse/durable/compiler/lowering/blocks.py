@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from littlehorse.durable.compiler.syntax.names import NamedFunction, declared_names, local_names
+from littlehorse.durable.analysis.names import NamedFunction, declared_names, local_names
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_value
 from littlehorse.durable.compiler.syntax.templates import Filling, expression, statements
 from littlehorse.durable.format.functions import FrameKind, Handler

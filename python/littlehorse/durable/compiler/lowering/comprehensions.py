@@ -17,9 +17,9 @@ from __future__ import annotations
 
 import ast
 
-from littlehorse.durable.compiler.syntax.names import Comprehension, Definition, own_nodes, suspends
+from littlehorse.durable.analysis.names import Comprehension, Definition, own_nodes, suspends
+from littlehorse.durable.analysis.trees import Replacement, Transformer, last_name
 from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, last_name
 
 FUNCTION_PREFIX = "_comprehension"
 

@@ -15,11 +15,11 @@ import ast
 from collections.abc import Sequence
 from typing import TypeVar, cast
 
+from littlehorse.durable.analysis.names import Comprehension, suspends
+from littlehorse.durable.analysis.trees import operands, replace_children, walk
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.syntax.names import Comprehension, suspends
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
 from littlehorse.durable.compiler.syntax.templates import Filling, expression
-from littlehorse.durable.compiler.syntax.trees import operands, replace_children, walk
 from littlehorse.durable.format.nodes import DEADLINE
 
 _OperandT = TypeVar("_OperandT", bound=ast.expr | ast.keyword | None)

@@ -5,14 +5,14 @@ from __future__ import annotations
 import ast
 import inspect
 
+from littlehorse.durable.analysis.names import NamedFunction, is_lowered, own_nodes, parameter_names, yields
+from littlehorse.durable.analysis.trees import Transformer
 from littlehorse.durable.compiler.lowering.blocks import Blocks, LoweringOptions
 from littlehorse.durable.compiler.lowering.comprehensions import Comprehensions
 from littlehorse.durable.compiler.lowering.liveness import find_live_variables
 from littlehorse.durable.compiler.lowering.statements import Statements
-from littlehorse.durable.compiler.syntax.names import NamedFunction, is_lowered, own_nodes, parameter_names, yields
 from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Transformer
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.functions import FrameKind
 

@@ -14,9 +14,9 @@ import ast
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from littlehorse.durable.analysis.names import own_nodes
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.lowering.blocks import Blocks
-from littlehorse.durable.compiler.syntax.names import own_nodes
-from littlehorse.durable.compiler.syntax.trees import walk
 
 
 class _Effects(NamedTuple):

@@ -16,8 +16,8 @@ from datetime import datetime, timedelta
 from decimal import Decimal
 from types import FunctionType
 
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
-from littlehorse.durable.compiler.syntax.trees import walk
 
 _TAKING = {"clear", "discard", "get_nowait", "next", "pop", "popitem", "popleft", "remove", "rotate", "send"}
 """The names of functions and methods that take something out of an object."""

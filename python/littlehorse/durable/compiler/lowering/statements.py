@@ -21,13 +21,13 @@ import copy
 import inspect
 from collections.abc import Callable, Sequence, Set
 
+from littlehorse.durable.analysis.names import Definition, NamedFunction, bound_names, own_nodes, suspends
+from littlehorse.durable.analysis.trees import Replacement, Transformer, walk
 from littlehorse.durable.compiler.lowering.blocks import LoweringOptions, OpenLoop, temporary_name
 from littlehorse.durable.compiler.lowering.expressions import Expressions
 from littlehorse.durable.compiler.lowering.repetition import is_repeatable
-from littlehorse.durable.compiler.syntax.names import Definition, NamedFunction, bound_names, own_nodes, suspends
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
 from littlehorse.durable.compiler.syntax.templates import Filling, expression, statement, statements
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, walk
 from littlehorse.durable.format.functions import FrameKind, Handler
 from littlehorse.durable.library.substitutes import substitute
 

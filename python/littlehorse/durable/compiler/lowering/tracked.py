@@ -19,10 +19,10 @@ import inspect
 from collections.abc import Set
 from typing import TypeGuard
 
-from littlehorse.durable.compiler.syntax.names import NamedFunction
+from littlehorse.durable.analysis.names import NamedFunction
+from littlehorse.durable.analysis.trees import Replacement, Transformer, path_of
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, path_of
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 
 _OWN_VARIABLES = ("_f_", "_v_", "_rt_", "_live_", "__class__")

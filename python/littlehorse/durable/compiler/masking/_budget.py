@@ -15,6 +15,7 @@ import contextlib
 from collections.abc import Callable, Collection
 from typing import NamedTuple, cast
 
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler._failures import optional_analysis
 from littlehorse.durable.compiler.frozen_workflow import FrozenWorkflow
 from littlehorse.durable.compiler.masking.derivation import Interpreter
@@ -22,7 +23,6 @@ from littlehorse.durable.compiler.masking.derived_values import OverBudget
 from littlehorse.durable.compiler.masking.fields import FieldInterpreter
 from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.compiler.spec.interfaces import receives_secrets
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import ASK

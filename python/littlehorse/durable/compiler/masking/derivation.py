@@ -21,6 +21,17 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 
 from littlehorse.definitions.workflow_source import shown_path
+from littlehorse.durable.analysis.names import (
+    Comprehension,
+    Definition,
+    Function,
+    NamedFunction,
+    defaults_of,
+    loop_variables,
+    parameter_names,
+    targets_of,
+)
+from littlehorse.durable.analysis.trees import children, line_of, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.masking._sources import SourceIndex
@@ -36,18 +47,7 @@ from littlehorse.durable.compiler.masking.derived_values import (
 )
 from littlehorse.durable.compiler.masking.library_effects import effect_of_method
 from littlehorse.durable.compiler.spec.call_sites import CallSite
-from littlehorse.durable.compiler.syntax.names import (
-    Comprehension,
-    Definition,
-    Function,
-    NamedFunction,
-    defaults_of,
-    loop_variables,
-    parameter_names,
-    targets_of,
-)
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
-from littlehorse.durable.compiler.syntax.trees import children, line_of, walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Flows, Source
 from littlehorse.durable.format.nodes import DEADLINE, SLEEP

@@ -20,6 +20,8 @@ from collections.abc import Hashable, Mapping
 from types import FunctionType
 from typing import NamedTuple
 
+from littlehorse.durable.analysis.names import Function, body_of, local_names, parameter_names, yields
+from littlehorse.durable.analysis.trees import last_name
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.masking.derived_values import (
@@ -35,8 +37,6 @@ from littlehorse.durable.compiler.masking.derived_values import (
 )
 from littlehorse.durable.compiler.masking.library_effects import Effect, effect_of_function
 from littlehorse.durable.compiler.spec.call_sites import CallSite
-from littlehorse.durable.compiler.syntax.names import Function, body_of, local_names, parameter_names, yields
-from littlehorse.durable.compiler.syntax.trees import last_name
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition
 from littlehorse.durable.format.flows import Source
 from littlehorse.durable.format.units import UNIT_PREFIX

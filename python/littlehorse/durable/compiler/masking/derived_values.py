@@ -21,8 +21,8 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from littlehorse.durable.analysis.names import Function
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.syntax.names import Function
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 from littlehorse.durable.format.flows import Source
 from littlehorse.values.classes import is_record_type

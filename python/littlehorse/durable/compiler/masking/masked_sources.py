@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from littlehorse.definitions.spec_extensions import MASKED
+from littlehorse.durable.analysis.names import own_nodes
 from littlehorse.durable.compiler.lowering.blocks import Blocks
 from littlehorse.durable.compiler.masking._budget import Derivation
 from littlehorse.durable.compiler.spec.graph import Graph, Step
-from littlehorse.durable.compiler.syntax.names import own_nodes
 from littlehorse.durable.compiler.syntax.resolution import static_value
 from littlehorse.durable.compiler.syntax.templates import expression
 from littlehorse.durable.definitions import AnyWorkflow

@@ -15,6 +15,8 @@ import contextlib
 from collections.abc import Set
 
 from littlehorse.definitions.calls import BINDING_INPUT
+from littlehorse.durable.analysis.names import names_in
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
 from littlehorse.durable.compiler.lowering.functions import LoweredFunctions
@@ -23,9 +25,7 @@ from littlehorse.durable.compiler.shortcuts.points import Locals
 from littlehorse.durable.compiler.shortcuts.survey import Survey
 from littlehorse.durable.compiler.shortcuts.terms import Term, Unsupported, term, variable
 from littlehorse.durable.compiler.spec.graph import Graph, Step
-from littlehorse.durable.compiler.syntax.names import names_in
 from littlehorse.durable.compiler.syntax.resolution import is_resolved
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.format.nodes import TASK
 from littlehorse.worker.task_definition import input_name
 

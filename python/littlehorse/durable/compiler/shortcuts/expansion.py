@@ -18,12 +18,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 
-from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
-from littlehorse.durable.compiler.shortcuts.hoisting import Expansion, Hoisting
-from littlehorse.durable.compiler.shortcuts.terms import Unsupported
-from littlehorse.durable.compiler.spec.annotations import Annotation
-from littlehorse.durable.compiler.syntax.names import (
+from littlehorse.durable.analysis.names import (
     Definition,
     NamedFunction,
     bound_names,
@@ -31,9 +26,14 @@ from littlehorse.durable.compiler.syntax.names import (
     parameter_names,
     suspends,
 )
+from littlehorse.durable.analysis.trees import Replacement, line_of, walk
+from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE
+from littlehorse.durable.compiler.shortcuts.hoisting import Expansion, Hoisting
+from littlehorse.durable.compiler.shortcuts.terms import Unsupported
+from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, resolve, static_callee, static_value
 from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
-from littlehorse.durable.compiler.syntax.trees import Replacement, line_of, walk
 
 __all__ = ["Expansion", "expand"]
 

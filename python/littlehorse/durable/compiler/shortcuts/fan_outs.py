@@ -18,6 +18,7 @@ from typing import get_origin
 
 from littlehorse.definitions.spec_extensions import AT_ONCE, AWAITED, INDEX_VARIABLE
 from littlehorse.durable import primitives
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.shortcuts import calls
 from littlehorse.durable.compiler.shortcuts.annotations import UNKNOWN_TYPE, item_of, list_of, plain
 from littlehorse.durable.compiler.shortcuts.calls import Arrival, Input
@@ -40,7 +41,6 @@ from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
 from littlehorse.durable.compiler.spec.graph import Step
 from littlehorse.durable.compiler.spec.variables import local_definition
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.format.nodes import CHILD, TASK
 from littlehorse.model.wf_spec_pb2 import Node, ThreadSpec
 

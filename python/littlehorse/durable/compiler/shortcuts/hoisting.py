@@ -20,12 +20,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from littlehorse.durable import primitives
-from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.lowering.comprehensions import inside_loops, loops_of
-from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
-from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Unsupported
-from littlehorse.durable.compiler.spec.annotations import Annotation
-from littlehorse.durable.compiler.syntax.names import (
+from littlehorse.durable.analysis.names import (
     Comprehension,
     Definition,
     NamedFunction,
@@ -35,9 +30,7 @@ from littlehorse.durable.compiler.syntax.names import (
     own_nodes,
     suspends,
 )
-from littlehorse.durable.compiler.syntax.resolution import static_callee
-from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
-from littlehorse.durable.compiler.syntax.trees import (
+from littlehorse.durable.analysis.trees import (
     NodeT,
     Replacement,
     Transformer,
@@ -46,6 +39,13 @@ from littlehorse.durable.compiler.syntax.trees import (
     replace_children,
     walk,
 )
+from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.lowering.comprehensions import inside_loops, loops_of
+from littlehorse.durable.compiler.shortcuts.expressions import bound_arguments
+from littlehorse.durable.compiler.shortcuts.terms import SCALARS, Unsupported
+from littlehorse.durable.compiler.spec.annotations import Annotation
+from littlehorse.durable.compiler.syntax.resolution import static_callee
+from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
 
 _HELPERS_MAX = 200
 """Number of calls that are replaced. Helpers that call each other several times multiply."""

@@ -18,6 +18,7 @@ from types import NoneType
 from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import CANCELLING, EXCEPTION, GUARDED
+from littlehorse.durable.analysis.names import NamedFunction, bound_names
 from littlehorse.durable.compiler import shortcuts
 from littlehorse.durable.compiler.freezing.constants import call_rules, compiled_application
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
@@ -41,7 +42,6 @@ from littlehorse.durable.compiler.spec.annotations import Annotation
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
 from littlehorse.durable.compiler.spec.graph import Graph, Step
 from littlehorse.durable.compiler.spec.variables import local_definition
-from littlehorse.durable.compiler.syntax.names import NamedFunction, bound_names
 from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import statements
 from littlehorse.durable.definitions import TaskDefinition

@@ -8,10 +8,7 @@ from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.shortcuts.fan_outs import Position, position_of
-from littlehorse.durable.compiler.spec.call_sites import CallSites
-from littlehorse.durable.compiler.syntax.names import (
+from littlehorse.durable.analysis.names import (
     Definition,
     NamedFunction,
     bound_names,
@@ -19,7 +16,10 @@ from littlehorse.durable.compiler.syntax.names import (
     names_in,
     own_nodes,
 )
-from littlehorse.durable.compiler.syntax.trees import walk
+from littlehorse.durable.analysis.trees import walk
+from littlehorse.durable.compiler.freezing.freezer import Freezer
+from littlehorse.durable.compiler.shortcuts.fan_outs import Position, position_of
+from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.format.units import UNIT_PREFIX
 
 

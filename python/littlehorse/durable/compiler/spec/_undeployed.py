@@ -14,10 +14,10 @@ from collections import deque
 from collections.abc import Iterator
 from typing import cast
 
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.refusal import CompileError, Location
 from littlehorse.durable.compiler.syntax.resolution import is_resolved, static_callee
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import TaskMethod
 from littlehorse.durable.machine.operations import Definition
 from littlehorse.durable.services import attributes_in

@@ -11,9 +11,9 @@ import ast
 import asyncio
 from collections.abc import Iterable, Iterator
 
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.format.functions import ANY_CONTENT
 from littlehorse.durable.primitives import receive
 

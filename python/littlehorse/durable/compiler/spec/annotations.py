@@ -7,11 +7,11 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
+from littlehorse.durable.analysis.names import NamedFunction, own_nodes
+from littlehorse.durable.analysis.trees import children, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.syntax.names import NamedFunction, own_nodes
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, is_resolved, static_value
-from littlehorse.durable.compiler.syntax.trees import children, walk
 from littlehorse.durable.format.outlines import Outline, outline_of
 from littlehorse.text.python_syntax import parse_expression
 from littlehorse.values.converter import UnsupportedAnnotation

@@ -19,13 +19,13 @@ from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
 from littlehorse.durable import primitives
+from littlehorse.durable.analysis.names import NamedFunction, defaults_of, parameter_names, targets_of
+from littlehorse.durable.analysis.trees import Transformer, children, last_name, walk
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.lowering.blocks import Blocks, Site
-from littlehorse.durable.compiler.syntax.names import NamedFunction, defaults_of, parameter_names, targets_of
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value
 from littlehorse.durable.compiler.syntax.templates import expression
-from littlehorse.durable.compiler.syntax.trees import Transformer, children, last_name, walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES, AnyDefinition, TaskDefinition, WorkflowDefinition
 from littlehorse.durable.format.nodes import (
     ASK,

@@ -20,10 +20,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from littlehorse.definitions.spec_extensions import END_NODE, RAISE, RETURN_NODE
+from littlehorse.durable.analysis.names import Comprehension, NamedFunction, suspends
+from littlehorse.durable.analysis.trees import children, last_name, walk
 from littlehorse.durable.compiler.spec.call_sites import CallSite, CallSites
-from littlehorse.durable.compiler.syntax.names import Comprehension, NamedFunction, suspends
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
-from littlehorse.durable.compiler.syntax.trees import children, last_name, walk
 from littlehorse.durable.format.nodes import DEADLINE, HANDLE
 
 ENTRY_NODE = "0-entrypoint-ENTRYPOINT"

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from littlehorse.definitions.spec_extensions import REQUEST_PREFIX
+from littlehorse.durable.analysis.names import NamedFunction
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
@@ -18,9 +20,7 @@ from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.spec.masked_defaults import masked_defaults
 from littlehorse.durable.compiler.spec.signatures import require_type
 from littlehorse.durable.compiler.spec.variables import SCALAR_TYPES
-from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_value
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition, AnyWorkflow, TaskDefinition
 from littlehorse.durable.format.nodes import HANDLE, RECEIVE
 from littlehorse.durable.primitives import on_request

@@ -12,9 +12,9 @@ from __future__ import annotations
 import ast
 import inspect
 
+from littlehorse.durable.analysis.names import defaults_of
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import call_rules
-from littlehorse.durable.compiler.syntax.names import defaults_of
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyDefinition
 from littlehorse.text.python_syntax import parse_module
 

@@ -6,11 +6,11 @@ import ast
 import inspect
 from collections.abc import Iterator, Mapping
 
+from littlehorse.durable.analysis.names import NamedFunction
+from littlehorse.durable.analysis.trees import line_of, walk
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import CompileError, Location, Refusals
-from littlehorse.durable.compiler.syntax.names import NamedFunction
 from littlehorse.durable.compiler.syntax.resolution import static_value
-from littlehorse.durable.compiler.syntax.trees import line_of, walk
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition, external_task, task, workflow
 from littlehorse.durable.external_workflows import external_workflow
 from littlehorse.text.forgotten_awaits import explanation, unawaited_calls

@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_source import shown_path
+from littlehorse.durable.analysis.names import Definition, NamedFunction, first_line
+from littlehorse.durable.analysis.trees import line_of
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
 from littlehorse.durable.compiler.spec.graph import MAIN_THREAD, Graph, Step
-from littlehorse.durable.compiler.syntax.names import Definition, NamedFunction, first_line
-from littlehorse.durable.compiler.syntax.trees import line_of
 from littlehorse.durable.format.nodes import CHILD, DEADLINE, HANDLE, WAIT
 
 _ROLES = {WAIT: SourceNode.JOIN, HANDLE: SourceNode.HANDLER, DEADLINE: SourceNode.DEADLINE}

@@ -20,13 +20,13 @@ import inspect
 from types import NoneType
 
 from littlehorse.definitions.calls import CallRules, as_omitted
+from littlehorse.durable.analysis.names import NamedFunction, local_names, own_nodes, targets_of
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.refusal import Location, Refusals
 from littlehorse.durable.compiler.spec.annotations import Annotation, evaluated, passed_type
 from littlehorse.durable.compiler.spec.masked_defaults import is_marked_masked
-from littlehorse.durable.compiler.syntax.names import NamedFunction, local_names, own_nodes, targets_of
 from littlehorse.durable.compiler.syntax.resolution import UNKNOWN, static_callee, static_value, written_annotation
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES, TaskDefinition
 from littlehorse.exceptions import SerdeException
 from littlehorse.model import ThreadVarDef, VariableType, WfRunVariableAccessLevel

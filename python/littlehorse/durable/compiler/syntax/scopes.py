@@ -6,7 +6,7 @@ import ast
 from collections.abc import Set
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.syntax.names import (
+from littlehorse.durable.analysis.names import (
     OUTER_FIELDS,
     Comprehension,
     Definition,
@@ -15,7 +15,7 @@ from littlehorse.durable.compiler.syntax.names import (
     loop_variables,
     type_parameter_names,
 )
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer
+from littlehorse.durable.analysis.trees import Replacement, Transformer
 
 
 class Scope(NamedTuple):

@@ -15,7 +15,7 @@ import functools
 from collections.abc import Mapping, Sequence
 from typing import cast
 
-from littlehorse.durable.compiler.syntax.trees import FIELDS
+from littlehorse.durable.analysis.trees import FIELDS
 from littlehorse.text.python_syntax import parse_module
 
 Filling = ast.AST | Sequence[ast.stmt] | str | None

@@ -20,11 +20,11 @@ from types import MappingProxyType, SimpleNamespace
 
 from littlehorse.definitions.spec_extensions import stable_module_name
 from littlehorse.durable.activation.worker_supplied import is_settings_class, local_module_name
-from littlehorse.durable.compiler.freezing._variables import Global, is_record_class, variable_at
-from littlehorse.durable.compiler.freezing.settings.origins import Origins
-from littlehorse.durable.compiler.freezing.sources import Project, globals_of
+from littlehorse.durable.analysis.origins import Origins
+from littlehorse.durable.analysis.sources import Project, globals_of
+from littlehorse.durable.analysis.trees import path_of, walk
+from littlehorse.durable.analysis.variables import Global, is_record_class, variable_at
 from littlehorse.durable.compiler.freezing.units import Cells
-from littlehorse.durable.compiler.syntax.trees import path_of, walk
 from littlehorse.durable.deploying.check.findings import Problem
 from littlehorse.durable.deploying.check.names import words_in
 from littlehorse.durable.format.bundle import LIBRARY_FILE, Bundle

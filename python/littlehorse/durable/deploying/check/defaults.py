@@ -23,9 +23,9 @@ import json
 from collections.abc import Collection, Iterable
 from types import FunctionType
 
-from littlehorse.durable.compiler.freezing.sources import Project, attribute
-from littlehorse.durable.compiler.syntax.names import Function
-from littlehorse.durable.compiler.syntax.trees import path_of
+from littlehorse.durable.analysis.names import Function
+from littlehorse.durable.analysis.sources import Project, attribute
+from littlehorse.durable.analysis.trees import path_of
 from littlehorse.durable.definitions import AnyTask
 from littlehorse.values.converter.json_schema import OWN_DEFAULTS, UNCHECKED, Schema
 from littlehorse.values.schemas import record_schema_of

@@ -27,9 +27,9 @@ from littlehorse.durable.activation.worker_supplied import (
     parameters_of,
     signature_of,
 )
+from littlehorse.durable.analysis.origins import Origins
+from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.applications import application_of
-from littlehorse.durable.compiler.freezing.settings.origins import Origins
-from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.compiler.freezing.worker_supplied import Reach
 from littlehorse.durable.definitions import AnyWorkflow, WorkflowDefinition
 from littlehorse.durable.deploying.check.findings import OF_LOST_FIELD, Problem

@@ -19,9 +19,9 @@ import inspect
 from collections import defaultdict
 from collections.abc import Iterator
 
+from littlehorse.durable.analysis.sources import LIBRARY, Project
 from littlehorse.durable.compiler.bundling import store_code
 from littlehorse.durable.compiler.freezing.freezer import Freezer
-from littlehorse.durable.compiler.freezing.sources import LIBRARY, Project
 from littlehorse.durable.compiler.freezing.unit_table import Revisions
 from littlehorse.durable.compiler.spec.call_sites import CallSites
 from littlehorse.durable.deploying.review.constants import plain_name

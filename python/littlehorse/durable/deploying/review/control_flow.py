@@ -16,9 +16,9 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.syntax.names import Definition, own_nodes
+from littlehorse.durable.analysis.names import Definition, own_nodes
+from littlehorse.durable.analysis.trees import Replacement, Transformer
 from littlehorse.durable.compiler.syntax.templates import statement
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer
 from littlehorse.durable.deploying.review.temporaries import Body, except_clause, folded, try_statement
 
 _SUSPENSIONS = {"await": "_v_ = await V", "yield": "_v_ = yield V", "yieldfrom": "_v_ = yield from V"}

@@ -6,9 +6,9 @@ import ast
 import copy
 from collections.abc import Mapping
 
+from littlehorse.durable.analysis.names import NamedFunction, parameter_names
+from littlehorse.durable.analysis.trees import Replacement, Transformer, replace_children
 from littlehorse.durable.compiler.lowering.comprehensions import FUNCTION_PREFIX
-from littlehorse.durable.compiler.syntax.names import NamedFunction, parameter_names
-from littlehorse.durable.compiler.syntax.trees import Replacement, Transformer, replace_children
 from littlehorse.durable.deploying.review.control_flow import UnknownShape, nested_statements
 from littlehorse.durable.deploying.review.temporaries import Body
 from littlehorse.durable.format.functions import STEP_NAME

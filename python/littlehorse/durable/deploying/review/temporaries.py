@@ -14,10 +14,10 @@ import re
 from collections.abc import Iterator
 from functools import partial
 
+from littlehorse.durable.analysis.names import Comprehension, Definition, own_nodes
+from littlehorse.durable.analysis.trees import replace_children
 from littlehorse.durable.compiler.lowering.statements import ASYNC_WITH_TEMPLATE, WITH_TEMPLATE
-from littlehorse.durable.compiler.syntax.names import Comprehension, Definition, own_nodes
 from littlehorse.durable.compiler.syntax.templates import statements
-from littlehorse.durable.compiler.syntax.trees import replace_children
 from littlehorse.text.python_syntax import parse_module
 
 Body = list[ast.stmt]

@@ -2,8 +2,8 @@
 
 | File | Finds | Example |
 |---|---|---|
-| `origins.py` | whether a global follows from the source: begin there | `KEY = os.environ["KEY"]` |
-| `replaced.py` | constants that the program has changed | `apply_environment(CONFIG)` |
+| `analysis/origins.py` | whether a global follows from the source: begin there | `KEY = os.environ["KEY"]` |
+| `analysis/replaced.py` | constants that the program has changed | `apply_environment(CONFIG)` |
 | `_closures.py` | closures that were made from settings | `create_workflow(config)` |
 | `choices.py` | the variables of those two kinds, and code that a setting selects | `Rules = A if IS_LIVE else B` |
 | `services.py` | settings that hold code in which a run waits | `bank = Bank(KEY)` |

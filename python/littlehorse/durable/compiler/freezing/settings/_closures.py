@@ -15,13 +15,13 @@ import sys
 from collections.abc import Iterator
 from types import FunctionType, ModuleType
 
-from littlehorse.durable.compiler.freezing._variables import Global, variable_at
+from littlehorse.durable.analysis.names import own_nodes
+from littlehorse.durable.analysis.sources import Project
+from littlehorse.durable.analysis.trees import path_of
+from littlehorse.durable.analysis.variables import Global, variable_at
 from littlehorse.durable.compiler.freezing.settings._stored import path_of_options
-from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
-from littlehorse.durable.compiler.syntax.names import own_nodes
-from littlehorse.durable.compiler.syntax.trees import path_of
 from littlehorse.durable.definitions import WorkflowDefinition
 
 

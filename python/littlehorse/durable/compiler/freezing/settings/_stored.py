@@ -8,9 +8,9 @@ from types import FunctionType
 from typing import NamedTuple
 
 from littlehorse.definitions.spec_extensions import stable_module_name
-from littlehorse.durable.compiler.freezing._variables import Global, VariableKey, is_settings
-from littlehorse.durable.compiler.freezing.settings.origins import IN_DATA, OF_DECORATORS, Origin, Origins
-from littlehorse.durable.compiler.freezing.sources import Path
+from littlehorse.durable.analysis.origins import IN_DATA, OF_DECORATORS, Origin, Origins
+from littlehorse.durable.analysis.sources import Path
+from littlehorse.durable.analysis.variables import Global, VariableKey, is_settings
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit
 from littlehorse.durable.format.units import Entry

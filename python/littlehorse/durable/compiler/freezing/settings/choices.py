@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing._variables import VariableKey, is_table
+from littlehorse.durable.analysis.names import is_lowered
+from littlehorse.durable.analysis.origins import VERIFIED, Origins
+from littlehorse.durable.analysis.trees import walk
+from littlehorse.durable.analysis.variables import VariableKey, is_table
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_atom
-from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origins
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
-from littlehorse.durable.compiler.syntax.names import is_lowered
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.durable.written_values import class_settings, setting_defaults

@@ -17,13 +17,13 @@ from collections.abc import Iterator, Mapping, Set
 from types import ModuleType
 
 from littlehorse.definitions.spec_extensions import class_name, stable_module_name
+from littlehorse.durable.analysis.objects import is_mock
+from littlehorse.durable.analysis.origins import VERIFIED, Origins, contradicts
+from littlehorse.durable.analysis.trees import walk
 from littlehorse.durable.compiler.freezing.constants import is_annotation
-from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origins, contradicts
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Unit
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
-from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.format.bundle import COMPILER, FrozenGlobal, Provenance
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.durable.written_values import values_in

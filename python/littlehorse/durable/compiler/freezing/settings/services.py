@@ -13,19 +13,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from types import MethodType, ModuleType
 
-from littlehorse.durable.compiler.freezing._variables import Global, VariableKey, is_table
+from littlehorse.durable.analysis.names import NamedFunction
+from littlehorse.durable.analysis.objects import is_mock
+from littlehorse.durable.analysis.origins import VERIFIED, Origin, Origins
+from littlehorse.durable.analysis.sources import LIBRARY
+from littlehorse.durable.analysis.trees import walk
+from littlehorse.durable.analysis.variables import Global, VariableKey, is_table
 from littlehorse.durable.compiler.freezing.classes import functions_of, has_async_methods, is_async_function
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_annotation
 from littlehorse.durable.compiler.freezing.settings.choices import needs_machine
-from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origin, Origins
-from littlehorse.durable.compiler.freezing.sources import LIBRARY
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
 from littlehorse.durable.compiler.freezing.worker_supplied import Reach
-from littlehorse.durable.compiler.syntax.names import NamedFunction
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import DEFINITION_CLASSES
-from littlehorse.durable.discovery import is_mock
 from littlehorse.durable.services import code_of, name_of_code, objects_in
 
 

@@ -15,11 +15,11 @@ import functools
 from collections.abc import Iterator
 from types import FunctionType, ModuleType
 
-from littlehorse.durable.compiler.freezing._variables import Global, is_table, variable_at
-from littlehorse.durable.compiler.freezing.sources import attribute, globals_of
-from littlehorse.durable.compiler.syntax.names import NamedFunction, imported_name, own_nodes
-from littlehorse.durable.compiler.syntax.trees import path_of, walk
-from littlehorse.durable.discovery import is_mock
+from littlehorse.durable.analysis.names import NamedFunction, imported_name, own_nodes
+from littlehorse.durable.analysis.objects import is_mock
+from littlehorse.durable.analysis.sources import attribute, globals_of
+from littlehorse.durable.analysis.trees import path_of, walk
+from littlehorse.durable.analysis.variables import Global, is_table, variable_at
 
 
 def selectors_of(variable: Global, statements: list[ast.stmt]) -> Iterator[ast.AST]:

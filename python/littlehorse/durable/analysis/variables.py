@@ -11,10 +11,10 @@ from collections.abc import Collection
 from types import FunctionType, MappingProxyType, ModuleType
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing.sources import Namespace, Path, globals_of
-from littlehorse.durable.definitions import DEFINITION_CLASSES
+from littlehorse.durable.analysis.objects import DecoratedFunction
+from littlehorse.durable.analysis.sources import Namespace, Path, globals_of
 
-CODE_CLASSES = (type, FunctionType, ModuleType, *DEFINITION_CLASSES)
+CODE_CLASSES = (type, FunctionType, ModuleType, DecoratedFunction)
 _RECORD_MARKS = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__", "model_fields")
 
 VariableKey = tuple[int, str]

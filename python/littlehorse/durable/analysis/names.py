@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterable, Iterator, Sequence
 
-from littlehorse.durable.compiler.syntax.trees import FIELDS, children, walk
+from littlehorse.durable.analysis.trees import FIELDS, children, walk
 
 NamedFunction = ast.FunctionDef | ast.AsyncFunctionDef
 Function = NamedFunction | ast.Lambda

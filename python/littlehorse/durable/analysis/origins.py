@@ -17,17 +17,17 @@ import enum
 from dataclasses import dataclass
 from types import ModuleType
 
-from littlehorse.durable.compiler.freezing._variables import (
+from littlehorse.durable.analysis.names import Function
+from littlehorse.durable.analysis.replaced import exposes_globals, gives_other_value, selectors_of
+from littlehorse.durable.analysis.sources import Namespace, Project
+from littlehorse.durable.analysis.trees import children, path_of, walk
+from littlehorse.durable.analysis.variables import (
     Global,
     VariableKey,
     imported_globals,
     is_record_class,
     variable_at,
 )
-from littlehorse.durable.compiler.freezing.settings.replaced import exposes_globals, gives_other_value, selectors_of
-from littlehorse.durable.compiler.freezing.sources import Namespace, Project
-from littlehorse.durable.compiler.syntax.names import Function
-from littlehorse.durable.compiler.syntax.trees import children, path_of, walk
 from littlehorse.durable.policies import RETRY_FACTORIES
 from littlehorse.values.schemas.settings import stores_settings
 
