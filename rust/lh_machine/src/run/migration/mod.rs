@@ -17,10 +17,12 @@
 //! * `results` carries over the executed steps and their outputs, and `waits` carries over the current wait.
 //! * `whole` moves all threads of a Python workflow at once. A worker decides that migration, so the comparisons above
 //!   do not apply (see `activation/migration.rs`).
+//! * `old_logs` has the simpler migration of logs before machine version 9.
 
 mod graph;
 mod moves;
 mod obstacles;
+mod old_logs;
 mod pairs;
 mod results;
 mod waits;

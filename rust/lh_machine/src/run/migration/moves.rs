@@ -9,7 +9,7 @@ use super::{
     graph::Nodes,
     is_wait,
     obstacles::{MigrationPoint, obstacle},
-    plan_entry, results, step_pairs, waits,
+    old_logs, plan_entry, results, step_pairs, waits,
 };
 use crate::{
     internal::{self, deadline::Kind},
@@ -31,7 +31,7 @@ use crate::{
 /// Returns the node of the new version at which a ThreadRun continues, if it can migrate at this point now. The threads
 /// that its new ThreadSpec depends on must exist (02/M-18), and the new version must neither repeat nor skip a step,
 /// nor need a value that the thread lacks (02/M-23, M-24).
-fn target(run: &Run, number: i32, point: MigrationPoint<'_>, context: &Context<'_>) -> Option<String> {
+pub(super) fn target(run: &Run, number: i32, point: MigrationPoint<'_>, context: &Context<'_>) -> Option<String> {
     let (migration, entry) = plan_entry(run, number)?;
     let (MigrationPoint::At(name) | MigrationPoint::After(name)) = point;
     if matches!(point, MigrationPoint::At(_)) && !entry.node_migrations.contains_key(name) {
@@ -47,7 +47,7 @@ fn target(run: &Run, number: i32, point: MigrationPoint<'_>, context: &Context<'
         return None;
     }
     if context.machine_version.is_before(SAFE_MIGRATIONS) {
-        return entry.node_migrations.get(name).map(|node| node.new_node_name.clone());
+        return old_logs::target(entry, name);
     }
     let pairs = step_pairs(run, number)?;
     let is_possible = (matches!(point, MigrationPoint::At(_)) || pairs.migrates_after(name))
@@ -77,11 +77,14 @@ pub fn migrate_at_current_node(run: &mut Run, node_ref: NodeRunRef, context: &mu
     let Some(node_run) = run.node_run(node_ref) else { return false };
     let name = node_run.node_name.clone();
     let Some(node) = spec.node(&node_run.thread_spec_name, &name).and_then(|it| it.node.as_ref()) else { return false };
-    let preserves = context.machine_version.is_at_least(SAFE_MIGRATIONS);
-    if is_wait(node) && node_run.failures.is_empty() {
+    let is_waiting = is_wait(node) && node_run.failures.is_empty();
+    if context.machine_version.is_before(SAFE_MIGRATIONS) {
+        return is_waiting && old_logs::migrate_at_wait(run, node_ref, &name, context);
+    }
+    if is_waiting {
         let Some(target) = target(run, node_ref.thread, MigrationPoint::At(&name), context) else { return false };
         let is_same_wait = step_pairs(run, node_ref.thread).is_some_and(|pairs| pairs.keeps_purpose(&name));
-        if preserves && is_same_wait && !is_restarted_by_mutant(node) {
+        if is_same_wait && !is_restarted_by_mutant(node) {
             rebind(run, node_ref, node, target, context);
         } else {
             leave_wait(run, node_ref, &name, context);
@@ -89,8 +92,8 @@ pub fn migrate_at_current_node(run: &mut Run, node_ref: NodeRunRef, context: &mu
         return true;
     }
     // Checking the progress of these nodes has no side effects, so the thread's next step gets the same answer.
-    let is_finished = preserves
-        && matches!(node::progress(run, node_ref, context), NodeProgress::Finished { .. } | NodeProgress::Handled);
+    let is_finished =
+        matches!(node::progress(run, node_ref, context), NodeProgress::Finished { .. } | NodeProgress::Handled);
     let target = is_finished.then(|| target(run, node_ref.thread, MigrationPoint::After(&name), context)).flatten();
     let Some(target) = target else { return false };
     rebind(run, node_ref, node, target, context);
@@ -126,7 +129,7 @@ fn rebind(run: &mut Run, node_ref: NodeRunRef, old: &Node, target: String, conte
 
 /// Ends a wait that the plan replaces by another step, and enters that step. The thread enters it even if the wait has
 /// just finished, but a wait that has just failed fails as usual.
-fn leave_wait(run: &mut Run, node_ref: NodeRunRef, name: &str, context: &mut Context<'_>) {
+pub(super) fn leave_wait(run: &mut Run, node_ref: NodeRunRef, name: &str, context: &mut Context<'_>) {
     match node::progress(run, node_ref, context) {
         NodeProgress::Failed(failure) => {
             failure::fail_node(run, node_ref, failure, context);

@@ -14,7 +14,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::{pairs::StepPairs, plan_entry};
+use super::{old_logs, pairs::StepPairs, plan_entry};
 use crate::{
     MachineVersion,
     internal::{NodeRecord, VisitedSteps},
@@ -59,34 +59,30 @@ pub fn recall<'a>(
 ) {
     let migrating = living_threads(run).filter(|thread| plan_entry(run, thread.number).is_some());
     let migrating: Vec<_> = migrating.map(|thread| (thread.number, searched_positions(thread))).collect();
+    if version.is_before(SAFE_MIGRATIONS) {
+        return old_logs::recall(run, migrating, version, spilled);
+    }
     for (number, searched) in migrating {
         let find = |position: i32| {
             let node_ref = NodeRunRef::new(number, position);
             run.nodes.get(&node_ref).map(|record| &**record).or_else(|| spilled(&run.node_key(node_ref)))
         };
-        let visited = version.is_at_least(SAFE_MIGRATIONS).then(|| visited_steps(run, number, searched.clone(), find));
-        let named = |position: i32| Some((find(position)?.node_run.as_ref()?.node_name.clone(), position));
-        let steps: Vec<(String, i32)> = match &visited {
-            // A position before the searched range may be outdated if the list is partial: the step may have been
-            // executed again in a NodeRun that was never read.
-            Some(visited) => visited
-                .positions
-                .clone()
-                .into_iter()
-                .filter(|it| !visited.is_partial || searched.contains(&it.1))
-                .collect(),
-            None => (*searched.start()..*searched.end()).filter_map(named).collect(),
-        };
-        let wanted = steps.into_iter().filter(|(name, _)| needs_output(run, number, name, version));
+        let visited = visited_steps(run, number, searched.clone(), find);
+        // A position before the searched range may be outdated if the list is partial: the step may have been executed
+        // again in a NodeRun that was never read.
+        let steps = visited.positions.clone().into_iter();
+        let steps = steps.filter(|(_, position)| !visited.is_partial || searched.contains(position));
+        let wanted = steps.filter(|(name, _)| needs_output(run, number, name, version));
         let mut masked = Vec::new();
         let outputs = wanted.filter_map(|(name, position)| {
             let record = find(position)?;
-            let node_run = record.node_run.as_ref().filter(|node_run| node_run.status() == LhStatus::Completed)?;
+            if record.node_run.as_ref()?.status() != LhStatus::Completed {
+                return None;
+            }
             if version.is_at_least(DERIVED_MASKS) && masking::has_masked_output(run, record, definitions) {
                 masked.push(name.clone());
             }
-            let is_of_child = matches!(node_run.node_type, Some(NodeType::WaitForChildWf(_)));
-            Some((name, output_of(run, record).filter(|_| !is_of_child || version.is_at_least(SAFE_MIGRATIONS))?))
+            Some((name, output_of(run, record)?))
         });
         let mut outputs: BTreeMap<_, _> = outputs.collect();
         if let Some(state) = run.threads.get_mut(&number) {
@@ -95,7 +91,7 @@ pub fn recall<'a>(
             masked.retain(|name| !state.masked_outputs.contains(name));
             state.masked_outputs.append(&mut masked);
         }
-        if let Some((state, visited)) = run.migration.as_mut().zip(visited) {
+        if let Some(state) = &mut run.migration {
             state.set_visited(number, visited, run.history.arrivals);
         }
     }
