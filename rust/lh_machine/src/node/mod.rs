@@ -5,6 +5,7 @@ mod error_text;
 mod exit;
 pub mod external_event;
 pub(crate) mod instant;
+pub(crate) mod old_logs;
 pub mod run_child_wf;
 pub mod sleep;
 mod start_multiple_threads;

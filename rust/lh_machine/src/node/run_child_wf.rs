@@ -31,12 +31,9 @@ const STARTED_MAX: usize = 10_000;
 /// them, and has up to four around an id.
 pub const DEPTH_MAX: usize = 80;
 
-/// The same before machine version 12.
-const EARLIER_DEPTH_MAX: usize = 64;
-
 /// Rejects the id of a run that would exceed [`DEPTH_MAX`].
 pub fn require_depth(id: &pb::WfRunId, version: MachineVersion) -> Result<(), Rejection> {
-    let depth_max = if version.is_at_least(DEEPER_TREES) { DEPTH_MAX } else { EARLIER_DEPTH_MAX };
+    let depth_max = if version.is_before(DEEPER_TREES) { super::old_logs::DEPTH_MAX } else { DEPTH_MAX };
     if key::path(id).len() > depth_max {
         return Err(Rejection::invalid(format!("There can be {depth_max} WfRuns above each other.")));
     }

@@ -107,7 +107,9 @@ pub(super) fn new_task_run(
         scheduled_at: Some(timestamp(context.now_ms)),
         timeout_seconds: timeout,
         total_attempts: node.retries.saturating_add(1),
-        exponential_backoff: node.exponential_backoff.map(|it| task_backoff::known_policy(it, context.machine_version)),
+        exponential_backoff: node
+            .exponential_backoff
+            .map(|it| super::old_logs::known_policy(it, context.machine_version)),
         ..pb::TaskRun::default()
     };
     let bytes = prost::Message::encoded_len(&task_run);

@@ -86,14 +86,3 @@ fn with_jitter(delay_ms: i64, jitter: f64, task_run: &pb::TaskRun) -> i64 {
     let share = f64::from(xxhash_rust::xxh3::xxh3_64(ids.as_bytes()) as u32) / f64::from(u32::MAX);
     delay_ms.saturating_sub((delay_ms as f64 * jitter.min(1.0) * share) as i64).max(0)
 }
-
-/// Returns a policy as all replicas read it: those before version 14 drop its jitter and its deadline.
-pub fn known_policy(
-    policy: pb::ExponentialBackoffRetryPolicy,
-    version: MachineVersion,
-) -> pb::ExponentialBackoffRetryPolicy {
-    if version.is_at_least(RETRY_OPTIONS) {
-        return policy;
-    }
-    pb::ExponentialBackoffRetryPolicy { jitter: 0.0, deadline_ms: 0, ..policy }
-}

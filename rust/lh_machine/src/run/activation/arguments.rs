@@ -9,7 +9,7 @@ use crate::{
     admin::{BranchStep, UserTaskPrefill},
     calls,
     extensions::RAISE,
-    node::task_backoff::known_policy,
+    node::old_logs,
     pb::{self, node::Node, ut_action_trigger::Action, variable_assignment::Source, variable_value::Value},
     run::{NodeRunRef, Run},
     spec::CompiledWfSpec,
@@ -34,7 +34,7 @@ pub(super) fn drop_inputs(run: &mut Run, node_ref: NodeRunRef, version: MachineV
     let Some(record) = run.nodes.get_mut(&node_ref).filter(|record| record.task_run.is_some()) else { return };
     let Some(step) = record.step.as_deref_mut() else { return };
     if let Ok(pb::Node { node: Some(Node::Task(task)), .. }) = pb::Node::decode(step.arguments.as_slice()) {
-        let exponential_backoff = task.exponential_backoff.map(|policy| known_policy(policy, version));
+        let exponential_backoff = task.exponential_backoff.map(|policy| old_logs::known_policy(policy, version));
         step.arguments = encode(Node::Task(pb::TaskNode { variables: Vec::new(), exponential_backoff, ..task }));
     }
     if let Some(step) = super::branch_mut(run, node_ref.thread).and_then(|branch| branch.step.as_mut()) {
