@@ -7,6 +7,8 @@
 //! A result is discarded instead if the run was corrected or cancelled while the worker had the activation. Its
 //! outcomes are still in the inbox then, so another activation gets them.
 
+mod old_logs;
+
 use super::{
     MAIN_BRANCH, SPARE_BRANCH, abandoned_children, activations_mut, arguments, cancelled_children, failed_handlers,
     forced::passed_savepoints, has_timed_out, joins, migration, outcomes, position_of, request, rerun, rescue, retries,
@@ -29,8 +31,7 @@ use crate::{
     state::Context,
     value::{self, mask::Secrets, truncate::truncate_middle},
     version::{
-        BLOCKED_TASKS, CLEANUP_CHECK, DROPPED_EVENT_RECORDS, FAILED_ACTIVATION_TRACES, JOINS, POSTPONED_CANCELLATION,
-        REPAIR_OPTIONS, REPLAYED_FIXES, RESCUES_KEEP_OTHER_WORK, RIVAL_TIMEOUTS, RUN_DESCRIPTIONS,
+        BLOCKED_TASKS, FAILED_ACTIVATION_TRACES, JOINS, RESCUES_KEEP_OTHER_WORK, RIVAL_TIMEOUTS,
         UNDECODABLE_RESULT_ERROR, UNFINISHED_EVENTS, UNREAD_EVENT_RELEASE,
     },
 };
@@ -72,7 +73,9 @@ pub fn accept(
             false => EARLIER_RELEASE,
         })?;
     add_staged_fields(run, node_ref, &mut result).ok_or("The staged result of the activation is invalid.")?;
-    result.joins.take_if(|_| version.is_before(JOINS));
+    if version.is_before(JOINS) {
+        result.joins = None;
+    }
     result.steps.iter_mut().for_each(|step| step.predecessor = 0);
     let invalid = |reason| format!("The result of the activation is invalid: {reason}.");
     check(run, node_ref, &result).map_err(invalid)?;
@@ -82,32 +85,22 @@ pub fn accept(
         joins::catch_up::drop_repeated_steps(run, delivered, &mut result.steps).map_err(invalid)?;
     }
     if let Some(failure) = &mut result.failure {
-        failure.has_rivals &= version.is_at_least(RESCUES_KEEP_OTHER_WORK); // an older replica would not store it
+        if version.is_before(RESCUES_KEEP_OTHER_WORK) {
+            failure.has_rivals = false;
+        }
         if version.is_before(RIVAL_TIMEOUTS) {
             failure.timeout_ms = 0;
         }
-        failure.pending_cleanup.truncate(if version.is_at_least(REPAIR_OPTIONS) { PENDING_CLEANUP_MAX } else { 0 });
+        failure.pending_cleanup.truncate(PENDING_CLEANUP_MAX);
     }
     if version.is_before(UNREAD_EVENT_RELEASE) {
         (result.begun_events, result.finished_events, result.unread_events) = (Vec::new(), Vec::new(), Vec::new());
     }
-    if version.is_before(DROPPED_EVENT_RECORDS) {
-        result.handler_failures.clear();
-    }
     if version.is_before(UNFINISHED_EVENTS) {
         result.steps.iter_mut().flat_map(|step| &mut step.unread).for_each(|unread| unread.event.clear());
     }
-    if version.is_before(POSTPONED_CANCELLATION) {
-        result.steps.iter_mut().for_each(|step| (step.is_shielded, step.precedes_cancellation) = (false, false));
-    }
-    if version.is_before(CLEANUP_CHECK) {
-        result.steps.iter_mut().for_each(|step| step.is_cleanup = false);
-    }
-    result.has_caught_children &= version.is_at_least(BLOCKED_TASKS);
-    if version.is_before(RUN_DESCRIPTIONS) {
-        (result.log, result.call_trace) = (String::new(), None);
-    }
-    if version.is_before(REPLAYED_FIXES) || result.tape.len() > RECORDED_VALUES_BYTES_MAX {
+    old_logs::clear_later_fields(&mut result, version);
+    if result.tape.len() > RECORDED_VALUES_BYTES_MAX {
         result.tape.clear();
     }
     result.call_trace.take_if(|trace| trace.len() > CALL_TRACE_BYTES_MAX);

@@ -62,8 +62,8 @@ pub(in crate::run) fn on_finished(
         }
     }
     let mut pending = finished(run, node_ref, output, context.definitions);
-    if let Some(outcome) =
-        pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(UNREAD_EVENT_RELEASE))
+    if context.machine_version.is_at_least(UNREAD_EVENT_RELEASE)
+        && let Some(outcome) = &mut pending.outcome
     {
         outcome.event = unfinished_events::of_node(run, node_ref).unwrap_or_default();
     }
@@ -108,14 +108,17 @@ pub(super) fn failed(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure, kin
 /// Adds the outcome of a NodeRun to the inbox, with the times that decide its order and the run's lag. The NodeRun
 /// records the kind and the number of its outcome, so that a rerun or a replay can rebuild the inbox.
 fn add(run: &mut Run, node_ref: NodeRunRef, mut pending: PendingOutcome, context: &Context<'_>) {
-    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(EVENT_ARRIVAL_ORDER))
+    if context.machine_version.is_at_least(EVENT_ARRIVAL_ORDER)
+        && let Some(outcome) = &mut pending.outcome
     {
         outcome.earlier_event = order::events::latest_before(run, node_ref);
         if outcome.kind() == Kind::Finished {
             outcome.wait_end_ms = order::keys::wait_end_ms(run, node_ref);
         }
     }
-    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(BLOCKED_TASKS)) {
+    if context.machine_version.is_at_least(BLOCKED_TASKS)
+        && let Some(outcome) = &mut pending.outcome
+    {
         lag::record(run, node_ref, outcome, context.now_ms);
     }
     let kind = pending.outcome.as_ref().map_or(0, |outcome| outcome.kind);
