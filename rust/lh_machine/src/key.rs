@@ -1,7 +1,8 @@
 //! Defines the key layout of the store, for Python as well: the extension exports it, so there is only one definition.
 //!
 //! A key is a table byte, followed by components. Text components are escaped and terminated so that keys sort like
-//! their component lists; numbers are big-endian. All records of a tree are contiguous under [`tree_prefix`].
+//! their component lists; numbers are big-endian. All records of a tree are contiguous under [`tree_prefix`]. The
+//! "clock resets" in `V` count how often the clock was set back, so that a minute that occurs twice has two records.
 //!
 //! | table | components | value |
 //! |---|---|---|
@@ -9,7 +10,7 @@
 //! | `I` | tenant, [`IndexKind`] byte, text components, time u64, id | `IndexEntry` |
 //! | `Q` | tenant, TaskDef, sequence u64 | `QueueEntry` |
 //! | `P` | tenant, permit pool, sequence u64 | `PermitRecord` |
-//! | `R` | tenant, worker u64, a serialized `TaskClaim` | the format alone |
+//! | `R` | tenant, worker u64, a serialized `TaskClaim` | only the byte [`FORMAT`] |
 //! | `W` | due u64, tenant, ids root to leaf | empty |
 //! | `X` | as in `W`, for the timers of permit pools | empty |
 //! | `D` | meta key; for a hidden WfSpec `0xFF`, uid u64 | definition as run shards store it |
@@ -18,7 +19,7 @@
 //! | `G` | tenant, TaskDef | `TaskWorkerGroupRecord` |
 //! | `C` | tenant, WfSpec, major u32, revision u32, day u32 | `RunCounts` |
 //! | `N` | (none) | `CurrentMinute` |
-//! | `V` | tenant, type byte, name, version numbers u32, minute modulo 14 days u32, set-backs u32 | `MetricWindow` |
+//! | `V` | tenant, type byte, name, version numbers u32, minute modulo 14 days u32, clock resets u32 | `MetricWindow` |
 //! | `E` | tenant, number u64 | `Changes` |
 //! | `F` | tenant | `ChangesKept` |
 //! | `S` | (none) | `AppliedRecord` |
@@ -85,7 +86,7 @@ pub const HIDDEN: u8 = 0xFF;
 
 /// Archived part of a run: number u32. The parts precede the record of their run.
 const KIND_ARCHIVED_PART: u8 = 0x01;
-/// Run record; with root id `event def/key` that of a correlation key, with `/id` that of a ScheduledWfRun.
+/// Run record. Correlation keys (root id `EVENT_DEF/KEY`) and ScheduledWfRuns (root id `/ID`) are stored as runs too.
 const KIND_RUN: u8 = 0x02;
 /// Spilled node record: thread u32, position u32.
 const KIND_NODE: u8 = 0x03;
@@ -215,7 +216,7 @@ pub fn child(run: &[u8], id: &str) -> Vec<u8> {
     key
 }
 
-/// Returns the key of a run with another kind of record.
+/// Returns `run_key` with its kind byte replaced, as the start of the key of another record of that run.
 fn beside_run(run_key: &[u8], kind: u8) -> Vec<u8> {
     let mut key = run_key.to_vec();
     key.pop();
@@ -520,7 +521,7 @@ pub enum IndexKind {
     ScheduledWfRun = 60,
     /// WfRuns: one value of the title, with ASCII letters in lower case; time = start.
     Title = 70,
-    /// Failed handlers of events: `true` or `false` for whether the failure is retained; time = failed.
+    /// Failed handlers of events: `true` or `false` for whether the handler waits for a rescue; time = failed.
     FailedHandler = 71,
     /// Variables of thread 0, with the components of `Variable`; time and id are those of the WfRun.
     RunValue = 72,
@@ -531,7 +532,7 @@ pub fn index_prefix(tenant: &str, kind: IndexKind, components: &[&str]) -> Vec<u
     index_before(tenant, kind, components, 0)
 }
 
-/// Returns the same with capacity for `rest` more bytes, and no excess: very many of these keys stay in memory.
+/// Returns [`index_prefix`] with room for exactly `rest` more bytes, because very many of these keys stay in memory.
 fn index_before(tenant: &str, kind: IndexKind, components: &[&str], rest: usize) -> Vec<u8> {
     let texts = components.iter().chain([&tenant]).map(|text| text.len() + TEXT_END.len()).sum::<usize>();
     let mut key = Vec::with_capacity(2 + texts + rest);
@@ -580,7 +581,7 @@ pub fn index(tenant: &str, kind: IndexKind, components: &[&str], time_ms: i64, i
     index_of_parts(tenant, kind, components, time_ms, &[id])
 }
 
-/// Returns the same key for an id that consists of these parts.
+/// Returns the key of [`index()`] for an id that consists of these parts.
 pub fn index_of_parts(tenant: &str, kind: IndexKind, components: &[&str], time_ms: i64, id: &[&str]) -> Vec<u8> {
     let time = (time_ms.max(0) as u64).to_be_bytes();
     let rest = time.len() + id.iter().map(|part| part.len()).sum::<usize>();

@@ -114,7 +114,7 @@ fn rescue_all(
     Ok(Reply::WfRun(Box::new(shown.unwrap_or_default())))
 }
 
-/// Retries the retained calls of the failed handlers of a run, or dismisses these handlers (03/E-2321, E-2322).
+/// Retries the calls that block the failed handlers of a run, or dismisses these handlers (03/E-2321, E-2322).
 fn rescue_handlers(
     request: &pb::RescueThreadRunRequest,
     state: &mut State,
@@ -123,7 +123,7 @@ fn rescue_handlers(
     effects: &mut Effects,
 ) -> Result<Reply, Rejection> {
     let mut run = stop_wf_run::take(state, tenant, request.wf_run_id.as_ref(), request.thread_run_number)?;
-    let children = activation::failed_handlers::retained_children(&run.history);
+    let children = activation::failed_handlers::blocking_children(&run.history);
     if request.skip_current_node {
         activation::failed_handlers::dismiss(&mut run);
     } else if let Err(rejection) = activation::failed_handlers::require_waiting(&run) {

@@ -1,4 +1,7 @@
-//! Keeps the rescue of an on-call engineer from the runs of other applications (08/E-5422).
+//! Prevents an on-call engineer's rescue from changing the runs of other applications (08/E-5422).
+//!
+//! A rescue may spread to the children and parents of its run. If the caller is on call for some workflows only,
+//! `own_workflows` lists them, and every run that the rescue may retry or force must belong to one of them.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +17,7 @@ pub(super) fn reaches_children(request: &pb::RescueThreadRunRequest, run: &Run) 
     run.spec.is_resumable && (!request.skip_current_node || request.is_forced || request.uses_latest)
 }
 
-/// Returns whether the sender of a request may decide on a run.
+/// Returns whether the sender of a request may rescue a run. An empty `own_workflows` means no restriction.
 pub(super) fn is_own(request: &pb::RescueThreadRunRequest, run: &Run) -> bool {
     request.own_workflows.is_empty() || request.own_workflows.split(' ').any(|own| own == run.spec.id.name)
 }
@@ -47,11 +50,12 @@ fn require_own(request: &pb::RescueThreadRunRequest, run: &Run) -> Result<(), Re
     Err(Rejection::new(RejectionCode::PermissionDenied, text))
 }
 
-/// Returns the children that a rescue may continue. One that is forced or replayed may reach handled failures too.
+/// Returns the children that a rescue may continue. A rescue that is forced, or that replays the run on the latest
+/// version (`uses_latest`), may also reach children whose failures the workflow has handled.
 fn continued_children(request: &pb::RescueThreadRunRequest, run: &Run) -> Vec<pb::WfRunId> {
     let mut awaited = targets::failed_children(run);
     awaited.extend(targets::failed_child(run, targets::failed_thread(run)));
-    awaited.extend(failed_handlers::retained_children(&run.history));
+    awaited.extend(failed_handlers::blocking_children(&run.history));
     let awaited: BTreeSet<String> = awaited.into_iter().map(|id| id.id).collect();
     let continued = run.children.values().filter(|child| match child.status() {
         LhStatus::Error => request.is_forced || request.uses_latest || awaited.contains(&child.id),

@@ -165,7 +165,7 @@ fn continued_runs<'a>(state: &'a State, owner: &'a Run, request: &pb::RescueThre
     let has_children = owner.spec.is_resumable && !request.skip_current_node;
     let mut pending = if has_children { failed_children(owner) } else { Vec::new() };
     if has_handlers {
-        pending.extend(failed_handlers::retained_children(&owner.history));
+        pending.extend(failed_handlers::blocking_children(&owner.history));
     }
     while let Some(id) = pending.pop() {
         if let Some(child) = find(state, &owner.tenant, &id).filter(has_failed) {
@@ -256,7 +256,7 @@ pub(crate) fn conclude(
     let mut status = decided(&repair, &answers);
     let is_applied = status.state() == replay_status::State::Applied;
     let has_failed = find(state, tenant, id).is_some_and(Run::is_terminal);
-    let children = find(state, tenant, id).map(|owner| failed_handlers::retained_children(&owner.history));
+    let children = find(state, tenant, id).map(|owner| failed_handlers::blocking_children(&owner.history));
     for (member, answer) in repair.runs.iter().zip(answers) {
         change(state, stamp, (tenant, member), effects, |run, context| match answer {
             Ok(answer) if is_applied => installation::install(run, answer, context),

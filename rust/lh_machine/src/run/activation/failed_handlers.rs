@@ -3,8 +3,8 @@
 //! An error in the handler of one event does not fail the run. But if the handler simply ended, its event would be
 //! lost. So the worker stops the handler just before the error, and a rescue can continue it from there:
 //!
-//! * If a task has failed, the worker does not raise the error in the handler. The failure is *retained* among the
-//!   postponed outcomes, and the handler is *blocked*: it waits as if the task were still being retried.
+//! * If a task has failed, the worker does not raise the error in the handler. The handler is *blocked*: it waits as
+//!   if the task were still being retried. The *blocking failure* stays among the postponed outcomes.
 //! * For any other error, the worker *pauses* the branch before the code that would raise the error.
 //!
 //! A handler that has ended with its error all the same is only recorded, so that people can see it.
@@ -19,8 +19,8 @@ use crate::{
     value::truncate::truncate_middle,
 };
 
-/// Maximum number of the retained failures of a run. Each has the inputs of its task in the record of the run.
-const RETAINED_MAX: usize = 200;
+/// Maximum number of the blocking failures of a run. Each has the inputs of its task in the record of the run.
+const BLOCKING_MAX: usize = 200;
 
 /// Maximum number of the paused branches of a run. Each has its message in the record of the run.
 const PAUSED_MAX: usize = 1_000;
@@ -36,25 +36,25 @@ fn operation_of(pending: &PendingOutcome) -> u64 {
 }
 
 /// Returns whether a handler still waits for a rescue: its branch is paused, or its failure is still postponed.
-fn is_retained(history: &RunHistory, handler: &FailedHandler) -> bool {
+fn is_waiting(history: &RunHistory, handler: &FailedHandler) -> bool {
     let mut postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
     handler.paused_branch != 0
         || handler.operation != 0 && postponed.any(|pending| operation_of(pending) == handler.operation)
 }
 
-/// Returns the operations whose failures are retained.
-pub(super) fn retained(history: &RunHistory) -> Vec<u64> {
+/// Returns the operations whose failures block a handler.
+pub(super) fn blocking_operations(history: &RunHistory) -> Vec<u64> {
     waiting(history).map(|handler| handler.operation).filter(|operation| *operation != 0).collect()
 }
 
 /// Returns the handlers that wait for a rescue.
 pub(crate) fn waiting(history: &RunHistory) -> impl Iterator<Item = &FailedHandler> {
-    history.failed_handlers.iter().filter(|handler| is_retained(history, handler))
+    history.failed_handlers.iter().filter(|handler| is_waiting(history, handler))
 }
 
-/// Returns the child runs whose failures are retained.
-pub(crate) fn retained_children(history: &RunHistory) -> Vec<WfRunId> {
-    let operations = retained(history);
+/// Returns the child runs whose failures block a handler.
+pub(crate) fn blocking_children(history: &RunHistory) -> Vec<WfRunId> {
+    let operations = blocking_operations(history);
     let postponed = history.activations.iter().flat_map(|activations| &activations.postponed);
     postponed.filter(|pending| operations.contains(&operation_of(pending))).filter_map(retries::awaited_child).collect()
 }
@@ -62,7 +62,7 @@ pub(crate) fn retained_children(history: &RunHistory) -> Vec<WfRunId> {
 /// Removes the records of the handlers that wait for a rescue, and returns them.
 pub(super) fn take_waiting(history: &mut RunHistory) -> Vec<FailedHandler> {
     let handlers = std::mem::take(&mut history.failed_handlers);
-    let (waiting, ended) = handlers.into_iter().partition(|handler| is_retained(history, handler));
+    let (waiting, ended) = handlers.into_iter().partition(|handler| is_waiting(history, handler));
     history.failed_handlers = ended;
     waiting
 }
@@ -77,9 +77,9 @@ pub(super) fn add_paused(request: &mut ActivationRequest, history: &RunHistory, 
     }
 }
 
-/// Returns how many further failures a run can retain.
+/// Returns how many further blocking failures a run can have.
 pub(super) fn free_capacity(history: &RunHistory) -> u32 {
-    RETAINED_MAX.saturating_sub(retained(history).len()) as u32
+    BLOCKING_MAX.saturating_sub(blocking_operations(history).len()) as u32
 }
 
 /// Returns the failed handlers of a run as clients see them.
@@ -88,7 +88,7 @@ pub(crate) fn public(history: &RunHistory, status: LhStatus) -> impl Iterator<It
         event: handler.event.clone(),
         message: handler.message.clone(),
         failed_ms: handler.failed_ms,
-        is_held: !crate::run::is_terminal(status) && is_retained(history, handler),
+        is_held: !crate::run::is_terminal(status) && is_waiting(history, handler),
         ..Default::default()
     })
 }
@@ -100,7 +100,7 @@ pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64
     if run.history.failed_handlers.is_empty() && result.handler_failures.is_empty() {
         return;
     }
-    // A handler may have several retained failures, as in `gather`. So a new failure replaces only the record of the
+    // A handler may have several blocking failures, as in `gather`. So a new failure replaces only the record of the
     // same operation or branch, unless the handler has ended.
     let is_outdated = |handler: &FailedHandler| {
         let is_same = |failure: &HandlerFailure| {
@@ -122,13 +122,13 @@ pub(super) fn on_committed(run: &mut Run, result: &ActivationResult, now_ms: i64
             is_outdated: false,
         });
     }
-    let ended = handlers.iter().filter(|handler| !is_retained(&run.history, handler)).count();
-    let forgotten = handlers.extract_if(.., |handler| !is_retained(&run.history, handler));
+    let ended = handlers.iter().filter(|handler| !is_waiting(&run.history, handler)).count();
+    let forgotten = handlers.extract_if(.., |handler| !is_waiting(&run.history, handler));
     forgotten.take(ended.saturating_sub(ENDED_MAX)).for_each(drop);
     run.history.failed_handlers = handlers;
 }
 
-/// Marks the retained failures of the `outdated` operations, whose arguments the new version computes in another way. A
+/// Marks the blocking failures of the `outdated` operations, whose arguments the new version computes in another way. A
 /// rescue then has a worker make these calls again, instead of retrying them with the old arguments (03/E-2325).
 pub(super) fn on_migrated(run: &mut Run, outdated: &[u64]) {
     for handler in &mut run.history.failed_handlers {
@@ -176,9 +176,9 @@ fn resume(run: &mut Run, handlers: &[FailedHandler]) {
     }
 }
 
-/// Starts the operations of the retained failures again, and continues the paused branches.
+/// Starts the operations of the blocking failures again, and continues the paused branches.
 pub(crate) fn retry(run: &mut Run) {
-    let operations = retained(&run.history);
+    let operations = blocking_operations(&run.history);
     let retried = take_waiting(&mut run.history);
     resume(run, &retried);
     let outdated: Vec<u64> =
@@ -192,10 +192,10 @@ pub(crate) fn retry(run: &mut Run) {
     }
 }
 
-/// Moves the retained failures of these operations back to the inbox, after late reports have overruled them. They are
+/// Moves the blocking failures of these operations back to the inbox, after late reports have overruled them. They are
 /// void there, so they are retried and the workflow never sees them (04/E-2812).
 pub(crate) fn release(run: &mut Run, operations: &[u64]) {
-    let mut released = retained(&run.history);
+    let mut released = blocking_operations(&run.history);
     released.retain(|operation| operations.contains(operation));
     if released.is_empty() || matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception) {
         return;
@@ -216,7 +216,7 @@ fn call_again(run: &mut Run, pending: PendingOutcome) {
 
 /// Forgets all failed handlers. The handlers that wait for a rescue get their errors now, and so end.
 pub(crate) fn dismiss(run: &mut Run) {
-    let operations = if run.is_terminal() { Vec::new() } else { retained(&run.history) };
+    let operations = if run.is_terminal() { Vec::new() } else { blocking_operations(&run.history) };
     if !run.is_terminal() && activations_mut(run).pauses_handlers {
         let dismissed = take_waiting(&mut run.history);
         resume(run, &dismissed);

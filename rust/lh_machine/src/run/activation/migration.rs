@@ -108,7 +108,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
         destination: Some(destination.id.clone()),
         header: header(destination).unwrap_or_default(),
         nodes: pairs.map(|(old, new)| (old.clone(), new.new_node_name.clone())).collect(),
-        retried: [activations.uncancelled.as_slice(), &failed_handlers::retained(&run.history)].concat(),
+        retried: [activations.uncancelled.as_slice(), &failed_handlers::blocking_operations(&run.history)].concat(),
         replay: None,
         shortcut: shortcut.map(|outcome| OperationOutcome { value: None, ..outcome }),
     });

@@ -76,7 +76,7 @@ pub(super) fn without_changes(run: &Run, activations: &Activations, thread: i32,
             0
         },
         assignments: activations.assignments.clone(),
-        held_operations: super::failed_handlers::retained(&run.history),
+        held_operations: super::failed_handlers::blocking_operations(&run.history),
         ..Default::default()
     };
     super::failed_handlers::add_paused(&mut request, &run.history, activations);

@@ -124,7 +124,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
         replay.causes.extend(failure.operations.iter().chain(&failure.further_operations));
     }
     replay.causes.extend(forced::wrapped_error(run));
-    replay.causes.extend(failed_handlers::retained(&run.history));
+    replay.causes.extend(failed_handlers::blocking_operations(&run.history));
     replay.held_events = failed_handlers::waiting(&run.history).map(|handler| handler.event.clone()).collect();
     let has_ended_handlers = run.history.failed_handlers.len() > replay.held_events.len();
     replay.has_given_up_handlers =
