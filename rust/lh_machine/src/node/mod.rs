@@ -119,7 +119,8 @@ pub fn arrive(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) ->
             node_run.node_type = Some(NodeType::UserTask(pb::UserTaskNodeRun::default()));
             if is_abandoned { Ok(()) } else { user_task::arrive(run, node_ref, task, context) }
         }
-        // RunWf rejects WfSpecs with other kinds, so the node of this NodeRun no longer exists in the definition.
+        // RunWf rejects WfSpecs with other kinds, so this arm is reached only if the NodeRun's node no longer exists in
+        // the definition.
         _ => Err(crate::run::failure::technical("INTERNAL_ERROR", "This kind of node is not built.")),
     }
 }

@@ -214,8 +214,8 @@ pub(crate) fn inputs(
     Ok(inputs)
 }
 
-/// Appends a SCHEDULED attempt, or changes a PENDING one to that, and appends it to its task queue (04/TW-20). In a
-/// stopped thread, the attempt is PENDING instead (04/TW-15a).
+/// Appends a SCHEDULED attempt, or changes a PENDING attempt to SCHEDULED, and appends the attempt to its task queue
+/// (04/TW-20). In a stopped thread, the attempt is PENDING instead (04/TW-15a).
 pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     schedule_attempt_at(run, at, QueueEnd::Back, context);
 }
@@ -225,7 +225,7 @@ pub fn schedule_attempt(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>
 pub enum QueueEnd {
     /// Before the waiting attempts.
     Front,
-    /// Behind them.
+    /// Behind the waiting attempts.
     Back,
 }
 
@@ -267,7 +267,8 @@ pub fn schedule_attempt_at(run: &mut Run, at: TaskRunRef, end: QueueEnd, context
         context.queues.push(&tenant, &step_queues::of_attempt(task_run, state), entry, context.writes);
 }
 
-/// Ends a TaskRun whose corrected inputs cannot be evaluated. The error has no details, which could quote a masked value.
+/// Ends a TaskRun whose corrected inputs cannot be evaluated. The error has no details, because they could quote a
+/// masked value.
 fn fail_for_inputs(run: &mut Run, at: TaskRunRef, context: &mut Context<'_>) {
     let message = "They cannot be evaluated with the corrected value of a variable.";
     end_unstarted(run, at, (TaskStatus::TaskInputVarSubError, pb::LhErrorType::VarSubError), message, context);
@@ -317,18 +318,19 @@ pub fn queue_entry(
     }
 }
 
-/// Handles the end of an attempt: another one follows if the status is retriable and attempts remain (04/TW-55, TW-56).
+/// Handles the end of an attempt: another attempt follows if the status is retriable and attempts remain (04/TW-55,
+/// TW-56).
 pub fn end_attempt(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Context<'_>) {
     let is_retried = retry(run, at, advice, context);
     metric_events::record_ended(run, at, !is_retried, context);
 }
 
-/// Maximum number of returned attempts of a task that do not count as failures. Each needs space in the record of the
-/// TaskRun, and a worker that always stops during the task must not repeat it for ever.
+/// Maximum number of a task's attempts that workers can hand back without using up a retry. Each needs space in the
+/// record of the TaskRun, and a worker that always stops during the task must not repeat it for ever.
 const RETURNED_ATTEMPTS_MAX: usize = 100;
 
-/// Returns whether a stopping worker has returned the attempt unfinished. Only this error of a worker is an
-/// INTERNAL_ERROR, i.e. not one of the task (04/TW-55a).
+/// Returns whether a stopping worker has handed the attempt back unfinished. A worker says so with an INTERNAL_ERROR,
+/// which it never reports for an error of the task itself (04/TW-55a).
 fn is_returned(attempt: &pb::TaskAttempt) -> bool {
     let Some(task_attempt::Result::Error(error)) = &attempt.result else { return false };
     attempt.status() == TaskStatus::TaskFailed && error.r#type() == pb::LhErrorType::InternalError
@@ -378,7 +380,7 @@ fn retry(run: &mut Run, at: TaskRunRef, advice: RetryAdvice, context: &mut Conte
     true
 }
 
-/// Has the last attempt, which is PENDING, scheduled at this time.
+/// Sets the deadline at which the last attempt, which is PENDING, is scheduled.
 pub fn add_retry_deadline(run: &mut Run, at: TaskRunRef, due_ms: i64, context: &Context<'_>) {
     let attempt_number = run.task(at).map_or(0, |task_run| task_run.attempts.len() as i32 - 1);
     let delay_ms = context.machine_version.is_at_least(RETRY_OPTIONS).then(|| due_ms.saturating_sub(context.now_ms));

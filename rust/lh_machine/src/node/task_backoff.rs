@@ -11,13 +11,13 @@ use crate::{
 /// What a worker has reported about the next attempt.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RetryAdvice {
-    /// There must be none.
+    /// There must be no further attempt.
     is_final: bool,
-    /// The delay before it, in place of that of the backoff.
+    /// The delay before the next attempt, in place of the delay of the backoff.
     delay_ms: Option<i64>,
 }
 
-/// Maximum delay that a report can set, about 30 years. The end of a longer one might have no timestamp.
+/// Maximum delay that a report can set, about 30 years. The end of a longer delay might not fit into a timestamp.
 const ADVISED_DELAY_MS_MAX: i64 = 1_000_000_000_000;
 
 impl RetryAdvice {
@@ -30,7 +30,8 @@ impl RetryAdvice {
         Self { is_final: report.is_final, delay_ms }
     }
 
-    /// Returns the bytes of a report that replicas before version 14 do not read.
+    /// Returns the size of the advice in a report. Replicas before machine version 14 do not read it, so it must not
+    /// count towards the size of a run.
     pub fn encoded_len(report: &pb::ReportTaskRun) -> usize {
         let (is_final, retry_after_ms) = (report.is_final, report.retry_after_ms);
         prost::Message::encoded_len(&crate::admin::RetryAdvice { is_final, retry_after_ms })
