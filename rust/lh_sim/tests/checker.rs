@@ -211,6 +211,45 @@ fn a_stop_that_is_not_obeyed_is_found() {
     );
 }
 
+/// Returns whether I13 is violated by a run that is RUNNING after a stop, and whose worker `is_silent`. The nodes of the
+/// views before and after the stop are given as thread, position and status.
+fn disobeys_stop(is_silent: bool, before: &[(i32, i32, &str)], after: &[(i32, i32, &str)]) -> bool {
+    let seen = |wall_ms: i64, asked: usize, nodes: &[(i32, i32, &str)]| {
+        let nodes = nodes.iter().map(|(thread, position, status)| {
+            let end_ms = if *status == "RUNNING" { "null" } else { "1010" };
+            format!(r#"{{"thread":{thread},"position":{position},"status":"{status}","end_ms":{end_ms}}}"#)
+        });
+        let nodes = nodes.collect::<Vec<_>>().join(",");
+        let view = format!(r#"{{"status":"RUNNING","threads":[{{"status":"RUNNING"}}],"nodes":[{nodes}]}}"#);
+        format!(r#"{{"wall_ms":{wall_ms},"event":"seen","run":"r","asked":{asked},"view":{view}}}"#)
+    };
+    let silent_run = if is_silent { "r" } else { "other" };
+    let text = [
+        r#"{"wall_ms":1002,"event":"start","call":2,"run":"r","spec":"all","batch":"b"}"#,
+        r#"{"wall_ms":1004,"event":"answered","call":2,"outcome":"ok"}"#,
+        &format!(r#"{{"wall_ms":1006,"event":"silent","run":"{silent_run}"}}"#),
+        &seen(1015, 3, before),
+        r#"{"wall_ms":1020,"event":"operate","call":4,"run":"r","thread":0,"action":"stop"}"#,
+        r#"{"wall_ms":1022,"event":"answered","call":4,"outcome":"ok"}"#,
+        &seen(1030, 6, after),
+    ]
+    .join("\n");
+    let violations = checker::check(&history::read_json_lines(text.as_bytes()).unwrap());
+    violations.iter().any(|violation| violation.rule == "I13" && violation.text.contains("was stopped"))
+}
+
+/// I13: a stop does not change a failed run, which a late report may then rescue. No other failure excuses progress.
+#[test]
+fn only_a_run_that_had_failed_may_continue_after_a_stop() {
+    let first_task = [(0, 0, "RUNNING")];
+    let retried = [(0, 0, "ERROR"), (0, 1, "RUNNING")];
+    assert!(!disobeys_stop(true, &first_task, &retried), "a late report has rescued the run");
+    assert!(disobeys_stop(false, &first_task, &retried), "no report can be late");
+    assert!(disobeys_stop(true, &first_task, &first_task), "nothing has failed");
+    assert!(disobeys_stop(true, &retried, &retried), "the run had continued before the stop");
+    assert!(disobeys_stop(true, &first_task, &[(0, 0, "RUNNING"), (1, 0, "ERROR")]), "only another thread has failed");
+}
+
 /// I11: sleeps, backoffs and timeouts are never early, and take effect once.
 #[test]
 fn early_and_doubled_timers_are_found() {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{HistoryIndex, Observation, Violation};
-use crate::history::{Action, CallOutcome, NodeView, RunView, is_final};
+use crate::history::{Action, CallOutcome, RunView, is_final};
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Vec<Violation>) {
     for (run, observations) in &index.observations {
@@ -79,11 +79,16 @@ fn check_stopped(
         let mut stopped_views = stopped_views.filter_map(|observation| observation.view);
         let Some(first) = stopped_views.next().filter(|view| !is_final(&view.status)) else { continue };
         // A stop does not change a failed run (03/E-701), which a late report may then rescue (04/E-2812).
-        let has_failed_before = |node: &NodeView| {
-            node.status == "ERROR" && node.end_ms.is_some_and(|end_ms| end_ms <= index.lines[*acknowledged].wall_ms)
-        };
         let was_halted = first.threads.iter().any(|thread| thread.number == 0 && thread.is_stopped);
-        if !was_halted && index.has_silence(run, *acknowledged) && first.nodes.iter().any(has_failed_before) {
+        let before_stop = observations.iter().filter(|observation| observation.line < stop.line);
+        if !was_halted
+            && index.has_silence(run, *acknowledged)
+            && had_failed(
+                first,
+                before_stop.filter_map(|observation| observation.view),
+                index.lines[*acknowledged].wall_ms,
+            )
+        {
             continue;
         }
         for view in std::iter::once(first).chain(stopped_views) {
@@ -102,6 +107,17 @@ fn check_stopped(
             }
         }
     }
+}
+
+/// Returns whether a run may have been in a failed state at a stop, given the views after and before that stop.
+///
+/// A run fails at the current node of its first thread. So the failure of another thread does not count, and neither
+/// does a failure that the first thread had left behind before the stop.
+fn had_failed<'a>(after: &RunView, before: impl Iterator<Item = &'a RunView>, acknowledged_ms: i64) -> bool {
+    let of_same_run = before.filter(|view| view.start_ms == after.start_ms); // a later run may reuse the id
+    let reached = of_same_run.filter_map(current_node).map(|(position, _)| position).max().unwrap_or(0);
+    let mut candidates = after.nodes.iter().filter(|node| node.thread == 0 && node.position >= reached);
+    candidates.any(|node| node.status == "ERROR" && node.end_ms.is_some_and(|end_ms| end_ms <= acknowledged_ms))
 }
 
 /// Returns position and status of the first thread's current node.
