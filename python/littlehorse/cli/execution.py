@@ -54,6 +54,7 @@ def _carry_out(connection: Connection, parsed: argparse.Namespace) -> CommandRes
     for name in ("wf_run", "parent"):
         if given := getattr(parsed, name, None):
             setattr(parsed, name, _run_names(connection, given))
+    # If the name of the run has changed, the user has named it by its key.
     parsed.is_by_key = typed != getattr(parsed, "wf_run", None)
     try:
         result: CommandResult = parsed.carry_out(connection, parsed)

@@ -67,7 +67,8 @@ def _run(given: list[str], importing: Importing) -> int:
 def _is_current_spelling(given: list[str]) -> bool:
     """Returns whether the output has the dashboard's words.
 
-    A command that has always had its present name, such as `lh deploy`, keeps the contract's words for programs.
+    A command that has always had its present name, such as `lh deploy`, keeps the contract's words unless it prints to
+    a terminal, because scripts may parse them. `lh work` always has the dashboard's words.
     """
     for words, verb in grammar.commands():
         if given[: len(words.split())] == words.split():

@@ -26,7 +26,7 @@ class Assignments(argparse.Action):
     """Collects the values of a flag for NAME=VALUE, and warns of a name that is given twice."""
 
     def __call__(self, parser: Any, namespace: argparse.Namespace, text: Any, flag: str | None = None) -> None:
-        """Adds one."""
+        """Appends one NAME=VALUE to the list."""
         earlier = getattr(namespace, self.dest) or []
         name = trimmed(text.partition("=")[0])
         if any(trimmed(it.partition("=")[0]) == name for it in earlier):
@@ -43,7 +43,7 @@ class _SingleValue(argparse.Action):
                 _warn_of_repetition(parser, flag)
             parser.given[self] = value
         encode = _ENCODINGS.get(str(self.metavar)) if isinstance(value, str) else None
-        # An empty name would select everything.
+        # If the encoded name is empty, the typed name is kept, because an empty name would select everything.
         setattr(namespace, self.dest, value if encode is None else encode(value) or value)
 
 

@@ -45,7 +45,7 @@ def applications_of(module: ModuleType, values: Iterable[object], has_builder: b
         return {own}
     found = [found for value in values for found in task_methods(value) or [discovery.task_below(value) or value]]
     imported = {it.application for it in found if isinstance(it, TaskDefinition | WorkflowDefinition)}
-    if "" in imported or has_builder:  # a program without a name, which only calls the others
+    if "" in imported or has_builder:  # a program of no application, which only calls the imported ones
         return set()
     if len(imported) > 1:
         names = " and ".join(sorted(imported))

@@ -152,7 +152,10 @@ class Connection:
         self._bears_outages_until = -math.inf
 
     def bear_outages(self, until: float = math.inf) -> None:
-        """Has `call` wait for a server up to this time of the monotonic clock. Only reads may follow (09/E-2851)."""
+        """Has `call` wait for a server up to this time of the monotonic clock. Only reads may follow (09/E-2851).
+
+        A call is repeated during an outage, which would be unsafe for a write.
+        """
         self._bears_outages_until = until
 
     @cached_property
@@ -183,17 +186,17 @@ class Connection:
     def call(
         self, rpc: str, request: Any, seconds: float = CALL_SECONDS, metadata: tuple[tuple[str, str], ...] = ()
     ) -> Any:
-        """Calls an RPC with this timeout, and one of the contract with further metadata; returns its response.
+        """Calls an RPC with this timeout, and returns its response. `metadata` applies to the contract's RPCs only.
 
-        Calls of the contract move to another server like those of a client (03/E-1331). An administrative one may
-        concern its server.
+        If the server fails, an RPC of the contract moves to another listed server, as in a client (03/E-1331). An
+        administrative RPC does not move, because it may be about the server that is called.
         """
         has_warned = False
         while True:
             try:
                 return self._call_any_server(rpc, request, seconds, metadata)
             except grpc.RpcError as error:
-                # A caller with a timeout of its own expects it to pass.
+                # Only the default timeout indicates an outage. A caller that sets its own expects it to expire.
                 is_silent = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED and seconds == CALL_SECONDS
                 is_outage = is_silent or error.code() is grpc.StatusCode.UNAVAILABLE
                 if not is_outage or time.monotonic() >= self._bears_outages_until:
@@ -221,7 +224,7 @@ class Connection:
                 self._choice.forget(self.settings.address)
 
     def _move_to(self, address: str) -> None:
-        """Opens the next channel to this server. The former one ends with its last call."""
+        """Opens the next channel to this server. The former channel closes after its last call."""
         self.settings = replace(self.settings, address=address)
         for name in ("_channel", "_stub", "_admin"):
             vars(self).pop(name, None)

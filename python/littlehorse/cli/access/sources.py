@@ -4,6 +4,8 @@
 2. the environment, setting by setting
 3. the file that `--config-file` names; or else the context that `lh contexts use` has chosen, unless the environment
    names a server; or else the file in the home directory
+
+A context is a named file with the settings of one server, which `lh contexts` manages.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from littlehorse.connection.admin.admin_pb2 import BackupRequest, BackupResponse
 from littlehorse.values.readers.durations import parse_duration
 from littlehorse.values.readers.timestamps import latest, time_text
 
-# Copying a large store takes hours. The server has a limit of its own.
+# Copying a large store takes hours. The server has a timeout of its own.
 BACKUP_SECONDS = 24 * 3600.0
 
 

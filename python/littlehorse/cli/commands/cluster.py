@@ -44,7 +44,7 @@ UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, gr
 CHANGE_TIMEOUT = 60.0
 POLL_SECONDS = 0.2
 UNREPORTED_RELEASE = "0.1.0"
-"""The only version whose servers do not report it."""
+"""The only release whose servers do not report their version."""
 
 
 def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentParser) -> None:
@@ -96,8 +96,11 @@ def _connect(connection: Connection, address: str) -> Connection:
 
 
 def _collected_status(connection: Connection) -> ClusterStatusResponse:
-    """Asks the listed servers side by side, and prefers the chosen one: it may answer probes, and still be unable to
-    collect the status. Raises its grpc.RpcError if none can."""
+    """Returns the status that a server has collected from all servers.
+
+    The connected server's response is preferred. But it may answer probes and still be unable to collect the status, so
+    the other listed servers are asked at the same time. If none responds, the connected server's error is raised.
+    """
     request, settings = ClusterStatusRequest(with_others=True), connection.settings
     others = [_connect(connection, address) for address in settings.listed if address != settings.address]
     # The connections are closed first, which ends the calls that are no longer needed.

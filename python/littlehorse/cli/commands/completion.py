@@ -23,7 +23,7 @@ _OTHER_COMMANDS = {"server": {"start": "start a server"}}
 _TAKES_FILES = ("FILE", "JSON|FILE", "FILE.py|MODULE", "FILE.py|MODULE[:NAME]", "DIR")
 _TAKES_NAMES = ("WORKFLOW", "TASK", "RUN")
 NAMES_COMMAND = "__names"
-"""The hidden command that prints them."""
+"""The hidden command that prints the names of workflows, tasks, runs or inputs (`cli/completion_names.py`)."""
 
 
 @dataclass(slots=True)

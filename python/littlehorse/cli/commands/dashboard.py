@@ -47,7 +47,7 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
     text = f"The dashboard of {settings.server.address} is at {dashboard.url}"
     text += f" and, for browsers, at {settings.url}" if settings.url else ""
     text += f" and asks for the code {settings.server.code}" if settings.server.code else ""
-    # The first process of a container would ignore SIGTERM.
+    # Without a handler, SIGTERM would be ignored in process 1 of a container.
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         print(Screen.of(sys.stdout).finish(visible(text)), flush=True)
@@ -62,7 +62,7 @@ def show(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 
 def _settings(connection: Connection, arguments: argparse.Namespace) -> WebSettings:
-    """Returns the settings of the dashboard. One that other users log in to never has the rights of this user."""
+    """Returns the settings of the dashboard. If other users log in to it, it never gets this user's credentials."""
     own = connection.settings
     settings = web_settings_of(arguments, ServerTarget(own.address, tenant=own.tenant or ""))
     if settings.is_published or settings.provider is not None:

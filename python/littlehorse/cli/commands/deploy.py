@@ -103,6 +103,7 @@ def deploy(connection: Connection, arguments: argparse.Namespace) -> CommandResu
 def _findings(
     connection: Connection, decorated: Deployment, module: ModuleType, is_required: bool, prunes: bool
 ) -> Findings:
+    """Checks what deploying the decorated functions would break, such as open runs. Raises CliError."""
     from littlehorse.cli.access.command_config import CommandConfig
     from littlehorse.durable import TaskDefinition
     from littlehorse.durable.deploying.check.findings import Findings
@@ -143,7 +144,7 @@ def _check(
 
 
 def _with_migrations(connection: Connection, result: CommandResult) -> CommandResult:
-    """Moves the open runs of the registered workflows. The exit code is 1 if some have stayed."""
+    """Moves the open runs of the registered workflows. The exit code is 1 if some runs could not move."""
     from littlehorse.cli.commands.many_runs.versions import migrate_all
 
     assert isinstance(result.message, WfSpecIdList)
@@ -305,7 +306,7 @@ def _compile_builder(
     functions = {name: it for task in decorated.tasks.values() for name, it in task.task_functions().items()}
     for name, function in {**functions, **listed_tasks(module)}.items():
         with with_user_location(f"The function of task {name}", module.__file__):
-            put_task_def_request(function, name)  # records it for `thread.execute`
+            put_task_def_request(function, name)  # records the function's signature for `thread.execute`
     requests = [(workflow, compile_workflow(workflow, module)) for workflow in workflows]
     tasks = {name for _, request in requests for name in static_task_defs(request) if task_function(module, name)}
     built = [("workflow", request.name) for _, request in requests] + [("task", name) for name in sorted(tasks)]
@@ -313,7 +314,7 @@ def _compile_builder(
     application = application_of(module.__name__) or min(decorated.applications, default="")
     decorated.source = SourceModule(module.__name__, application, limits, built, [request for _, request in requests])
     with _refusals(source, module):
-        _ = decorated.limits  # checks them
+        _ = decorated.limits  # reading the property validates the limits
     return requests
 
 
@@ -399,7 +400,7 @@ def decorated_among(values: Iterable[Any], module: ModuleType, source: str, is_d
     add_decorated_tasks(deployment, values, listed)
     require_unique_names(module, deployment, listed)
     with _refusals(source, module):
-        _ = deployment.schedules  # checks them
+        _ = deployment.schedules  # reading the property validates the schedules
     return deployment
 
 

@@ -1,4 +1,9 @@
-"""`lh erase`: finds and deletes everything that is stored about a person."""
+"""`lh erase`: finds and deletes everything that is stored about a person.
+
+A mention is an object that contains the value in some other place than the variable, so it may be about another person.
+A shared key is a correlation key that may also have other people's events or readers. The events of a key can only be
+deleted together, so such a key is reported and not deleted.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +46,7 @@ from littlehorse.values.readers.durations import second_text
 # Runs that one call erases. Each call reads the whole change feed.
 RUNS_AT_ONCE = 5_000
 CALL_SECONDS = 600.0
-# Searches, each of which finds what has started during the previous one.
+# Maximum number of searches. Each finds the runs that have started during the previous search and deletion.
 ROUNDS_MAX = 10
 
 
@@ -128,6 +133,7 @@ def _delete(
             connection.call("DeleteCorrelatedEvent", DeleteCorrelatedEventRequest(id=event))
         events.append(event)
     runs = list({run_name(id): id for id in left.wf_runs}.values())
+    # There is always one call, because the server may have other records with the value.
     for start in range(0, max(len(runs), len(events), 1), RUNS_AT_ONCE):
         part = slice(start, start + RUNS_AT_ONCE)
         request = EraseWfRunsRequest(
@@ -152,8 +158,11 @@ def _correlated_by(connection: Connection, variable: str, value: str) -> Iterato
 
 
 def _describe(connection: Connection, left: FindWfRunsByValueResponse, found: PersonalData) -> None:
-    """Adds the objects of a search to the report. Its mentions replace the earlier ones, except for shared keys:
-    what connected them with the person may have been deleted."""
+    """Adds the objects of a search to the report.
+
+    The mentions of this search replace those of earlier searches. Shared keys stay in the report, because the run that
+    connected them with the person may have been deleted since.
+    """
     for id in left.wf_runs:
         if run_name(id) not in found.runs:
             found.runs[run_name(id)] = _cells(connection, id)

@@ -61,7 +61,7 @@ def wf_run(connection: Connection, arguments: argparse.Namespace) -> CommandResu
     (text,) = id_parts(arguments.id, "RUN")
     reply = connection.call("GetWfRun", parse_wf_run_id(text))
     blocks = run_status(connection, reply, arguments.output)
-    # The table of threads has the error of any other run.
+    # A single block means that there is no table of threads, which would show the error. The reason replaces it.
     if len(blocks) == 1 and reply.status != COMPLETED:
         reason = if_permitted(lambda: current_reasons(connection, reply), otherwise="")
         blocks = run_status(connection, reply, arguments.output, reason)

@@ -113,7 +113,7 @@ async def _until_closed(serving: Coroutine[Any, Any, None], config: LHConfig) ->
 def _token(arguments: argparse.Namespace) -> str:
     """Returns the token that requests must contain; empty with --no-token.
 
-    A local address needs one, too: a proxy makes the requests of other machines look like local ones.
+    A local address needs a token, too: a proxy makes the requests of other machines look like local ones.
     """
     if arguments.token_file is not None:
         try:

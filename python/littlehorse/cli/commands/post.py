@@ -163,7 +163,7 @@ def event_content(connection: Connection, arguments: argparse.Namespace) -> Vari
 
 
 def _schema(connection: Connection, arguments: argparse.Namespace) -> dict[str, Any] | None:
-    """Returns what the run expects; None if no version says that."""
+    """Returns the schema by which the receiving runs read the event; None if it is unknown."""
     if run := getattr(arguments, "wf_run", None):
         return fetch_event_schema(connection.call, parse_wf_run_id(run), arguments.event)
     return fetch_common_event_schema(connection.call, arguments.event)

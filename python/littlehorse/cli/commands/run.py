@@ -349,7 +349,7 @@ def wait_for_end(
             time.sleep(min(delay, remaining))
             delay = min(delay * 1.5, POLL_SECONDS_MAX)
             wf_run = connection.call("GetWfRun", wf_run.id)
-            # Most runs have ended by now. For the others, the reason why they wait is of interest.
+            # Most runs have ended by now. If this run has not, the user wants to know why it waits.
             if delay >= WAIT_REASON_SECONDS and wf_run.status not in FINISHED:
                 progress.print_wait_reasons(connection, wf_run)
     return wf_run

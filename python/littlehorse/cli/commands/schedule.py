@@ -149,6 +149,7 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         if is_plain:
             reply: ScheduledWfRun = connection.call("ScheduleWf", request)
         else:
+            # Options that the command does not give are reset to their defaults.
             whole = ChangeScheduleRequest(target=request, time_zone="", keeps_existing=not arguments.update)
             set_policies(whole, "allow", "all")
             set_dates(whole, dict.fromkeys(DATE_OPTIONS))
@@ -165,7 +166,11 @@ def schedule(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 
 def _keep_inputs_without_notes(request: ScheduleWfRequest, existing: ScheduledWfRun) -> None:
-    """Lets a command be repeated whose times an earlier release has stored without notes on their zones."""
+    """Drops the type notes of inputs that equal those of the existing schedule apart from these notes.
+
+    A type note is an extra field of a value, such as the zone of a time. Earlier releases stored none, so repeating the
+    command that created the schedule would otherwise be refused as a different schedule.
+    """
     for name, value in request.variables.items():
         plain = copy.deepcopy(value)
         plain.DiscardUnknownFields()
@@ -238,7 +243,7 @@ def get(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
 
 
 def _details(connection: Connection, scheduled: ScheduledWfRun) -> Schedule | None:
-    """Returns what the contract lacks; None if the server does not report it."""
+    """Returns the details of a schedule that the contract lacks; None if the server does not report it."""
     return next(
         (it for it in _schedules(connection, scheduled.wf_spec_id.name) if it.schedule.id == scheduled.id), None
     )

@@ -62,6 +62,7 @@ def _plan(backup: str, until_ms: int | None, path: Path, servers: int, copies: i
     rows: list[dict[str, Any]] = []
     for server in range(1, servers + 1):
         share = plan.share(server)
+        # The last part of a share is the metadata group, which is not listed as a shard.
         shards, size = [it.shard for it in share[:-1]], sum(it.size for it in share)
         table.rows.append([str(server), ", ".join(map(str, shards)), size_text(size)])
         rows.append({"server": server, "shards": shards, "bytes": size})

@@ -53,7 +53,7 @@ def recover(_connection: Connection, arguments: argparse.Namespace) -> CommandRe
     data_dir: Path = arguments.data_dir
     request: dict[str, Any] = {"with_restored": arguments.backup is not None}
     no_shards = struct_of({"shards": []})
-    # Refuses addresses of other kinds.
+    # Called only for its check: it raises CliError for a URL that is not a valid s3:// address.
     buckets.is_address(arguments.backup)
     with explaining_copy_errors(), as_copy_errors(), open_requests(data_dir) as ask:
         if arguments.backup is not None and (lost := ask({})["lost"]):

@@ -1,4 +1,8 @@
-"""Reports what `lh erase` has deleted, what it has seen and left, and where copies may remain."""
+"""Reports what `lh erase` has deleted, what it has seen and left, and where copies may remain.
+
+A mention is an object that contains the value but was not deleted, because it may be about another person. A key is a
+correlation key, whose readers are the runs that receive its events.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ class PersonalData:
     mentions: dict[tuple[str, str], str] = field(default_factory=dict)
     """Where the objects that are not deleted have the value, by their kind and id."""
     shared_keys: set[str] = field(default_factory=set)
-    """The correlated events among the mentions that stay because their key has events or readers of others."""
+    """The correlated events among the mentions that stay because their key may also serve other people."""
     readers: set[tuple[str, str]] = field(default_factory=set)
     """Keys, deleted or not, with the open runs that have not received all their events."""
 

@@ -1,4 +1,7 @@
-"""Prints the results of commands: tables for people, protobuf JSON for programs (08/K-2)."""
+"""Prints the results of commands: tables for people, protobuf JSON for programs (08/K-2).
+
+The current spelling of a command is the one that the help lists, such as `lh runs get` (see `cli/__init__.py`).
+"""
 
 from __future__ import annotations
 
@@ -138,7 +141,7 @@ class CommandResult:
     """The result of a command: the response itself, and blocks that show it to people, separated by empty lines.
 
     `message` contains several responses by name if the command calls several RPCs. `details` are the objects
-    behind the table, if the response lacks them; the JSON of the current spelling includes them. `next_page` says how
+    behind the table, if the response lacks them; the current spelling's JSON includes them. `next_page` says how
     to continue a list; the current spelling prints it to standard error, so that a pipe gets only the table.
     """
 

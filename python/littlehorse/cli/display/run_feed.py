@@ -12,7 +12,7 @@ from littlehorse.runs.display.terminal import Screen, faint, one_line, status, t
 
 _BAR_COLUMNS = 20
 _FINAL = ("COMPLETED", "ERROR", "EXCEPTION")
-# A file or a pipe gets a line only when a task has advanced by this part.
+# The number of a thread, and the position of a step in it.
 
 StepKey = tuple[int, int]
 
@@ -40,6 +40,7 @@ class RunFeed:
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._screen = Screen.of(stream)
+        # The step whose unfinished text is on the last line, if any.
         self._writer: StepKey | None = None
         self._bars: dict[StepKey, tuple[str, float]] = {}
         self._has_bars = False

@@ -103,7 +103,7 @@ def scheduled_wf_run(scheduled: ScheduledWfRun, details: list[tuple[str, str]]) 
 
 
 def node_runs(runs: Iterable[NodeRun], program: Program | None = None) -> Table:
-    """NodeRuns, one per row. Of a Python workflow, generated ones appear only if they are open or have failed."""
+    """NodeRuns, one per row. A Python workflow's generated nodes appear only if they are open or have failed."""
     table = Table(
         ["THREAD", "POSITION", word("STEP", "NODE"), "STATUS", word("STARTED", "ARRIVED"), "TOOK", "TASK RUN", "ERROR"]
     )

@@ -19,7 +19,7 @@ def parse_wf_run_id(text: str) -> WfRunId:
 def id_parts(given: list[str], id_format: str) -> list[str]:
     """Splits an id into its parts. The last part may contain slashes, because names of variables may.
 
-    Raises CliError if their number differs from that in `form`. Optional parts, as in NAME[/VERSION], do not count.
+    Raises CliError unless `id_format` has as many parts. Optional parts, as in NAME[/VERSION], do not count.
     """
     count = id_format.count("/") - id_format.count("[/") + 1
     parts = "/".join(given).split("/", count - 1)

@@ -1,6 +1,10 @@
 """Reads the inputs of a Python workflow by the schema of its parameters.
 
 The contract has only JSON_OBJ for a record or a union, and accepts a value for every variable, even a local one.
+
+The schema is more exact, so it determines which names are inputs and how their texts are read. A version of an earlier
+release has a stored `signature` instead. A job, which is a task started on its own, has the `task_schemas` of its
+TaskDef.
 """
 
 from __future__ import annotations

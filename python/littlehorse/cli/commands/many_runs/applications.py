@@ -1,4 +1,8 @@
-"""`lh applications`: shows what applications own, transfers definitions, grants rights, and closes applications."""
+"""`lh applications`: shows what applications own, transfers definitions, grants rights, and closes applications.
+
+An application's key is the `LHC_CODE_KEY` of its latest deployment. A closed application refuses programs that
+have neither the key nor a grant.
+"""
 
 from __future__ import annotations
 

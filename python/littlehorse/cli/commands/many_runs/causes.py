@@ -106,5 +106,5 @@ def versions_of_reruns(connection: Connection, repair: CreateRepairRequest) -> l
 
 def _present_counts(connection: Connection, request: CountWfRunsRequest) -> CountWfRunsResponse:
     search = SearchWfRunRequest(wf_spec_name=request.wf_spec, limit=1)
-    if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # it brings the counts up to date
+    if_permitted(lambda: connection.call("SearchWfRun", search), otherwise=None)  # flushes, so counts are current
     return if_permitted(lambda: connection.call_admin("CountWfRuns", request), otherwise=CountWfRunsResponse())

@@ -1,4 +1,9 @@
-"""`lh workflows sign`: shows the stored code of the versions in use, and signs it with LHC_CODE_KEY (03/E-2452)."""
+"""`lh workflows sign`: shows the stored code of the versions in use, and signs it with LHC_CODE_KEY (03/E-2452).
+
+Workers execute the code that the server stores for a Python workflow. Workers that have a key accept only code that was
+signed with it, so versions that were deployed without the key need a signature afterwards. With `--source`, only
+versions whose code was compiled from that source are signed, and the operator reviews just their stored values.
+"""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ from littlehorse.values.schemas.comparison import Kind, differences
 _POLL_SECONDS = 0.3
 _RUNS_PER_SECOND = 100
 _NAMED_MAX = 5
-"""Number of the runs that have stayed on a version which the output names."""
+"""Maximum number of runs that the output names among those that could not move."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -68,7 +68,7 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table, list[dict[str, Any]]]:
     """Moves the runs of all earlier versions to the latest ones, as far as they can move.
 
-    Returns a table, and the same for JSON. Raises grpc.RpcError.
+    Returns a table, and its rows as JSON data. Raises grpc.RpcError.
     """
     table, rows = Table(["WORKFLOW", "FROM", "TO", "MOVED", "STAYED"], complete=["STAYED"]), []
     started: list[tuple[Version, Version, Repair | str]] = []
@@ -99,7 +99,7 @@ def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
     from littlehorse.client.migration import fetch_migration  # slow to import
 
     before, after = (schemas_of(each).get("events", {}) for each in (old, new))
-    for name in sorted(before.keys() & after.keys()):  # 03/E-1394
+    for name in sorted(before.keys() & after.keys()):  # a run may hold an event that the new code misreads (03/E-1394)
         for each in (it for it in differences(before[name], after[name]) if it.kind in (Kind.REFUSED, Kind.DROPPED)):
             text = each.sentence(name, "the old code", "the new code")
             return f"they may hold an event of the old form: {text}. `lh runs migrate` moves those that have none"
@@ -119,6 +119,7 @@ def _start(connection: Connection, old: WfSpec, new: WfSpec) -> Repair | str:
 
 def _finished(connection: Connection, repair: Repair) -> Repair:
     """Continues a repair after its trial, and waits until it ends or stops."""
+    # A repair "tries" one run, waits for confirmation when it has "tried", and then "works" on the other runs.
     while repair.state in ("tries", "tried", "works"):
         if repair.state == "tried":
             connection.call_admin("ChangeRepair", ChangeRepairRequest(id=repair.id, state="works"))

@@ -57,7 +57,8 @@ def newest_runs(connection: Connection, arguments: argparse.Namespace) -> Comman
     if arguments.oldest_first and (arguments.title or arguments.failed_handlers):
         raise CliError("--oldest-first excludes --title and --failed-handlers.", exit_code=2)
     search = _search(connection, arguments)
-    # A search waits until the store has all acknowledged writes, which ListWfRuns of earlier releases does not.
+    # ListWfRuns of earlier releases may miss the latest writes. A search waits until the store has all of them, so one
+    # is made first and its result is ignored.
     flush = SearchWfRunRequest(wf_spec_name="" if arguments.application else search.wf_spec_name, limit=1)
     try:
         connection.call("SearchWfRun", flush)
@@ -198,6 +199,7 @@ def _without_loss(content: object) -> object:
         return {name: _without_loss(part) for name, part in content.items()}
     if isinstance(content, list):
         return list(map(_without_loss, content))
+    # A Struct stores numbers as doubles, which are exact only up to 2**53.
     is_inexact = isinstance(content, int) and abs(content) > 2**53
     return str(content) if is_inexact or (isinstance(content, float) and not math.isfinite(content)) else content
 

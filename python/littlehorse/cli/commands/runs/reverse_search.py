@@ -47,8 +47,10 @@ def newest_page(call: Call, request: Any) -> Any:
         room = limit - len(results)
         page = call(_within(request, start, end, room or 1))
         if not room:
+            # The page is full. This call has only checked whether there is a next page.
             bookmark = b"before %d 0" % end if page.results else None
         elif start == end:
+            # One millisecond cannot be divided, so all its results are read, and those of earlier pages are skipped.
             skipped = shown if end == last else 0
             simultaneous = list(_all_results(call, _within(request, start, end, _SIMULTANEOUS_PAGE), page))[::-1][
                 skipped:

@@ -24,7 +24,7 @@ from littlehorse.values import converter
 from littlehorse.values.readers.durations import parse_duration
 
 TIMEOUT_EXIT_CODE = 124
-"""That of the command `timeout`, so that a script can tell an open run from a failed one."""
+"""The exit code of the command `timeout`, so that a script can tell an open run from a failed one."""
 
 
 def add_watch_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,7 +49,7 @@ def wait(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 
 def watch(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Does the same, and prints steps and the progress of tasks meanwhile."""
+    """Like `wait`, but prints steps and the progress of tasks meanwhile."""
     return ended_result(connection, _ended(connection, arguments, follows=True), arguments.output)
 
 
@@ -61,9 +61,11 @@ def result(connection: Connection, arguments: argparse.Namespace) -> CommandResu
         status = status_word(LHStatus.Name(wf_run.status))
         raise CliError(f"Run {name} has no result ({status}): {current_reasons(connection, wf_run)}")
     output = next((thread.output for thread in wf_run.thread_runs if thread.number == 0), VariableValue())
+    # A real result may equal the mask, so only the history can tell whether it is masked.
     if output.str == "*****" and connection.call("GetWfRunHistory", wf_run.id).has_masked_output:
         raise CliError(f"Run {name} has completed, but its result is masked.")
     data = json.loads(converter.json_text(extract_value(output)))
+    # The result of a union type is stored as {"value": ...}. Only its schema tells that from a real dict.
     if isinstance(data, dict) and data.keys() == {"value"}:
         wf_spec = if_permitted(lambda: find(connection, "GetWfSpec", wf_run.wf_spec_id), otherwise=None)
         data = data["value"] if wf_spec and schemas_of(wf_spec).get("result", {}).get("x-wrapped") else data

@@ -29,7 +29,7 @@ a time, their number does not grow while the whole machine is paused."""
 class ChildProcess:
     """A worker process. Without `config`, it is never killed for hanging.
 
-    In a session of its own, the programs of its tasks get none of the command's signals, and die together with it.
+    With `has_own_session`, the programs that its tasks start get none of the command's signals, and die with it.
     """
 
     def __init__(
@@ -61,7 +61,9 @@ class ChildProcess:
     def _tie_to_supervisor(self, inherited: int, held: int) -> None:
         """Has Linux kill the process and its group when the supervisor's end of a pipe closes.
 
-        On other systems, a thread of the process does that, which must wait for the interpreter's lock.
+        O_ASYNC signals the owner of the `inherited` end when the `held` end closes, and F_SETSIG makes that SIGKILL.
+
+        On other systems, a thread of the process ends it (`own_status.py`), but must first get the interpreter's lock.
         """
         self._cleanup.callback(os.close, inherited)
         self._cleanup.callback(os.close, held)
@@ -90,7 +92,7 @@ class ChildProcess:
             return ProcessStatus("stuck", ["it does not answer"])
 
     def on_replaced(self) -> None:
-        """Tells the process that a successor has its place."""
+        """Tells the process that a successor has taken its place."""
         self._send("replaced")
 
     def send_signal(self, number: int) -> None:
@@ -101,7 +103,7 @@ class ChildProcess:
             os.kill(self.pid, number)
 
     def has_ended(self) -> bool:
-        """Returns whether the process has ended. After a death, it ends the process's programs."""
+        """Returns whether the process has ended. If it has died, kills the programs that its tasks started."""
         if not self._has_ended.is_set() and (code := self._process.poll()) is not None:
             self.exit_code = code
             self._has_ended.set()

@@ -132,7 +132,7 @@ def _work(source: str, address: str, server: subprocess.Popen[str], dashboard: s
     command = ["work", "--deploy", "--reload", f"--config-file={os.devnull}", "--", source]
     workers = Supervisor([*_PYTHON, "littlehorse.cli.main", *command], environment, watched_source=source)
     threading.Thread(target=_end_after, args=(server, workers), name="server-end", daemon=True).start()
-    # Between two restarts, the workers have no handlers of signals.
+    # Between two restarts, the workers have no signal handlers, so an end by these signals is a normal stop too.
     return 0 if workers.run() in (0, -signal.SIGINT, -signal.SIGTERM) else 1
 
 

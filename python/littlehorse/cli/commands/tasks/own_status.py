@@ -36,7 +36,11 @@ Request = Literal["status", "replaced"] | int
 
 @dataclass(slots=True)
 class ProcessFacts:
-    """What the supervisor must know even if the process hangs or dies. It claims attempts as the `workers`."""
+    """What the supervisor must know even if the process hangs or dies.
+
+    `workers` has the numbers under which the process claims attempts, so that they can be ended after its death.
+    `has_started` means that its workers were started, and `has_worked` that they have become ready.
+    """
 
     workers: list[int] = field(default_factory=list)
     own_signals: list[int] = field(default_factory=list)
@@ -87,7 +91,7 @@ class OwnStatus:
         try:
             loop.call_soon_threadsafe(lambda: status.set_result(_status_of(workers)))
             return status.result(LOOP_ANSWER_SECONDS)
-        except (TimeoutError, RuntimeError):  # the second if the loop has just been closed
+        except (TimeoutError, RuntimeError):  # RuntimeError: the loop has just been closed
             problem = f"its event loop has not answered for {LOOP_ANSWER_SECONDS} s"
             return ProcessStatus("stuck", [problem], processor_seconds=time.process_time())
 
@@ -101,6 +105,7 @@ class OwnStatus:
                         self.is_replaced.set()
                     case number:
                         signal.raise_signal(number)
+        # The supervisor is gone, so this process ends too, with the programs of its tasks if it leads their group.
         if sys.platform != "win32" and os.getpgrp() == os.getpid():
             os.killpg(os.getpid(), signal.SIGKILL)
         os._exit(1)

@@ -30,7 +30,7 @@ FUNCTION_METRICS: dict[str, tuple[str, str, str]] = {
 
 @dataclass(frozen=True, slots=True)
 class ProcessStatus:
-    """The state of one worker process. Only a restart helps one that is "stuck"."""
+    """The state of one worker process. A "stuck" process recovers only by a restart."""
 
     state: ProcessState
     problems: list[str] = field(default_factory=list)
@@ -44,7 +44,7 @@ class ProcessStatus:
 
     @property
     def is_blocked(self) -> bool:
-        """Whether its event loop, which describes the functions, has not answered."""
+        """Whether its event loop has not answered. Only the loop fills in `functions`, so they are missing then."""
         return self.state == "stuck" and not self.functions
 
 

@@ -1,4 +1,8 @@
-"""Lets the supervisor of a worker process see its attempts, and end them when it has died (04/E-2822)."""
+"""Lets the supervisor of a worker process see its attempts, and end them when it has died (04/E-2822).
+
+A process claims its attempts under worker numbers, which it reports to the supervisor (`ProcessFacts.workers`). A
+`SettleClaims` request with only such a number lists its claims, and one with `settlements` ends them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`lh tasks pause`, `resume` and `purge`: control the queue of a task."""
+"""`lh tasks pause`, `resume` and `purge`: control the queue of a task.
+
+A job is here a task that was started on its own, as by `lh tasks start`. A purge cancels the waiting jobs of a task.
+"""
 
 from __future__ import annotations
 

@@ -65,12 +65,16 @@ class Reloader:
         return None if self._scan() else min(self._changed, default=None)
 
     def wait_for_change(self, has_ended: Callable[[], bool] = bool) -> None:
-        """Returns when there is such a file, or when `has_ended` returns True."""
+        """Returns when a file has changed, or when `has_ended` returns True. The default, `bool`, never does."""
         while not has_ended() and self.changed_file() is None:
             time.sleep(POLL_SECONDS)
 
     def remove_compiled_code(self) -> None:
-        """Removes that of changed files. Python takes it for current if the size and second of its source match."""
+        """Removes the cached bytecode of changed files.
+
+        Python reuses bytecode if the source has the same size and the same time in seconds, so it can miss a quick
+        edit.
+        """
         self._scan()
         for path in self._changed:
             with contextlib.suppress(OSError):

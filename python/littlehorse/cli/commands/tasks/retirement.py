@@ -1,4 +1,8 @@
-"""Decides when a process of `lh work` makes way for a new one: it is stuck, or has reached a limit (09/E-2840)."""
+"""Decides when a process of `lh work` makes way for a new one: it is stuck, or has reached a limit (09/E-2840).
+
+To retire is to stop taking tasks, finish the running attempts and exit. The successor is the process that the
+supervisor starts in its place.
+"""
 
 import asyncio
 import os
@@ -47,7 +51,7 @@ async def _until_dispensable(workers: Workers, status: OwnStatus, tasks_max: int
 
 
 async def _until_too_large(workers: Workers, status: OwnStatus, megabytes_max: int) -> None:
-    """Waits for no successor, because the process would keep growing meanwhile (09/E-4622)."""
+    """Returns when the process uses too much memory, without waiting for a successor: it would grow (09/E-4622)."""
     while True:
         await asyncio.sleep(_MEMORY_CHECK_SECONDS)
         # A program that is too large from its start would never work if it could retire before its first task.

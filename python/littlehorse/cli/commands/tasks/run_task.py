@@ -70,6 +70,7 @@ def run_task(connection: Connection, arguments: argparse.Namespace) -> CommandRe
         request.major_version,
         request.revision,
     )
+    # The generated workflow takes options of this start, such as its delay, as further inputs.
     options = request.variables.keys() - {input.name for input in task_def.input_vars}
     arguments.var = [*arguments.var, *(f"{name}={extract_value(request.variables[name])}" for name in options)]
     return run.run(connection, arguments)

@@ -39,7 +39,7 @@ _DELAY_MIN_SECONDS, _DELAY_MAX_SECONDS = 0.5, 30
 
 @dataclass(slots=True)
 class _ProcessSlot:
-    """The slot of a working process. `start_time` is when that process has started, or when the next will start."""
+    """One working process and its successors. `start_time` is when the process has started, or the next will start."""
 
     number: int
     child: ChildProcess | None = None
@@ -139,6 +139,7 @@ class Supervisor:
             self._calls.submit(report_death, self._config, child.facts.workers)
 
     def _on_ended(self, slot: _ProcessSlot, child: ChildProcess) -> None:
+        """After the end of a process, ends the command, waits for an edit, or schedules a restart."""
         code = child.exit_code
         # A successor may fail to start only because its predecessor still holds a port or a lock.
         is_failed_successor = self._has_worked and not child.facts.has_worked

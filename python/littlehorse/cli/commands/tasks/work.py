@@ -160,7 +160,7 @@ def work(connection: Connection, arguments: argparse.Namespace) -> CommandResult
 
 
 def _needs_supervisor(arguments: argparse.Namespace) -> bool:
-    """Returns False if the workers belong in this process: that of another program or a debugger. Raises CliError."""
+    """Returns False if the workers belong in this process: as in another program or a debugger. Raises CliError."""
     if arguments.max_memory and sys.platform == "win32":
         raise CliError("--max-memory needs Linux or macOS: use --max-tasks instead.")
     if arguments.processes or arguments.max_tasks or arguments.max_memory:
@@ -191,6 +191,7 @@ def _supervise(connection: Connection, arguments: argparse.Namespace) -> int:
     if supervisor.ends_with_child and -code in signals.stop_signals():  # systemd takes that for a clean stop
         signal.signal(-code, signal.SIG_DFL)
         atexit.register(signal.raise_signal, -code)
+    # A negative code is a signal, which shells report as 128 plus its number.
     return code if code >= 0 else 128 - code
 
 
@@ -208,7 +209,10 @@ def _is_own_program() -> bool:
 
 
 def _relieve_garbage_collector() -> None:
-    """Spares it the modules, and most objects of a batch, which reference counting frees a moment later."""
+    """Makes garbage collection cheaper: it skips the imported modules, and runs less often.
+
+    Most objects of a batch of tasks are freed by reference counting a moment later, so collecting early is wasted work.
+    """
     gc.freeze()
     if gc.get_threshold()[0] == _GC_THRESHOLD_OF_3_12:  # the application has not chosen its own
         gc.set_threshold(_GC_THRESHOLD_OF_3_13)
@@ -401,7 +405,7 @@ async def _start(workers: Workers, stack: contextlib.AsyncExitStack, signalled: 
 async def _work(
     workers: Workers, greeting: str, reloader: Reloader | None, status: OwnStatus, arguments: argparse.Namespace
 ) -> bool:
-    """Runs the workers; returns whether the process must start again. Raises the error of one that can never work."""
+    """Runs the workers; returns whether the process must start again. Raises if a worker can never work."""
     from littlehorse.cli.commands.tasks.retirement import retire_when_due
     from littlehorse.exceptions import TaskSchemaMismatchException
     from littlehorse.worker.calling.task_threads import TaskThreads
