@@ -26,13 +26,13 @@ class HandlerState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class HandlerIncident:
-    """The failed handlers of one event of a workflow, of which a rescue can now retry either all or none."""
+    """The failed handlers of one event of a workflow, which are either all blocked (`is_held`) or all not."""
 
     workflow: str
     event: str
     is_held: bool
     message: str
-    """That of the latest failure."""
+    """The message of the latest failure."""
     count: int
     first_ms: int
     last_ms: int
@@ -47,7 +47,7 @@ class HandlerIncident:
 
     @property
     def state(self) -> HandlerState:
-        """What is known about all of them."""
+        """The state that all these handlers are known to have."""
         return HandlerState.HELD if self.is_held else HandlerState.UNKNOWN
 
     @property

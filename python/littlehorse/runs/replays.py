@@ -1,4 +1,9 @@
-"""Describes what a run does with a new version, for `lh`, the dashboard and repairs (03/E-3006)."""
+"""Describes what a run does with a new version, for `lh`, the dashboard and repairs (03/E-3006).
+
+Before a rescue or a rerun moves a run to a new version, a worker replays the new code against the run's recorded steps.
+Its report says which calls match the record, which differ and which come next. This module turns that report into
+sentences.
+"""
 
 from __future__ import annotations
 

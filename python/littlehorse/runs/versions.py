@@ -32,7 +32,7 @@ class Version:
     spec: WfSpec
     open_runs: int = 0
     failed_runs: int = 0
-    """Those that a rescue can continue. They need their version as open ones do (03/E-1401)."""
+    """The failed runs that a rescue can continue. They need their version as open runs do (03/E-1401)."""
     schedules: list[str] = field(default_factory=list)
     parents: list[Version] = field(default_factory=list)
     threads: Counter[str] = field(default_factory=Counter)
@@ -98,12 +98,14 @@ def workers_of(call: Call, queue: str) -> int | None:
 
 
 class VersionsInUse:
-    """The versions that have open or failed runs or schedules, and those that these start. Raises grpc.RpcError.
+    """The versions that have open or failed runs or schedules, and the versions of their child workflows.
 
-    `workflows` limits the runs and schedules that count; an empty name stands for all. `is_replaced` returns whether a
-    deployment gives a request for the latest version another one, so that its present answer is not needed any more.
-    `replaced_schedules` has the ids of the schedules that the deployment stores again, which do not count. `callers`
-    are further versions that count.
+    `workflows` limits the runs and schedules that count; an empty name stands for all. `callers` are further versions
+    that count as being in use. Raises grpc.RpcError.
+
+    Two arguments describe a deployment that is being checked. `is_replaced` returns whether a request for a latest
+    version will find a new version after it, so that today's latest version is not needed for that request.
+    `replaced_schedules` has the ids of the schedules that the deployment stores again, which do not count.
     """
 
     def __init__(
@@ -119,7 +121,7 @@ class VersionsInUse:
         self._found: dict[tuple[str, int, int], Version] = {}
         self._latest: dict[bytes, Version | None] = {}
         self.following: list[Schedule] = []
-        """The schedules that will start a replacement."""
+        """The schedules that always start the latest version, if that is being replaced or does not exist."""
         for workflow in workflows:
             # An exact list flushes the shards, so that the counts have the latest runs.
             for schedule in call("ListSchedules", ListSchedulesRequest(wf_spec=workflow, exact=is_exact)).schedules:

@@ -56,12 +56,13 @@ def call_tree(records: RunRecords, definition_of: Callable[[WfSpecId], Definitio
 
 
 def _is_standalone(wf_spec: WfSpec) -> bool:
+    """Returns whether shortcuts execute the whole workflow. Only such a WfSpec declares the variable `EXCEPTION`."""
     variables = (variable for thread in wf_spec.thread_specs.values() for variable in thread.variable_defs)
     return any(variable.var_def.name == EXCEPTION for variable in variables)
 
 
 def _sum_up(tree: CallTree, *, is_over: bool) -> None:
-    """Removes the rows without steps, sorts the others by time, and gives them what follows from their children."""
+    """Removes the rows without steps, sorts the remaining rows by time, and derives their counts, status and ids."""
     for row in reversed(list(tree.root.walk())):
         if row.kind == "step":
             row.steps = 1
@@ -75,13 +76,14 @@ def _sum_up(tree: CallTree, *, is_over: bool) -> None:
     for row in tree.root.walk():
         depth = depths[row] = depths[row.parent] + 1 if row.parent else 0
         if row.parent is not None and row.kind not in ("step", "attempt"):
+            # The row has taken the id of its first child, so its depth makes the id unique.
             row.id = f"{row.id}~{depth}"
         tree.by_id[row.id] = row
     tree.by_step = {key: row for key, row in tree.by_step.items() if row in depths}
 
 
 def _order(row: CallNode) -> tuple[int, bool]:
-    """Sorts by time. A call that has failed without a step comes last, because `each` starts no further ones."""
+    """Sorts by time. A call that has failed without a step comes last, because `each` then starts no more calls."""
     return row.started, row.kind == "helper" and not row.children
 
 

@@ -1,7 +1,7 @@
 """Chooses the rows of a tree that people see. Their number does not depend on the size of the run.
 
 Each row shows some of its first children and its last ones, and always those that have failed or are still open. A gap
-stands for each series of the others.
+stands for each series of hidden children.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ WHOLE_MAX = 30
 FIRST, LAST = 3, 2
 """The numbers of the first and the last children that a row with more of them shows."""
 REPEATED_STEPS_MAX = 12
-"""If the children of a row have more steps than this, those that are repeated begin closed."""
+"""If the children of a row have more steps than this, repeated calls among them are collapsed at first."""
 NOTABLE_MAX = 5
 """Number of the failed children of a row, and of the open ones, that it shows in any case."""
 
@@ -34,7 +34,7 @@ class ShownRow:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Consecutive children of a row that are not shown. `index` is the place of the first one."""
+    """Consecutive children of a row that are not shown. `index` is the position of the first among all children."""
 
     parent: CallNode
     depth: int
@@ -45,7 +45,7 @@ class Gap:
 def shown_rows(
     root: CallNode, limits: Mapping[CallNode, int] | None = None, wanted: Iterable[CallNode] = ()
 ) -> Iterator[ShownRow | Gap]:
-    """Yields the rows in their order. `limits` has those that the viewer has chosen; the `wanted` rows are visible."""
+    """Yields the rows in their order. `limits` has the viewer's choices of `ShownRow.limit`; `wanted` rows show."""
     limits = limits or {}
     needed: set[CallNode] = set()
     for row in wanted:

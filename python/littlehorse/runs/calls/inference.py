@@ -2,6 +2,13 @@
 
 The call path of such a step names its functions, so each step is always under the right helper. But whether that is the
 same call as for the step before, and which call has started a branch, follows only from the source and from the order.
+
+A call path lists the call sites through which a branch has reached a step. A call trace is an activation's report of
+the calls that have returned and the branches that have started. Without a trace, two steps with the path `main > charge
+> pay` may belong to one call of `charge` or to two. This module assumes as few calls as the source allows: if `pay` is
+in no loop of `charge`, the second step needs a second call.
+
+A batch is here the set of steps that one activation has begun, and a mention is a line that names a function.
 """
 
 from __future__ import annotations
@@ -47,7 +54,7 @@ class Starters:
         self._moved.clear()
 
     def note(self, branch: Branch) -> None:
-        """Notes that a branch has had a step."""
+        """Notes that a branch has had a step, which makes its open calls candidates for having started new branches."""
         for call in branch.calls:
             self._latest[call.function] = call
             self._moved[call.function][call] = None
@@ -68,6 +75,10 @@ class Starters:
     def _branch_at(
         self, statements: Statements, mentions: list[Mention], version: Version, batch: Batch, share: float, depth: int
     ) -> Branch:
+        """Returns a new branch below the call that has most likely started it at one of the `mentions`.
+
+        `depth` is the number of callers without steps that may still be assumed.
+        """
         if not mentions or not depth:
             return Branch(self._main.base)
         mention, caller = self._waiting_caller(statements, mentions, share) or self._open_caller(mentions)

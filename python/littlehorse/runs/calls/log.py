@@ -72,6 +72,7 @@ def _entries_of_attempt(attempt: AttemptRecord) -> Iterator[tuple[int, str, str]
     preamble, *parts = _LINE_START.split(without_colour_codes(attempt.log))
     if preamble.strip():
         yield first, "", preamble.rstrip()
+    # The pattern has two groups, so `parts` has three items for each entry: time, level and text.
     local_times = [_local_time(text) for text in parts[::3]]
     offset = _zone_offset([time for time in local_times if time is not None], first, last)
     time = first

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from littlehorse.runs.calls.model import Period
 
 WAITS_MAX = 20
-"""Maximum number of waits that an axis shortens. Further ones would each be thinner than their marks."""
+"""Maximum number of waits that an axis shortens. With more, each would be thinner than the mark that shows it."""
 WAIT_MS_MIN = 1000
 """A shorter wait is the usual time in a queue."""
 

@@ -39,7 +39,7 @@ class CallNode:
     id: str = ""
     """THREAD-POSITION for a step. It stays the same while the run goes on."""
     step: StepRecord | None = None
-    """The step itself; the one at which a group was awaited; or the one at which a branch has raised an exception."""
+    """The row's own step, or else the step at which its group was awaited or its branch has raised an exception."""
     status: str = "COMPLETED"
     started: int = 0
     ended: int | None = None
@@ -105,7 +105,7 @@ class CallTree:
     """When workers have executed the attempts of its tasks."""
 
     def find(self, id: str) -> CallNode | None:
-        """Returns the row with an id, or the one that stands for the step THREAD-POSITION, or for the thread THREAD."""
+        """Returns the row with an id, the row of the step THREAD-POSITION, or the first row of the thread THREAD."""
         if id in self.by_id:
             return self.by_id[id]
         thread, _, position = id.partition("-")

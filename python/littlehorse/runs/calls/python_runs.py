@@ -2,6 +2,17 @@
 
 The call path of a step says in which functions its branch was. The call trace of the activation before it says which
 of these calls were new, and which call has started each branch. Loops come from the source.
+
+The server stores only a flat list of steps for each thread. People expect to see the structure of their code:
+
+    checkout
+    └─ for item in items       a loop, from the source
+       └─ reserve_item         a helper, from the call path
+          └─ reserve(sku="a")  a step
+
+`PythonRun` therefore goes through the steps in batches, each of which is an activation with the steps that began before
+the next activation. It keeps a stack of open calls for every branch (`stacks.py`), and adds each step below the
+innermost call. Where an activation has no trace, `inference.py` estimates which calls have returned.
 """
 
 from __future__ import annotations
@@ -29,7 +40,10 @@ _WAITS = ("wait_for_condition", "wait_for_threads")
 
 
 class Source:
-    """One version of a workflow. With `is_standalone`, its nodes have their callers, and call paths do not."""
+    """The source of one version of a workflow, with caches for the lookups that every step needs.
+
+    A standalone workflow has no activations to report call paths, so its source lists the callers of each node.
+    """
 
     def __init__(self, version: Version, program: Program | None, *, is_standalone: bool) -> None:
         self.version = version
@@ -67,6 +81,7 @@ class Source:
         if key not in self._nodes:
             sites = []
             for site in map(self.site, self._program.frames_of(*key)):
+                # A comprehension counts as a call of its own, made at the same line.
                 sites += [site, site] if self.is_standalone and site.statement.comprehensions else [site]
             self._nodes[key] = sites
         return self._nodes[key]
@@ -85,7 +100,7 @@ class PythonRun:
         self._main = Branch(tree.root, [OpenCall(function, tree.root)], is_main=True, has_thread=True)
         self._branches = {_MAIN_BRANCH: self._main}
         self._branch_ids = {0: _MAIN_BRANCH}
-        """By the number of the thread."""
+        """The id of the branch that each thread executes, by the number of the thread."""
         self._starters = Starters(self._main)
         self._last_rows: dict[int, CallNode] = {}
         """The row of the latest step of each thread."""
@@ -135,9 +150,11 @@ class PythonRun:
         self._failed_calls.setdefault(row.error, row)
 
     def _apply(self, event: CallEvent, source: Source, batch: Batch) -> None:
+        """Applies an event of a call trace: ends the calls that have returned, and registers the new branches."""
         branch = self._branches.get(event.branch)
         if branch is None:
-            # A callback has started them, or a branch that a worker of an earlier release has started.
+            # Branch 0 is a callback, whose new branches go below the root. Any other unknown branch was started by a
+            # worker of an earlier release, so the callers of its new branches are inferred later.
             for started in () if event.branch else event.started:
                 self._branches[started] = Branch(self._tree.root)
             return
@@ -153,12 +170,13 @@ class PythonRun:
             self._branches[started] = Branch(base, started_at=sites[-1].frame if sites else None)
 
     def _add_steps(self, steps: Sequence[StepRecord], batch: Batch) -> None:
-        """Adds the steps of a batch. The branches that are already known come first: they have started the others."""
+        """Adds the steps of a batch. Known branches come first, because they have started the new branches."""
         waits: list[tuple[StepRecord, OpenCall]] = []
         of_new_branches = []
         for step in steps:
             if step.kind == "entrypoint" and step.failure is None:
                 continue
+            # A thread that names no branch gets a negative id, which no real branch has.
             id = self._branch_ids.setdefault(step.thread, step.branch or -step.thread)
             source = self._source_of(step.version)
             if source.is_standalone and source.info(step).role not in ("deadline", "handler"):
@@ -179,6 +197,7 @@ class PythonRun:
             self._add_wait(step, call)
 
     def _inferred_branch(self, step: StepRecord, batch: Batch, share: float) -> Branch:
+        """Returns the branch of a step whose start no trace has reported. For `share`, see `Starters.new_branch`."""
         source = self._source_of(step.version)
         path = source.sites_of_path(step.call_path)
         if step.raised is not None and step.raised.function:
@@ -203,6 +222,7 @@ class PythonRun:
             self._rows.continue_with(last, step)
             self._note_unfinished(last, branch)
         elif step.kind == "start_multiple_threads":
+            # The number serves as that of a batch, and is negative so that it differs from all real batches.
             self._fan_outs.update(dict.fromkeys(step.started_threads, -step.position))
         elif info.role in ("deadline", "handler"):
             self._add_trigger(step, branch, info)
@@ -237,6 +257,7 @@ class PythonRun:
         return step.kind in _WAITS
 
     def _add_operation(self, step: StepRecord, branch: Branch, batch: Batch) -> None:
+        """Adds the row of an operation. If a rescue has retried it, the row goes beside that of the failed step."""
         source = self._source_of(step.version)
         earlier = self._unfinished.pop((step.branch, step.operation), None)
         if earlier is not None and earlier[0].name != source.info(step).title:  # a replay renumbers operations
@@ -261,9 +282,11 @@ class PythonRun:
         self._note_unfinished(row, branch)
 
     def _note_unfinished(self, row: CallNode, branch: Branch) -> None:
+        """Remembers the calls around a failed step, so that its retry after a rescue is shown in the same calls."""
         step = row.step
         assert step is not None
         if step.failure is not None:
+            # A step without an operation number gets a negative key, which no retry matches.
             self._unfinished[step.branch, step.operation or -step.arrived] = row, list(branch.calls)
 
     def _add_trigger(self, step: StepRecord, branch: Branch, info: StepInfo) -> None:
@@ -280,7 +303,7 @@ class PythonRun:
         row.is_branch = True
 
     def _add_wait(self, step: StepRecord, call: OpenCall) -> None:
-        """Adds a wait for other branches or for a condition. One for branches needs a row only while it lasts."""
+        """Adds a wait for other branches or for a condition. A finished wait for branches needs no row."""
         info = self._source_of(step.version).info(step)
         last = self._last_rows.get(step.thread)
         if (group := call.awaited_group()) is not None:

@@ -17,7 +17,11 @@ _OPEN_TASKS = ("TASK_SCHEDULED", "TASK_RUNNING", "TASK_PENDING")
 
 
 class _PagedList:
-    """A list that is sorted by thread and position, and therefore grows at the end of each thread."""
+    """The NodeRuns or TaskRuns of a run, as pages that can be fetched again one by one.
+
+    The list is sorted by thread and position, so it grows in the middle, at the end of each thread. Remembering the
+    bookmark and the first key of every page allows reading only the pages around the steps that may have changed.
+    """
 
     def __init__(self, rpc: str, request: Any, key_of: Callable[[Any], StepKey]) -> None:
         self._rpc = rpc
@@ -28,13 +32,16 @@ class _PagedList:
         self._bookmarks = [b""]
 
     def pages(self, call: Call, changing: Sequence[StepKey]) -> Iterator[Sequence[Any]]:
-        """Yields the pages that have one of these keys or may have got its successor, and all from the last one on."""
+        """Yields the pages that contain the `changing` keys, then reads on as far as those pages have grown.
+
+        The last known page is always read. Later pages come first, so that inserting a page moves no pending index.
+        """
         wanted = {bisect_right(self._firsts, key) - 1 for key in changing}
         for index in sorted({*wanted, len(self._firsts) - 1}, reverse=True):
             yield from self._pages_from(call, index)
 
     def _pages_from(self, call: Call, index: int) -> Iterator[Sequence[Any]]:
-        """Reads up to the next known page. If the items no longer fit into one page, it notes the further ones."""
+        """Reads up to the next known page. If the items no longer fit into one page, it records the new pages."""
         bookmark = self._bookmarks[index]
         while True:
             self._request.bookmark = bookmark
@@ -114,6 +121,7 @@ class RunReader:
         for number, nodes in enumerate(self._nodes.pages(call, changing)):
             self.records.add(nodes=nodes)
             yield from self._read_answers(call, nodes)
+            # A run that fits into one short page is read without a pause.
             if number or len(nodes) == PAGE_SIZE:
                 yield
         with ignoring(PERMISSION_DENIED):

@@ -1,4 +1,12 @@
-"""Follows the calls in which each branch of a Python workflow is, and keeps the rows into which its next step goes."""
+"""Follows the calls in which each branch of a Python workflow is, and keeps the rows into which its next step goes.
+
+Each `Branch` has a stack of `OpenCall`s, like the frames of a Python traceback. The call path of a step lists a `Site`
+for each of these calls. `Branch.enter` compares the path with the stack: it keeps the calls that both have in common,
+ends the other calls, and adds a row to the tree for every new call, loop and TaskGroup.
+
+For example, after the path `main:10 > pay:31`, the path `main:10 > pay:35` stays in the same call of `pay`, whereas
+`main:12 > pay:31` begins a second call. "Block" means a loop or a TaskGroup here, and "batch" is defined by `Batch`.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +59,7 @@ class OpenCall:
     row: CallNode
     comprehension_depth: int = 0
     site: Site | None = None
-    """Where it is now."""
+    """The site that the call has reached."""
     blocks: list[tuple[Block, CallNode]] = field(default_factory=list)
     """The loops and TaskGroups around that site, with their rows."""
     fan_out: CallNode | None = None
@@ -85,7 +93,7 @@ class OpenCall:
             self.blocks.append((block, self.innermost().add(block.kind, block.title, block.frame)))
 
     def innermost(self) -> CallNode:
-        """Returns the row of the innermost block in which it is, or its own."""
+        """Returns the row of the innermost block that the call is in, or else the row of the call itself."""
         return self.blocks[-1][1] if self.blocks else self.row
 
     def start_branches(self, batch: Batch) -> CallNode:
@@ -135,7 +143,7 @@ class Branch:
     """The latest of its outermost calls that has raised an exception."""
 
     def keep(self, count: int) -> None:
-        """Ends all calls but the outermost ones."""
+        """Ends all calls but the `count` outermost. The call of the workflow function itself never ends."""
         count = max(count, self.is_main)
         for call in self.calls[count:]:
             call.has_returned = True
@@ -151,7 +159,7 @@ class Branch:
         return min(len(self.calls), len(sites))
 
     def enter(self, sites: Sequence[Site]) -> OpenCall | None:
-        """Moves it to the calls at these sites, and returns the innermost one."""
+        """Moves the branch to the calls at these sites, and returns the innermost call."""
         self.keep(self.common_depth(sites))
         for depth, site in enumerate(sites):
             if depth == len(self.calls):

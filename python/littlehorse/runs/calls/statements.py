@@ -44,7 +44,7 @@ class Statement:
     exits: tuple[int, ...] = ()
     """The lines of the `async with` statements around it, at which the function awaits again when it leaves them."""
     cleanup_from: int = 0
-    """For a `return`, the first line that may still follow it, or a very large number. Otherwise 0."""
+    """For a `return`, the first line of the `except` or `finally` that may follow it, or `_NEVER`. Otherwise 0."""
 
     @property
     def is_in_loop(self) -> bool:
@@ -68,7 +68,7 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Mention:
-    """A line that names a function. Unless it awaits the call at once, that may run as a branch."""
+    """A line that names a function. Unless the line awaits the call at once, the function may run as a branch."""
 
     frame: Frame
     is_awaited: bool
@@ -80,7 +80,7 @@ class Statements:
     def __init__(self, program: Program) -> None:
         self._by_line: dict[tuple[str, int], Statement] = {}
         self.mentions: dict[str, list[Mention]] = defaultdict(list)
-        """By the name of the function that they name."""
+        """The lines that name each function, by the name of that function."""
         self._functions: dict[str, list[Function]] = defaultdict(list)
         bodies = []
         for outermost in program.functions:

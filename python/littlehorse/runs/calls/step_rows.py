@@ -40,7 +40,7 @@ class StepRows:
         return row
 
     def continue_with(self, row: CallNode, step: StepRecord) -> None:
-        """Gives a row the state of a step: its only one, or the wait that continues it."""
+        """Gives a row the state of a step: the row's own step, or a later wait that is shown in the same row."""
         self._tree.by_step[step.key] = row
         row.step = step
         row.ended = step.ended
@@ -59,6 +59,7 @@ def set_failure(row: CallNode, failure: StepFailure, status: str = "") -> None:
     if failure.name == "cancelled":
         row.status = "CANCELLED"
         return
+    # Technical errors have names in capitals, such as TASK_FAILURE, and business exceptions do not.
     row.status = status or ("ERROR" if failure.name.isupper() else "EXCEPTION")
     row.error = failure.text
     row.is_handled = failure.is_handled

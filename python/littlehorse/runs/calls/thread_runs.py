@@ -1,4 +1,4 @@
-"""Nests the steps of a workflow without activations: by the threads that they are in, and by the loops of these."""
+"""Nests the steps of a workflow without activations: by their threads, and by the loops in each thread."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class ThreadedRun:
             self._parents.setdefault(number, parent)
 
     def _end_thread(self, row: CallNode, last: StepRecord, thread: ThreadRun | None) -> None:
-        """Gives a thread its failure. Only completed threads are archived (03/E-920)."""
+        """Gives a thread's row its failure. `thread` is None if it is archived, and so has completed (03/E-920)."""
         if last.raised is not None:
             set_failure(row, last.raised)
         elif thread is not None and (status := LHStatus.Name(thread.status)) in FAILED:

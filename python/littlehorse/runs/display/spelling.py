@@ -1,4 +1,4 @@
-"""Adapts the output to the spelling of a command.
+"""Adapts the output to the spelling of a command: today's `lh NOUN VERB`, or the earlier `lh VERB NOUN`.
 
 `lh runs get` uses the words of the dashboard, and lists begin with the newest item. An earlier spelling such as
 `lh get wf-run` keeps the words and the order of the contract, because scripts parse its output.

@@ -1,4 +1,12 @@
-"""Reads the messages of failures: groups those without a class, and finds the runs that have a pasted one."""
+"""Reads the messages of failures: groups those without a class, and finds the runs that have a pasted one.
+
+The cause of an error is its text without the parts that differ between runs. Both `HTTP 503 for order 17` and `HTTP 503
+for order 18` have the cause `HTTP 503 for order …`, so they are counted together. Status codes are kept.
+
+To select runs for a repair, an operator may paste an error from a page, a table or JSON output, where it may have been
+shortened or prefixed with its step. `pasted_cause` normalises such a text, and `has_pasted_cause` compares it with
+every form in which the error of a run can be shown.
+"""
 
 from __future__ import annotations
 
@@ -39,9 +47,9 @@ _ADDRESS = r"(?<![\w.+%/-])[\w.+%-]{1,64}@[\w-]{1,63}(?:\.[\w-]{1,63})+"
 _PARTS = re.compile(rf"(?P<code>['\"]?(?i:{_CODES})['\"]?)|{_ADDRESS}|{_VARIABLE_PARTS}")
 # Maximum number of characters of a cause by which failures are counted and acknowledged.
 _CAUSE_LENGTH_MAX = 160
-# The same for the words about parent runs before it. An acknowledgement takes 1,000 characters.
+# Maximum length of the prefixes that parent runs add before a cause. An acknowledgement takes 1,000 characters.
 _PARENTS_LENGTH_MAX = 800
-# The same for the cause of a repair, which is stored with each of its steps.
+# Maximum length of the cause of a repair, which is stored with each of its steps.
 _PASTED_LENGTH_MAX = 2000
 # Ends a cause that is only the beginning of an error.
 _CONTINUES = " [...]"
@@ -49,8 +57,10 @@ _CONTINUES = " [...]"
 _WORD_LENGTH_MAX = 80
 # The beginning of a quoted value without an end. Quotes that are followed by a digit belong to a code.
 _OPEN_QUOTE = re.compile(r"""(?<!\w)b?['"](?![^'"]{0,40}\d)""")
+# The beginning of a quoted value in which a table has cut the text.
 _OPEN_END = re.compile(r"""(?<!\w)b?['"](?=[^'"]{0,160}$)""")
 _CUT_IN_WORD = re.compile(r"[^\s=/#-]…$")
+# A generated node name, such as `3-charge-TASK`, after its number has become an ellipsis.
 _NODE_IN_CAUSE = re.compile(r"…-([\w.…-]{1,160}?)-[A-Z][A-Z_]{2,30}(?![\w-])")
 # What precedes an error in the reason of a run, and in the error of each thread that passes it on (03/E-454).
 _PLACE = re.compile(r"(?:Reason {1,20})?it failed at (?P<step>[\w.-]{1,300})(?:, line \d{1,9})?: ")
@@ -74,7 +84,7 @@ def cancellation_details(run: WfRun) -> str:
 
 
 def details_in_cancellation(message: str) -> str:
-    """Does the same for the message with which a run is cancelled or replaced."""
+    """Returns who has cancelled or replaced a run and why, given the message with which that was done."""
     if message.startswith(_REPLACED):
         return f" by a newer run: {message.removeprefix(_REPLACED).removesuffix('.')}"
     details = message.removeprefix(_CANCELLED)
@@ -164,7 +174,7 @@ def pasted_cause(text: str) -> str:
     is_shortened = error.endswith("…") and len(own_error(error.split(": ", 1)[-1])) > _CAUSE_LENGTH_MAX
     if is_shortened or len(cause) > _PASTED_LENGTH_MAX:
         return _without_incomplete_end(cause[:_PASTED_LENGTH_MAX]) + _CONTINUES
-    if _CUT_IN_WORD.search(error) and " " in cause:  # by a table
+    if _CUT_IN_WORD.search(error) and " " in cause:  # a table has cut the error inside a word
         start, _, word = cause.removesuffix("…").rpartition(" ")
         is_plain = error[:-1].rpartition(" ")[2].isalpha()
         return _OPEN_END.split(f"{start} {word}" if is_plain else start)[0].rstrip() + _CONTINUES
@@ -192,6 +202,7 @@ def has_pasted_cause(text: str, labels: Iterable[str], cause: str) -> bool:
 
 
 def _general(text: str) -> str:
+    """Replaces ids, numbers, addresses and quoted values by an ellipsis, but keeps status and error codes."""
     return _PARTS.sub(lambda part: part["code"] or "…", text)
 
 

@@ -1,7 +1,9 @@
 """Recognises the names that builders and the compiler of Python workflows generate. People never see them.
 
-The source of a resumable WfSpec says what each node is (`program`). This module serves WfSpecs that say nothing: those
-of builders and of earlier releases, and all in lists, notifications and followers, which do not read the source.
+For example, the node `3-charge-TASK` has the title `charge`. A resumable WfSpec, which is executed by activations, is
+stored with a source that says what each node is (`story/program.py`). This module serves the WfSpecs of builders and of
+earlier releases, which have no such source. Lists, notifications and followers also use it, because they do not fetch
+the source.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ _EDGE = re.compile(
 
 
 def node_title(name: str, workflow: str = "code") -> str:
-    """Returns the purpose of a node from the name that the SDK gives it; `workflow` for its own code."""
+    """Returns the title in a node's generated name, or `workflow` if the node executes the workflow's own code."""
     match = _NODE_NAME.fullmatch(name)
     if match is None:
         return workflow if name.startswith("@") else name
@@ -109,7 +111,10 @@ def is_python(wf_spec: WfSpec) -> bool:
 
 
 def is_job_workflow(workflow: str, task: str) -> bool:
-    """Returns whether a workflow has jobs of a task. Earlier releases had one for each number of retries."""
+    """Returns whether a workflow has jobs of a task. Earlier releases had one for each number of retries.
+
+    A job is a task that a client starts on its own, as the run of a generated workflow with that one task.
+    """
     return f"task-{task}" in (workflow, _RETRIES.sub("", workflow))
 
 

@@ -21,6 +21,7 @@ def derive_failure(outcome: RunOutcome, run: WfRun, nodes: Sequence[NodeRun]) ->
     for node in path:
         id = node.id
         outcome.path.add(thread_run_number=id.thread_run_number, position=id.position, node_name=node.node_name)
+    # The thread to rescue is the last in the chain of awaited threads that have failed with an ERROR.
     *_, waiting = steps.followed(lambda node: it if (it := steps.failed_child(node)) and it.status == ERROR else None)
     outcome.failed_thread = waiting.id.thread_run_number
     if waiting.wait_for_child_wf.HasField("child_wf_run_id"):
@@ -47,7 +48,7 @@ class _FailedSteps:
         self._last = {it.id.thread_run_number: it for it in reversed(self._nodes)}
 
     def followed(self, next_thread: Callable[[NodeRun], ThreadRun | None]) -> Iterator[NodeRun]:
-        """Yields the last step of thread 0, then that of each thread to which the one before leads."""
+        """Yields the last failed step of thread 0, then that of each thread to which `next_thread` leads."""
         node = self._last.get(0)
         while node is not None:
             yield node

@@ -49,6 +49,7 @@ def whole_reason_of(message: str) -> str:
 
 
 def _is_foreign_frame(line: str) -> bool:
+    """Returns whether a line is a frame in a stack trace of Java, .NET or JavaScript."""
     return line.startswith((" ", "\t")) and line.lstrip().startswith("at ")
 
 
@@ -98,7 +99,7 @@ def in_one_line(text: str) -> str:
 def with_frames(name: str, message: str, frames: Iterable[Any], task_frames: str = "") -> str:
     """Returns a failure as a traceback that begins with these `Frame`s, and continues with those of the task.
 
-    The message of a technical error has these; for a business exception, they are `task_frames`.
+    The message of a technical error contains the task's frames. A business exception has them in `task_frames`.
     """
     own = [f'  File "{it.file}", line {it.line}, in {it.function}\n    {it.text}'.rstrip() for it in frames]
     lines = own_part(message.removeprefix(_SERVERS_PREFIX)).splitlines()

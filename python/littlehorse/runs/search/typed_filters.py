@@ -32,8 +32,8 @@ class TypedFilter(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> TypedFilter:
-        """Raises ValueError that contains only the reason."""
-        text.encode()  # the shell passes on bytes that are not UTF-8
+        """Parses one filter. Raises ValueError with the reason alone, so that callers can add the context."""
+        text.encode()  # raises a ValueError if the shell has passed on bytes that are not UTF-8
         found = _OPERATOR.search(text)
         if found is None or found[0] == "!=":
             raise ValueError("write NAME=VALUE, 'NAME in A,B', or a bound in quotes such as 'NAME>=5'")
@@ -75,7 +75,7 @@ class TypedFilter(NamedTuple):
         return VariableValue(str=text)
 
     def _time(self, text: str, declared: DeclaredValue) -> VariableValue:
-        """A bound that is a date includes or excludes the whole day."""
+        """Converts a typed time. A bound that is only a date includes or excludes the whole day."""
         span = parse_span(text)
         is_end_of_day = self.comparison in ("<=", ">") and span.last_ns - span.first_ns > _HOUR_NS
         moment = Timestamp()

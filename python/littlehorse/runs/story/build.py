@@ -186,6 +186,7 @@ def _step(node: NodeRun, details: StepDetails, data: RunData) -> Step:
     kind = node.WhichOneof("node_type") or "nop"
     program, info = data.program(node.wf_spec_id), data.step_info(node)
     title, role, internal = info.title, info.role, info.is_internal
+    # `str` leaves a message as it is: the edges in a builder's errors are the user's own.
     shown = without_edges if program or is_internal(node.node_name) else str
     failures = tuple(
         Failure(problem(failure.failure_name, shown(failure.message), failure.content), failure.was_properly_handled)

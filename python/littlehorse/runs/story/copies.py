@@ -64,6 +64,7 @@ def _open_children(call: Call, run: WfRun, step: NodeRun) -> list[tuple[WfRunId,
     if step.run_child_wf.child_wf_run_id.HasField("parent_wf_run_id"):
         child = find_run(call, step.run_child_wf.child_wf_run_id)
         return [] if child is None or child.status in (COMPLETED, EXCEPTION) else [(child.id, 0)]
+    # 0 is the value of an unset field here, since no step starts thread 0.
     started = {*step.start_multiple_threads.child_thread_ids, step.start_thread.child_thread_id} - {0}
     threads = (thread for thread in run.thread_runs if thread.status not in (COMPLETED, EXCEPTION))
     return [(run.id, thread.number) for thread in threads if thread.number in started]

@@ -51,6 +51,7 @@ def unreached(wf_run_id: WfRunId, correction: VariableCorrection, call: Call) ->
     """Returns a sentence, without a full stop, for each kind of open step that keeps the value before a correction."""
     run: WfRun = call("GetWfRun", wf_run_id)
     name, kind = correction.name, correction.before.WhichOneof("value")
+    # A bool is neither a collection nor a correlation key, so no open step needs to be examined for it.
     threads = [it for it in run.thread_runs if it.status != COMPLETED and kind != "bool"]
     rerun, sentences = "A rerun from that step can use the new value", kept_values(call, run.wf_spec_id, name)
     for thread in threads[:THREADS_MAX]:

@@ -40,6 +40,7 @@ def _as_present(local: VariableDef, value: VariableValue) -> VariableDef:
 
     Without a value, JSON_OBJ stands for an unknown type, which the result leaves unset.
     """
+    # A text such as `<class Order>` only describes an object, so it says nothing about the local's type.
     is_description = value.str.startswith("<") and value.str.endswith(">")
     present = None if is_description else _TYPES.get(value.WhichOneof("value") or "")
     declared = local.type_def.primitive_type

@@ -1,4 +1,8 @@
-"""Finds the schema for the content of an event, for a variable of a run, or for the inputs of a job."""
+"""Finds the schema for the content of an event, for a variable of a run, or for the inputs of a job.
+
+A job is a task that a client starts on its own, as the run of a generated workflow with that one task. Its schemas are
+stored with the TaskDef, whereas those of other workflows are in the WfSpec.
+"""
 
 from __future__ import annotations
 
@@ -32,11 +36,12 @@ def _event_schema(wf_spec: WfSpec, event: str) -> dict[str, Any] | None:
 
 
 def fetch_common_event_schema(call: Call, event: str) -> dict[str, Any] | None:
-    """Returns the schema of an event without a run, if the latest versions of the workflows that have one agree."""
+    """Returns the schema of an event without a run, if the latest versions of all its receivers agree on it."""
     page = find(call, "SearchWfSpec", SearchWfSpecRequest(limit=_VERSIONS_MAX), *ABSENT_CODES)
     names = {id.name for id in page.results} if page and not page.bookmark else set()
     latest = (find(call, "GetLatestWfSpec", GetLatestWfSpecRequest(name=name), *ABSENT_CODES) for name in names)
     found = [schema for wf_spec in latest if wf_spec and (schema := _event_schema(wf_spec, event)) is not None]
+    # A receiver that takes any value has an empty schema, which does not contradict the other receivers.
     found = [schema for schema in found if schema] or found
     return found[0] if found and all(schema == found[0] for schema in found) else None
 
@@ -74,7 +79,7 @@ def fetch_variable_schema(call: Call, run: WfRunId, name: str) -> dict[str, Any]
 
 
 def variable_schema(call: Call, wf_spec: WfSpec, name: str) -> dict[str, Any] | None:
-    """Does the same for all runs of a version."""
+    """Returns the schema of an input or a local in a version; None if no schemas are stored or readable."""
     schemas: dict[str, dict[str, dict[str, dict[str, Any]]]] = schemas_of(wf_spec)
     if not schemas:
         of_job = fetch_input_schema(call, wf_spec)

@@ -98,7 +98,7 @@ class _Steps:
         return () if program is None else program.frames_of_step(node)
 
     def _latest(self, is_wanted: Callable[[NodeRun], bool]) -> NodeRun | None:
-        """Returns the latest of these steps, or the one whose failure has ended the run, in whichever branch."""
+        """Returns the wanted step whose failure has ended the run, in any branch, or else the latest wanted step."""
         found = list(filter(is_wanted, self._data.nodes))
         # The path ends before an error that the workflow has replaced by another one, as a TaskGroup does.
         raised = (context_of(it) for it in self._data.nodes if it.node_name == RAISE)
@@ -109,7 +109,10 @@ class _Steps:
         return max(found, key=lambda node: (node.arrival_time.ToNanoseconds(), node.id.position), default=None)
 
     def _first(self, last: NodeRun, belongs: Callable[[NodeRun], bool]) -> NodeRun:
-        """Returns the first of the consecutive steps that end with `last`; of several rounds, that of the latest."""
+        """Goes back from `last` over the consecutive steps for which `belongs` is true, and returns the first.
+
+        If a loop has repeated these steps, it returns the first step of the latest iteration.
+        """
         steps = [last]
         while steps[-1].id.position > 1:
             before = self._nodes.get((last.id.thread_run_number, steps[-1].id.position - 1))

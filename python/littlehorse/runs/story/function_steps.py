@@ -1,4 +1,8 @@
-"""Shows a step that computes for a Python workflow as the call of a function, without the task that carries it."""
+"""Shows a step that computes for a Python workflow as the call of a function, without the task that carries it.
+
+A computing task is the built-in task by which a worker executes workflow code. Its input `operation` names the code,
+and `values` has the arguments. It is either an activation or, in WfSpecs of earlier releases, one function call.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ def as_call(task: Task, title: str) -> Task:
 
 
 def task_run_as_call(run: TaskRun) -> TaskRun:
-    """Does the same for a TaskRun, whose title is that of its queue."""
+    """Like `as_call`, but for a TaskRun of the contract, which gets the title of its queue."""
     inputs = {input.var_name: input.value for input in run.input_variables}
     if not is_computing(run.task_def_id.name, inputs):
         return _without_placeholder(run)
@@ -72,6 +76,7 @@ def is_activation(run: TaskRun) -> bool:
 
 def _is_activation(operation: VariableValue) -> bool:
     """Returns whether a computing task names the code of a resumable WfSpec, and no call."""
+    # The JSON of a call always lists the keywords of its arguments (see `_arguments`).
     return '"keywords"' not in operation.str
 
 

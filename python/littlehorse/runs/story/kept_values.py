@@ -1,4 +1,9 @@
-"""Finds the places in a Python workflow that keep the old value of a corrected variable (03/E-1824)."""
+"""Finds the places in a Python workflow that keep the old value of a corrected variable (03/E-1824).
+
+A correction replaces the variable, and the inputs of open tasks that the server reads from it. It cannot reach a value
+that the code has already computed from the variable, as in `charge(total * 2)`, or one that an inner function has
+taken. This module searches the source for such lines, so that the operator can be warned.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +32,7 @@ def kept_values(call: Call, id: WfSpecId, name: str) -> list[str]:
     for node in (it for it in ast.walk(main) if isinstance(it, ast.Call)):
         if (task := tasks.get((node.end_lineno or 0, node.end_col_offset or 0))) is not None:
             given = [found for it in (*node.args, *node.keywords) if (found := own.intersection(ast.walk(it)))]
+            # The correction reaches the call if its node reads the variable for each argument that mentions it.
             is_reached = len(given) <= sum(reads(it, name) for it in task.variables)
             kept = kept.difference(*given) if is_reached else kept.union(*given)
     if not (lines := sorted({it.lineno for it in kept})):

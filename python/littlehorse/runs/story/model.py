@@ -66,8 +66,8 @@ class Worker:
 class Turn:
     """The place of a task or run that waits for a limit.
 
-    `running` of the same `value` have a permit, and `before` wait before it. With `waits_for_period`, it waits until
-    the period of `starts` earlier ones is over.
+    Of those with the same `value` of the input `by`, `running` have a permit and `before` are ahead in the queue.
+    With `waits_for_period`, the limit's period has already had `starts` starts, and the wait lasts until it is over.
     """
 
     limit: str

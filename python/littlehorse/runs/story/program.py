@@ -47,6 +47,7 @@ class Function:
         # The function may be indented.
         text = "\n".join(("if True:" if self.lines[0][:1].isspace() else "", *self.lines))
         try:
+            # The text has one added line above the function, which therefore begins at line 2.
             return ast.increment_lineno(parse_module(text), self.first_line - 2)
         except (SyntaxError, ValueError, RecursionError):
             return None
@@ -113,7 +114,7 @@ class Program:
         return Frame(name, next(shown, file), line, "")
 
     def has_frame(self, frame: Frame) -> bool:
-        """Returns whether a line is the same in this version."""
+        """Returns whether this version has the frame's text at the same line of the same function."""
         return bool(frame.text) and any(it.frame(frame.line) == frame for it in self.functions)
 
     def frames_of(self, thread: str, node: str) -> tuple[Frame, ...]:

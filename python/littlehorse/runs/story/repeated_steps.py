@@ -69,7 +69,10 @@ def _steps_after(first: NodeRun, nodes: Sequence[NodeRun]) -> list[NodeRun]:
 
 
 def _unanswered_tasks(steps: Sequence[NodeRun], own_thread: int) -> set[tuple[int, int, int]]:
-    """Returns the places of the tasks of other threads that keep their keys in a rerun from an error (04/E-2410)."""
+    """Returns the `_order` of each task of another thread that keeps its key in a rerun from an error.
+
+    That applies to the only task of a thread, if it has neither a result nor a business exception (04/E-2410).
+    """
     tasks: dict[int, list[NodeRun]] = {}
     for node in steps:
         if _kind(node) == "task" and node.id.thread_run_number != own_thread:

@@ -1,4 +1,8 @@
-"""Finds the thread to rescue in a failed run. It may belong to a child thread or a child run."""
+"""Finds the thread to rescue in a failed run. It may belong to a child thread or a child run.
+
+The server computes a plan for the rescue, and this module turns the plan into requests. A rescue must be forced if the
+workflow has already reacted to the failure, for example with later steps that the rescue cannot undo.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ from littlehorse.runs.story.run_data import Call, find_run, list_node_runs
 from littlehorse.text.run_ids import run_id_of
 
 _SUPPLIED_RESULT_TAG = b"\xa2\x4c"
-"""That of the field 1220, which the server adds to the request (rust/lh_proto/build.rs)."""
+"""The protobuf tag of the field 1220, which extends the contract's request (rust/lh_proto/build.rs)."""
 
 
 def rescue_plan(call: Call, wf_run_id: WfRunId, *, force: bool = False, migrate: bool = False) -> RescuePlan:
@@ -60,7 +64,7 @@ def plan_in(history: WfRunHistory, *, force: bool = False, migrate: bool = False
     """Returns the plan in the history of a run, if it has any. A refusal says whether `force` would help."""
     if history.has_replays and history.rescue.reason == RescuePlan.LATER_STEPS:
         plan = copy.copy(history.forced_rescue if history.HasField("forced_rescue") else history.rescue)
-        # Its replay finds out whether those steps matter to the new code.
+        # No force is needed, because the replay finds out whether the later steps matter to the new code.
         if any(run.wf_run_id == plan.wf_run_id for run in replayed_runs(plan, migrate=migrate)):
             for name in ("reason", "refusal", "forbids_skip"):
                 plan.ClearField(name)
@@ -141,6 +145,8 @@ def supplying_request(
     supplied = SuppliedResult()
     supplied.value.CopyFrom(write(task_def.return_type.return_type))
     supplied.value.SetInParent()
+    # The generated class lacks the field. Serializing a bytes field and dropping its one-byte tag yields the length
+    # prefix and the content, which are then appended under the right tag.
     length_and_content = VariableValue(bytes=supplied.SerializeToString()).SerializeToString()[1:]
     request = planned_request(plan, skips=True)
     request.MergeFromString(_SUPPLIED_RESULT_TAG + length_and_content)

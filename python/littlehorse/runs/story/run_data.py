@@ -88,7 +88,7 @@ class RunData:
     thrown: list[WorkflowEvent] = field(default_factory=list)
     archived: list[ThreadRun] = field(default_factory=list)
     workers: dict[str, TaskWorkerGroup | None] = field(default_factory=dict)
-    # What waits for limits, by task guid; that of the run itself has an empty one.
+    # The waits for limits, by task guid. The wait of the run itself has the empty guid.
     permit_waits: dict[str, GetPermitWaitResponse] = field(default_factory=dict)
     # The end of the delay of its start, while it lasts.
     starts_at: Timestamp | None = None
@@ -98,7 +98,7 @@ class RunData:
     left_out: int = 0
     # The sources of a Python workflow, by major version and revision. A migrated run has several.
     programs: dict[tuple[int, int], Program | None] = field(default_factory=dict)
-    # What a builder has said about its steps, likewise.
+    # What a builder has said about its steps, by version, and then by the names of ThreadSpec and node.
     built: dict[tuple[int, int], dict[tuple[str, str], StepInfo]] = field(default_factory=dict)
     # The traceback with which a run of a resumable WfSpec has failed. It is fetched with the sources.
     traceback: tuple[TracebackEntry, ...] = ()
@@ -273,7 +273,7 @@ def fetch_current_steps(call: Call, run: WfRun) -> RunData:
     data = RunData(run)
     threads = [thread for thread in run.thread_runs if thread.status in (RUNNING, HALTING, HALTED)]
     if run.status in (ERROR, EXCEPTION):
-        # `_add_origin` adds the others, unless the run has stored no outcome.
+        # `_add_origin` adds the steps of the other failed threads, unless the run has stored no outcome.
         threads = [thread for thread in run.thread_runs if thread.status in (ERROR, EXCEPTION)]
         threads = threads[:1] if outcome_of(run).path else threads
     if cancellation_of(run) is not None:
@@ -330,6 +330,7 @@ def add_workers(groups_of: Callable[[str], list[TaskWorkerGroup | None]], data: 
         # Built-in steps go to the workers of their workflow, and to those that name none (04/TW-81).
         workflows = (data.run.wf_spec_id.name, "") if name == COMPUTING_TASK else ()
         groups = [group for workflow in workflows for group in groups_of(step_queue(workflow)) if group is not None]
+        # If either queue has no group, the group of the shared TaskDef is shown.
         if len(groups) == 2:
             workers = {id: worker for group in groups for id, worker in group.task_workers.items()}
             data.workers[name] = TaskWorkerGroup(id=groups[0].id, task_workers=workers)

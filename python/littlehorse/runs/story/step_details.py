@@ -246,7 +246,7 @@ def _next_attempt(run: TaskRun) -> Timestamp | None:
 def _problem(attempt: TaskAttempt) -> Problem | None:
     case = attempt.WhichOneof("result")
     if case == "error":
-        is_declined = attempt.status == TaskStatus.TASK_SCHEDULED  # 04/E-1300
+        is_declined = attempt.status == TaskStatus.TASK_SCHEDULED  # a declined task stays queued (04/E-1300)
         return problem("declined" if is_declined else LHErrorType.Name(attempt.error.type), attempt.error.message)
     if case == "exception":
         return problem(attempt.exception.name, attempt.exception.message, attempt.exception.content)

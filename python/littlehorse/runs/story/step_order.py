@@ -22,9 +22,11 @@ def nodes_in_order(thread: ThreadSpec) -> list[str]:
 
     Builders and resumable WfSpecs number their nodes in this order. Compiled ones are ordered along the edges.
     """
+    # Names without a number come last.
     names = sorted(thread.nodes, key=lambda name: (1 << 31 if (number := node_number(name)) is None else number, name))
     if ACTIVATION_NODE in thread.nodes or not any(map(is_internal, names)):
         return names
+    # A depth-first search; the reverse of the order in which it finishes nodes follows the edges.
     finished: list[str] = []
     seen: set[str] = set()
     pending = [(name, False) for name in names if thread.nodes[name].HasField("entrypoint")]
@@ -39,7 +41,10 @@ def nodes_in_order(thread: ThreadSpec) -> list[str]:
 
 
 def drawn_edges(node: Node) -> list[str]:
-    """Returns the nodes that can follow one of a resumable WfSpec in the source. Its other edges are shortcuts."""
+    """Returns the nodes that can follow one of a resumable WfSpec in the source. Its other edges are shortcuts.
+
+    An edge that exists only for drawing has a literal bool as its condition.
+    """
     edges = (it for it in node.outgoing_edges if it.sink_node_name != ACTIVATION_NODE)
     is_start = node.HasField("run_child_wf")
     return [it.sink_node_name for it in edges if is_start or it.condition.literal_value.HasField("bool")]

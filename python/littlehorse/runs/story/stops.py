@@ -27,6 +27,7 @@ class Stops:
         """Returns whether the next attempt of a task is not handed out (04/TW-15a). Other PENDING ones are retries."""
         if task.status != TASK_PENDING or is_held(task):
             return False
+        # A first attempt is no retry, so it can only be pending because it was withdrawn.
         if self._is_cancelled or len(task.attempts) == 1:
             return True
         is_reminder = task.source.HasField("user_task_trigger")
@@ -34,12 +35,12 @@ class Stops:
         thread = self._threads.get(node.thread_run_number, self._threads.get(0))
         if thread is None:
             return False
-        # A retry keeps its thread at the node, and from halting.
+        # While a retry is pending, its thread stays at the node and cannot finish halting. So this is no retry.
         if not is_reminder and (
             thread.status not in (RUNNING, HALTING) or thread.current_node_position != node.position
         ):
             return True
-        # A reminder outlives its thread.
+        # The reminder of a user task outlives its thread, so the nearest open thread above it decides.
         while thread.number and thread.status in (COMPLETED, ERROR, EXCEPTION):
             thread = self._threads.get(thread.parent_thread_id, self._threads[0])
         return self._has_reason(thread, "manual_halt", "halted_by_parent")

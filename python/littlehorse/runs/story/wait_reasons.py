@@ -40,7 +40,7 @@ class WaitReason:
     """A reason why a thread waits, or the failure that ended the run.
 
     `subject` is the name of the cause: a TaskDef, an event, a form, a child run. `words` is a sentence without a full
-    stop; `moment` belongs to its end. `task_def` names the queue of a task, which differs from `subject` for a function
+    stop; `moment` completes it. `task_def` names the queue of a task, which differs from `subject` for a function
     of a Python workflow. `since` is when the state that `words` describes began; None if the run does not record
     that, as for a stop.
     """
@@ -76,10 +76,11 @@ def wait_reasons(story: Story) -> tuple[WaitReason, ...]:
         has_begun = any(step.failures for thread in story.threads for step in thread.steps)
         return (WaitReason("turn", story.turn.limit, words, 0, 0, None if has_begun else story.started),)
     found = [wait for thread in story.threads for wait in _of_thread(thread)]
+    # The run does not wait for the events of `@on` handlers, and a timeout is rarely the main reason.
     roles = {thread.number: thread.steps[-1].role for thread in story.threads if thread.steps}
     found = [wait for wait in found if roles.get(wait.thread) != "handler"]
     others = [wait for wait in found if wait.kind != "threads" and roles.get(wait.thread) != "deadline"]
-    # No branch continues before the activation has ended.
+    # An open activation comes first, because no branch continues before it has ended.
     return tuple(sorted(others or found, key=lambda wait: roles.get(wait.thread) != "activation"))
 
 

@@ -39,7 +39,7 @@ def branch_title(steps: Sequence[Step], function: str, program: Program | None) 
 def arranged(threads: Sequence[Thread]) -> Iterator[Thread]:
     """Yields the threads that have something to show. Each branch begins at a step of thread 0, if that is known."""
     main = next((it for it in threads if it.number == 0), None)
-    # Other steps wait for their own operation.
+    # Only these steps can have started a branch. At any other step, thread 0 waits for an operation of its own.
     starts = [it for it in main.steps if it.role == "join" or it.passes_on] if main else []
     times = [it.arrived.ToNanoseconds() for it in starts]
     for thread in threads:
