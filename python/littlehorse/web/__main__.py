@@ -36,7 +36,7 @@ def main() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
         with contextlib.suppress(OSError):  # some containers forbid it
             Path("/proc/self/oom_score_adj").write_text(_OOM_SCORE)
-    # systemd sends it to all processes of a service. The server decides when this one stops.
+    # systemd sends SIGTERM to all processes of a service, but the server decides when this process stops.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     handler = logging.StreamHandler()
     handler.setFormatter(_RecordFormatter())

@@ -28,7 +28,7 @@ LOGIN = "/api/login"
 LOGOUT = "/api/logout"
 # Path to which the provider redirects the browser.
 LOGIN_CALLBACK = "/login"
-# Each open page of a run occupies one while it waits for progress.
+# Each open page of a run occupies a thread while it waits for progress.
 THREADS_MAX = 256
 # More than the filters of any page.
 _FIELDS_MAX = 50

@@ -69,7 +69,7 @@ class _Connection(H11Protocol):
 
     @property
     def is_waiting(self) -> bool:
-        """Whether it waits for the client to complete a request, or to read a response."""
+        """Whether the connection waits for the client to complete a request, or to read a response."""
         return self.cycle is None or self.cycle.response_complete or self.cycle.more_body or self.flow.write_paused
 
     def cut(self) -> None:
@@ -138,7 +138,7 @@ class HttpListener:
         self._certificate = certificate
         self._on_close = on_close
         if certificate is not None:
-            # asyncio has no option for it.
+            # asyncio has no option for the size of its TLS read buffer.
             asyncio.sslproto.SSLProtocol.max_size = TLS_READ_BYTES
         self._config = Config(
             self._call,

@@ -14,13 +14,14 @@ from starlette.datastructures import Headers
 
 from littlehorse.web.dashboard.response import RequestError
 
-# Pages of another origin can only send it after a CORS preflight request, which is never granted.
+# Pages of another origin can only send this header after a CORS preflight request, which is never granted.
 OWN_HEADER = "X-Littlehorse-Dashboard"
 _NAMES = ("localhost", "127.0.0.1", "[::1]")
-# What some proxy resolves, merges, takes for the end of the path, or decodes a second time. No id or name has these.
+# The parts of a path that some proxy resolves, merges, takes for the end of the path, or decodes a second time. No id
+# or name contains them.
 _NOT_NORMAL = re.compile(r"//|/\.\.?(?:/|\Z)|[\\;?#%\x00-\x1f\x7f]")
 _ENCODED_SLASH = re.compile("%2[Ff]")
-# Headers that decide who may do what. Of several, a proxy may check or set the last, and routes read the first.
+# Headers that decide who may do what. If one is repeated, a proxy may use the last value, and routes the first.
 _SINGLE_HEADERS = frozenset(
     (b"authorization", b"tenant-id", b"origin", b"sec-fetch-site", b"content-type", b"x-littlehorse-login")
 )

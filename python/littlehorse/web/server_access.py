@@ -30,7 +30,7 @@ TOKEN = re.compile(r"[\x21-\x7e]+")
 # A remote server may be restarted with other settings. Each check is a refused call in its audit log.
 CHECK_INTERVAL_SECONDS = 30.0
 CHECK_SECONDS = 10.0
-# Each call names its tenant, and a refusal is the caller's to repeat.
+# Each call names its tenant, and the HTTP client decides whether to repeat a refused call.
 _DIRECT_SETTINGS: dict[str, Any] = {
     "tenant": None,
     "keepalive_ms": 45_000,
@@ -68,6 +68,7 @@ class ServerAccess:
         self._direct_channel: AsyncDirectChannel | None = None
         self.waits = ServerWaits()
         self._check: asyncio.Future[bool] | None = None
+        # No check is ever due if only this machine is served, or if the server is known to demand tokens.
         self._checked_until = 0.0 if self._is_published and not settings.is_server_checked else float("inf")
 
     def channel(self) -> grpc.aio.Channel:

@@ -1,4 +1,4 @@
-"""Parses the JSON of requests, within limits that keep one request from delaying the others."""
+"""Parses the JSON of requests, within limits that keep one request from delaying other requests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ INLINE_BYTES_MAX = 16 * 1024
 
 T = TypeVar("T")
 
-# One at a time, because a parsed body can take thirty times its size.
+# Large bodies are converted one at a time, because a parsed body can take thirty times its size.
 _LARGE_BODIES = ThreadPoolExecutor(1, thread_name_prefix="large body")
 
 

@@ -51,7 +51,7 @@ async def send_to_key(
     *,
     by_id: bool = False,
 ) -> tuple[SentEvent, bool]:
-    """Sends a correlated event. Also returns whether it was dropped because its key takes one only, and has another.
+    """Sends a correlated event. Also returns whether it was dropped because its key already has its only event.
 
     With `by_id`, an event whose id is known is a duplicate whatever its content.
     """
@@ -150,7 +150,7 @@ async def _post_with_start(call: Call) -> Response:
 async def _differs_for_run(
     connection: CallerConnection, id: ExternalEventId, sent: VariableValue, stored: VariableValue
 ) -> bool:
-    """The server has converted the content by the schema of the run, if that has one."""
+    """Returns whether a repeated event has other content, allowing for the conversion by the run's schema."""
     if not differs(sent, stored):
         return False
     run = await connection.read(connection.rpcs.GetWfRun, id.wf_run_id)

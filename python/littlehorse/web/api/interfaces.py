@@ -78,7 +78,7 @@ class WorkflowInterface:
         self.filters |= {name: {"type": "string"} for name in self.fields}
         declared = declared_values(workflow.wf_spec)
         self.ranges = {name: schema for name, schema in self.filters.items() if declared[name].kind in ORDERED}
-        """Those that a search can also limit to a range."""
+        """The filters that a search can also limit to a range."""
         is_derived = not (workflow.is_checked or workflow.signature)
         optional = schemas.keys() - set(workflow.schema["required"]) if is_derived else set()
         properties = {name: _or_null(each) if name in optional else each for name, each in schemas.items()}
@@ -90,7 +90,7 @@ class WorkflowInterface:
         return self._values(data, drops_unknown=False)
 
     def read_payload(self, data: dict[str, Any]) -> dict[str, VariableValue]:
-        """Does the same for parts of a webhook's payload, whose sender may add fields to objects at any time."""
+        """Converts the inputs from a webhook's payload. Unknown nested fields are dropped, as senders may add them."""
         if unknown := sorted(data.keys() - self.input_schema["properties"].keys()):
             raise ValueMismatch(f"{self.id.name} has no input {', '.join(unknown)}")
         return self._values(data, drops_unknown=True)
@@ -143,7 +143,7 @@ class WorkflowInterface:
             raise invalid_value(name, error) from error
 
     def differs(self, name: str, sent: VariableValue, stored: VariableValue) -> bool:
-        """Returns whether the server certainly did not make the value of a variable of this input."""
+        """Returns whether the `stored` value of an input certainly did not result from the `sent` value."""
         if not self._workflow.is_checked:
             return differs(sent, stored)
         schema = self.input_schema["properties"][name] | {"$defs": self.input_schema["$defs"]}
@@ -157,7 +157,7 @@ def _or_null(schema: Schema) -> Schema:
 
 
 def _without_defaults(record: Schema) -> Schema:
-    """The server applies the defaults of inputs."""
+    """Returns the schema of the inputs without their defaults, which are left to the server to apply."""
     properties = record["properties"].items()
     return record | {"properties": {name: {k: it[k] for k in it.keys() - {"default"}} for name, it in properties}}
 
@@ -215,7 +215,7 @@ async def fetch_event(connection: CallerConnection, name: str) -> EventInterface
 
 
 async def fetch_event_if_permitted(connection: CallerConnection, name: str) -> EventInterface:
-    """Does the same, but without the type for a caller that may only send events."""
+    """Like `fetch_event`, but a caller that may only send events gets a description without a type."""
     try:
         return await fetch_event(connection, name)
     except NotAllowed:
@@ -230,7 +230,11 @@ class InterfaceCache(Generic[T]):
         self._entries: dict[tuple[Metadata, str], tuple[float, asyncio.Future[T]]] = {}
 
     async def use(self, connection: CallerConnection, name: str, attempt: Callable[[T], Awaitable[R]]) -> R:
-        """Returns the result of `attempt`. Only a description that is newer than this call can cause a rejection."""
+        """Calls `attempt` with the description of `name`, and returns its result.
+
+        A cached description may predate a deployment. If `attempt` rejects the request with it, the description is
+        fetched again and `attempt` is repeated, so only a description that is newer than this call causes a rejection.
+        """
         key, now = (connection.metadata, name), time.monotonic()
         began, fetched = self._entries.get(key, (0.0, None))
         if fetched is not None and now < began + CACHE_SECONDS:
@@ -242,6 +246,7 @@ class InterfaceCache(Generic[T]):
                 except (ValueMismatch, InvalidRequest):
                     pass  # a deployment may have changed the types; the second attempt reports the error
         began, fetched = self._entries.get(key, (0.0, None))
+        # A fetch that another request has begun since this call started is recent enough to be shared.
         if fetched is None or began <= now:
             fetched = asyncio.ensure_future(self._fetch(connection, name))
             self._entries.pop(key, None)

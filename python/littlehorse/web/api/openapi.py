@@ -171,7 +171,7 @@ class _Document:
 
 def _with_own_keywords(schema: Schema) -> Schema:
     """Says in standard terms what our keywords add. Aliases are patterns, so that generated classes have one name."""
-    if bounds := schema.get(BOUNDS) or schema.get(FORMAT_BOUNDS):  # JSON Schema has none for text
+    if bounds := schema.get(BOUNDS) or schema.get(FORMAT_BOUNDS):  # JSON Schema has no bounds for text
         notes = (schema.get("description"), *(f"{keyword} {bound}" for keyword, bound in bounds.items()))
         return schema | {"description": ", ".join(filter(None, notes))}
     aliased = {name: each for name, each in schema.get("properties", {}).items() if each.get(ALIASES)}

@@ -1,4 +1,7 @@
-"""Declares an operation once, for the router and for the document, and parses its requests by that declaration."""
+"""Declares an operation once, for the router and for the document, and parses its requests by that declaration.
+
+An operation is here one method at one path of the HTTP API, as in OpenAPI, and the document is the OpenAPI document.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,7 @@ class Services:
     async def start_with(
         self, connection: CallerConnection, name: str, start: Callable[[WorkflowInterface], Awaitable[T]]
     ) -> T:
-        """Returns the result of a start. The workflow of a task first gets the inputs that only its TaskDef has."""
+        """Returns the result of a start. The workflow of a task's jobs is updated if it refuses the inputs."""
         try:
             return await self.workflows.use(connection, name, start)
         except (ValueMismatch, InvalidRequest):

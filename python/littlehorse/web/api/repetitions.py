@@ -1,4 +1,8 @@
-"""Recognises a key that is used again with other values, whose sender would take the first request for its own."""
+"""Recognises an idempotency key that is used again with other values.
+
+Answering such a request as a repetition would make its sender believe that the new values were accepted. But the server
+converts and masks values before it stores them, so these functions only report differences that are certain.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +19,9 @@ _MASK = VariableValue(str="*****")
 
 
 def differs(sent: VariableValue, stored: VariableValue) -> bool:
-    """Returns whether the server certainly did not make `stored` of `sent`.
+    """Returns whether the server certainly did not derive `stored` from `sent`.
 
-    It masks values, also within structs, and replaces null by defaults.
+    The server masks values, also within structs, and replaces null by defaults, so a mask or a null proves nothing.
     """
     case = sent.WhichOneof("value")
     if case is None or stored == _MASK:
@@ -40,12 +44,12 @@ def differs(sent: VariableValue, stored: VariableValue) -> bool:
 
 
 def differs_by_schema(sent: VariableValue, stored: VariableValue, schema: Schema) -> bool:
-    """Does the same for a value that the server has converted by a schema: its names, spellings and defaults."""
+    """Like `differs`, for a value whose names, notation and defaults the server has normalised by a schema."""
     read = reader_of(schema, drops_unknown=True)
     contents = [unwrapped(to_json(each)) if schema.get(WRAPPED) else to_json(each) for each in (sent, stored)]
     try:
         ours, theirs = map(read, contents)
-    except ValueMismatch:  # only the server can read it, but that makes a container of no other kind of value
+    except ValueMismatch:  # only the server can read it; it never converts between objects, lists and scalars
         kinds = {type(each) if isinstance(each, dict | list) else None for each in contents if each is not None}
         return stored != _MASK and len(kinds) > 1
     is_time = stored.HasField("utc_timestamp")

@@ -74,7 +74,7 @@ async def state_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
 async def _result_of(connection: CallerConnection, run: WfRun) -> dict[str, Any]:
     found = await outcome(connection, run)
     result = found.pop("output", None)
-    # A result can also have this text.
+    # A real result may equal the mask, so only the history can tell whether it is masked.
     if result == MASK and (await connection.call_admin("GetWfRunHistory", run.id)).has_masked_output:
         return {"is_masked": True}
     if is_wrapper(result) and (wf_spec := await connection.read(connection.rpcs.GetWfSpec, run.wf_spec_id)):

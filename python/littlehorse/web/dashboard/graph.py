@@ -94,7 +94,7 @@ def _variable(declared: ThreadVarDef) -> dict[str, Any]:
         "isRequired": declared.required,
         "isSearchable": declared.searchable,
         "isMasked": variable.masked_value or variable.type_def.masked,
-        "isInherited": declared.access_level == 2,
+        "isInherited": declared.access_level == 2,  # INHERITED_VAR
         "default": to_json_value(variable.default_value, LIST_TEXT_MAX) if variable.HasField("default_value") else None,
     }
 
@@ -124,6 +124,7 @@ def _node(name: str, node: Node) -> dict[str, Any]:
 def caught_failures(handler: FailureHandlerDef) -> str:
     """Returns the failures that a handler catches, e.g. `any error`."""
     if handler.HasField("any_failure_of_type"):
+        # The contract's enum has 0 for errors and 1 for exceptions.
         return "any exception" if handler.any_failure_of_type else "any error"
     return handler.specific_failure or "any failure"
 

@@ -29,7 +29,7 @@ class Incident:
 
 @dataclass(frozen=True, slots=True)
 class VersionShare:
-    """Of the `runs` of this version and later ones, `failed` failed at a step; at least as many, unless `is_exact`."""
+    """Of the `runs` of this and later versions, `failed` failed at a step. That is a minimum unless `is_exact`."""
 
     version: Version
     failed: int
@@ -90,6 +90,8 @@ def version_share(
     ended = sum(it.runs for it in others if it.last_ms < deployed)
     continuing = sum(it.runs for it in others) - ended
     most = min(cause.runs, newer["ERROR"])
+    # Two lower bounds: the failures of newer versions that no other cause can explain, and the failures of this cause
+    # that older versions cannot account for.
     least = min(most, max(newer["ERROR"] - continuing, cause.runs - (older["ERROR"] - ended)))
     if least < _ATTRIBUTED_SHARE_MIN * cause.runs:
         return None

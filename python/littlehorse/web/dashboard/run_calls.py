@@ -40,7 +40,7 @@ class RunCalls:
 
     @property
     def is_complete(self) -> bool:
-        """Whether further requests would find no further steps than the new ones."""
+        """Whether all existing steps have been read, or the maximum number of steps has been reached."""
         return self._reader.is_complete or len(self.records.steps) >= STEPS_MAX
 
     def advance(self, run: WfRun) -> None:

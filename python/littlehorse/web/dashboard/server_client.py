@@ -46,7 +46,7 @@ _CREATION_TIME_SECONDS = 600.0
 _WORKERS_SECONDS = 1.0
 _VARIABLES_MAX = 1000
 _TENANT_LENGTH_MAX = 250
-# The server accepts 16 KiB of headers, and the others of a call take more than 512 bytes.
+# The server accepts 16 KiB of headers, and the other headers of a call take more than 512 bytes.
 _TOKEN_LENGTH_MAX = (16 << 10) - 512
 # The steps of a run are kept while its page is open, with those of the child runs that are open in it.
 _SMALL_RUNS_CACHED = 30

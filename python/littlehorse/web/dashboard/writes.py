@@ -91,7 +91,7 @@ def write(client: ServerClient, rpc: str, body: bytes, user: str) -> bytes:
 
 
 def _rescue(client: ServerClient, body: bytes, user: str) -> Any:
-    """Refuses a rescue that would not be exact, and redirects a retry to the child run in which the failure began.
+    """Refuses a rescue that its plan forbids, and redirects a retry to the child run in which the failure began.
 
     Beside the fields of the contract's request, the body may have `force` and `migrate`, or `dismiss`. With
     `preview`, the response has the `lines` that say what the latest version would do, and its `refusal`.
@@ -184,7 +184,7 @@ def repair_of(client: ServerClient, body: bytes) -> Struct:
         request.update({"task": _task_filter(client, arguments["task"]), "previews": True})
     if arguments.get("migrates") is True:
         status = search.get("status", "") if arguments.get("does") == "rerun" else "RUNNING"
-        put_plans_of_failed_runs(client.call, query.text("workflow"), status)  # the repair reports those without one
+        put_plans_of_failed_runs(client.call, query.text("workflow"), status)  # runs without a plan are reported
     if arguments.get("does") == "cancel" or search.get("status") == "EXCEPTION":
         request.update({"search": search})
     if arguments.get("does") == "rerun":

@@ -12,7 +12,7 @@ from littlehorse.web.dashboard.pages import Viewer
 
 # An unused session ends after this time, so that a login lasts for a working day.
 IDLE_SECONDS = 12 * 3600.0
-# Each takes about 20 KB, and the definitions that its pages have shown.
+# Each session takes about 20 KB, plus the definitions that its pages have shown.
 SESSIONS_MAX = 10_000
 # So that one user cannot end the sessions of the others.
 SESSIONS_PER_USER_MAX = 100
@@ -21,7 +21,7 @@ SESSIONS_PER_USER_MAX = 100
 @dataclass(slots=True)
 class _Session:
     viewer: Viewer
-    # That of the login, and never a renewed one: a logout may reveal it, so the sooner it expires the better.
+    # The ID token of the login. It is never renewed: a logout may reveal it, so the sooner it expires the better.
     id_token: str
     used: float = field(default_factory=time.monotonic)
 

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 ACCESS_TOKEN, ID_TOKEN = "access_token", "id_token"
 # Tokens are renewed this long before they expire.
 MARGIN_SECONDS = 30.0
-# During an outage of the provider, the requests of a session do not each wait for it.
+# The pause after a failed renewal, so that not every request waits for a provider that is down.
 RETRY_SECONDS = 5.0
 
 

@@ -50,6 +50,7 @@ class _SetupError(Exception):
 
 @lru_cache(maxsize=1)
 def _load(file: Path, period: int) -> dict[str, Webhook] | None:
+    """Reads the webhooks; None if that fails. `period` only serves as a cache key, so that the cache expires."""
     try:
         return load_webhooks(file)
     except ValueError as error:

@@ -4,6 +4,18 @@
 its parallel work. `progress` reads a run, and `trail` follows one of its threads through the items, with
 `failures`, `rounds` and `counterparts`. `drawing`, `started` and `lanes` turn all that into `blocks`, which `layers`
 arranges. `resumable` first gives a resumable WfSpec and its runs the form that these expect.
+
+The terms of this folder:
+
+    item    a step, a decision or a group of them, which is drawn as one unit (`flow.Item`)
+    flow    the items of one ThreadSpec with the links between them
+    plan    a ThreadSpec with its flow, prepared for drawing (`scene.Plan`)
+    trail   the way that one thread of a run has taken through a flow
+    visit   one execution of a step, which is a NodeRun
+    round   one iteration of a loop
+    block   a rectangle of shapes; unrelated to the blocks of the compiler
+    card    the box of a step; a pill is a box with one line, and a frame is a box around a block
+    lane    a block that stands beside others, such as a parallel thread or a handler
 """
 
 from __future__ import annotations

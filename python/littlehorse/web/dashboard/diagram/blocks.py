@@ -54,7 +54,7 @@ class Block:
         self.height = max(self.height, y + part.height)
 
     def connect(self, points: Sequence[Point], *, is_taken: bool, has_arrow: bool = False, style: str = "flow") -> None:
-        """Adds a line. Points at which it does not turn are left out."""
+        """Adds a line. Points at which the line does not turn are left out."""
         corners = [points[0]]
         for point in points[1:]:
             if len(corners) > 1 and any(corners[-2][at] == corners[-1][at] == point[at] for at in (0, 1)):

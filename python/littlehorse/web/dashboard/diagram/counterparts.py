@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 
 
 class Counterparts:
-    """The nodes of `plan` for those of other versions. They have the same title and kind, and are equally many."""
+    """Maps the nodes of other versions to the nodes of `plan`.
+
+    Numbers of nodes change between versions, so nodes are matched by title and kind, in order. If the versions have
+    different numbers of nodes with one title and kind, the match would be a guess, and these nodes get none.
+    """
 
     def __init__(self, client: ServerClient, plan: Plan) -> None:
         self._client, self._plan = client, plan
@@ -39,7 +43,7 @@ class Counterparts:
 
 
 def counterparts_in(old: WfSpec, old_thread: str, new: WfSpec, new_thread: str) -> dict[str, str]:
-    """Returns the node of the new ThreadSpec for each node of the old one that has one."""
+    """Returns the node of the new ThreadSpec for each node of the old ThreadSpec that has a counterpart."""
     found = _alike(new, new_thread)
     return {
         name: found[alike][at]

@@ -1,4 +1,9 @@
-"""Draws a thread with everything that it starts: threads, handlers and child runs."""
+"""Draws a thread with everything that it starts: threads, handlers and child runs.
+
+Each item of the thread's flow (`flow.py`) becomes a block of shapes (`blocks.py`), and `layers.py` arranges these
+blocks. The same code draws a workflow and a run. In a run, the thread's `Trail` says which items and links it has
+taken; in the diagram of a workflow (`_is_plan`), everything counts as taken.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +91,8 @@ class _Drawing:
     def _is_taken(self, source: Item, target: Item) -> bool:
         if self._trail is None:
             return self._is_plan
-        # A heading has no node, and neither has the start of a loop without a test.
+        # A heading such as "on any exception" has no node, and neither has the start of a loop without a test. The link
+        # from such an item counts as taken if its target was reached.
         if not source.nodes:
             return self._trail.has_reached(target)
         return self._trail.has_moved(source.nodes, target.nodes or target.links[0].target.nodes)
@@ -102,6 +108,7 @@ class _Drawing:
             for link in item.links if item is not end else ():
                 source, is_taken = index[item], self._is_taken(item, link.target)
                 if link.label:
+                    # The link is split in two at its label. An empty item stands for the label in `index`.
                     links.append((source, Item("point", []), is_taken, False))
                     source = index[links[-1][1]] = len(drawn)
                     drawn.append(blocks.label(link.label, is_taken))
@@ -136,7 +143,8 @@ class _Drawing:
             if self._trail is not None and starts and self._trail.failures.has_handled_child(starts[-1]):
                 place = replace(place, is_handled=True)
             return self._with_sides(item, draw_child(place, self._step(item), node, visits, _draw_thread), [])
-        # The wait for these threads is not on all ways from here, or is after the loop around this step.
+        # A start remains a plain step if `structure.py` could not pair it with a wait, for example because the wait is
+        # not on all ways from here. Its threads are then drawn beside it.
         is_start = self._nodes[item.nodes[0]].WhichOneof("node") in STARTS
         lanes = [(lane, "flow") for lane in self._threads.draw_started(item)] if is_start else []
         return self._with_sides(item, blocks.card(self._step(item)), lanes)

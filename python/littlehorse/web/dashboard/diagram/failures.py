@@ -1,4 +1,4 @@
-"""Tells the failure that has ended a thread from those after which it has continued."""
+"""Distinguishes the failure that has ended a thread from the failures after which the thread has continued."""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""Reduces a ThreadSpec to its flow: the steps, the decisions that matter, and the links between them."""
+"""Reduces a ThreadSpec to its flow: the steps, the decisions that matter, and the links between them.
+
+A ThreadSpec has many nodes that mean nothing to people, such as the NOP at which the two sides of an `if` meet. The
+flow is a smaller graph of `Item`s, each of which stands for one or more nodes:
+
+    nodes:  entrypoint → NOP → run child → wait for child → NOP → exit
+    flow:   start → step (both nodes of the child run) → end
+
+`structure.py` then folds the loops and the parallel work of a flow into single items.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +39,12 @@ class Link:
 
 @dataclass(eq=False, slots=True)
 class Item:
-    """One or more nodes that are drawn as one. A `point` or a `leave` has the nodes of the item that it stands for."""
+    """One or more nodes that are drawn as one.
+
+    `structure.py` adds four kinds. A `loop` and a `parallel` contain other items. A `point` is an invisible item at
+    which their body begins or ends, and a `leave` marks a way out of a loop. Both of these have the nodes of the item
+    that they stand for, so that a run reaches them together with that item.
+    """
 
     kind: Kind
     nodes: list[str]
@@ -39,11 +53,11 @@ class Item:
     is_kept: bool = False
     """Whether a decision is drawn even if all its links lead to the same item."""
     body: list[Item] = field(default_factory=list)
-    """The body of a loop, or what a thread does while those that it has started run. It begins and ends at a point."""
+    """The body of a loop, or the thread's own steps between `starts` and `join`. It begins and ends at a `point`."""
     starts: list[Item] = field(default_factory=list)
-    """The steps that start the lanes of parallel work."""
+    """In a `parallel`, the steps that start the threads or child runs that are drawn side by side."""
     join: Item | None = None
-    """The step that waits for them."""
+    """In a `parallel`, the step that waits for these threads or child runs."""
 
 
 def plain_flow(spec: ThreadSpec) -> list[Item]:
@@ -72,7 +86,10 @@ def _item(name: str, node: Node) -> Item:
 
 
 def _test_once(head: Item) -> None:
-    """Rewrites a `do_while` of the builders, which tests its condition before and after its body."""
+    """Rewrites a builder's `do_while`, which tests its condition before and after its body, to have one test.
+
+    The first test then leads straight out of the loop, and the second only leads back to the first.
+    """
     if head.kind != "decision" or len(head.links) != 2:
         return
     enter, skip = head.links
@@ -146,7 +163,10 @@ def simplified(start: Item, spec: ThreadSpec) -> list[Item]:
 
 
 def _shortcuts(items: list[Item]) -> dict[Item, Item]:
-    """Returns the item after each decision, or cycle of decisions, that has only one way out."""
+    """Finds the decisions, and cycles of decisions, that have only one way out. Maps each to where that way leads.
+
+    Links can bypass such a decision. This is unrelated to the shortcuts of Python workflows.
+    """
     idle = [it for it in items if it.kind == "decision" and not it.is_kept]
     known = set(idle)
     groups = cycles({it: [link.target for link in it.links if link.target in known] for it in idle})
@@ -157,7 +177,7 @@ def _shortcuts(items: list[Item]) -> dict[Item, Item]:
             ways = {found.get(link.target, link.target) for it in group for link in it.links} - group
             if len(ways) == 1 and item not in found:
                 found |= dict.fromkeys(group, ways.pop())
-    # A target that is skipped itself is resolved in the next pass.
+    # If a target is itself bypassed, its decision is left to the next iteration of the loop in `simplified`.
     return {item: target for item, target in found.items() if target not in found}
 
 
@@ -174,6 +194,7 @@ def awaited_starts(spec: ThreadSpec) -> dict[str, set[str]]:
         for mutation in (it for edge in node.outgoing_edges for it in edge.variable_mutations):
             writes[mutation.lhs_name].append((name, mutation))
     for name, wait in waits.items():
+        # A wait names its threads through variables, so their assignments are followed back to the starting nodes.
         seen = set(_references(wait))
         pending = list(seen)
         while pending:

@@ -1,4 +1,8 @@
-"""Labels the links of the tests of a Python workflow: those of `if`, `except` and `match`."""
+"""Labels the links of the tests of a Python workflow: those of `if`, `except` and `match`.
+
+The edges of a compiled WfSpec do not say which side of a test they belong to, so the side is derived from the source
+line of each edge's target. A test is the condition of such a statement, and `own` has the frames of its node.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ def side_of(test: ast.If | ast.ExceptHandler, own: tuple[Frame, ...], frames: tu
 
 
 def edge_labels(match: ast.Match, line: int) -> tuple[str, str]:
-    """Returns the labels of the edges of a test in this line: of those with a condition, and of the last one."""
+    """Returns the labels of the edges of a test in this line: that of the conditional edges, and that of the last."""
     for case, following in zip(match.cases, [*match.cases[1:], None], strict=True):
         if case.pattern.lineno == line and (is_negated := _is_negated(case.guard)) is not None:
             is_default = following is not None and following.guard is None and _is_wildcard(following.pattern)

@@ -1,4 +1,8 @@
-"""Draws the boxes that contain other threads: the lanes of threads and handlers, and child runs."""
+"""Draws the boxes that contain other threads: the lanes of threads and handlers, and child runs.
+
+A lane is the frame of one ThreadSpec. If a loop or a fan-out has started many threads of it, the lane shows one thread
+at a time, with counts by status and a pager that leads to the other threads.
+"""
 
 from __future__ import annotations
 
@@ -38,11 +42,11 @@ class Threads:
     kind: str
     labels: dict[int, str]
     passed: set[int]
-    """Those after which the run has continued. Their failures are handled."""
+    """The threads after which the run has continued, so that their failures count as handled."""
     rounds: Mapping[int, int]
     """The round of a loop that has started each item of a fan-out. Any other thread is a round of its own."""
     may_hide_failure: bool
-    """Whether one of them may have completed with its exception as its output."""
+    """Whether one of these threads may have completed with its exception as its output."""
 
 
 def draw_lane(place: Place, threads: Threads, draw: DrawThread) -> Lane:

@@ -2,7 +2,7 @@
 
 The blocks stand in rows. The graph is split into paths, each of which gets a straight column: the usual way through the
 graph is on the axis, and all others are to its right. Lines change their column only in the gaps between rows, so they
-never cross a block. Row `r` is slot `2r`, and the gap below it is slot `2r + 1`.
+never cross a block. Vertical positions are counted in "slots": row `r` is slot `2r`, and the gap below it is `2r + 1`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ def layered(blocks: Sequence[Block], arrows: Sequence[Arrow], end: int | None) -
     tracks = _tracks(arrows, rows, column_of)
     _place_columns([*columns, *(it for it in dict.fromkeys(tracks) if not it.members)], blocks, rows)
 
-    # Each gap has a level for each block that lines leave sideways, and then for each that they reach sideways.
+    # A level is a height within a gap at which horizontal lines run. A gap has one for each block that lines leave
+    # sideways, and below those one for each block that lines reach sideways.
     routes = list(zip(arrows, tracks, strict=True))
     levels: dict[int, dict[tuple[str, int, bool], int]] = defaultdict(dict)
     for arrow, track in routes:
@@ -91,6 +92,7 @@ def _paths(rows: Sequence[int], arrows: Sequence[Arrow], end: int | None) -> lis
     for arrow in arrows:
         if not arrow.is_failure:
             following[arrow.source].append(arrow.target)
+    # For each block: whether a way without failures leads from it to the end, and the length of its best way.
     merits = [(False, 0)] * len(rows)
     for at in reversed(range(len(rows))):
         reaches_end, length = max((merits[it] for it in following[at]), default=(at == end, 0))
@@ -134,7 +136,10 @@ def _tracks(arrows: Sequence[Arrow], rows: Sequence[int], column_of: dict[int, _
 
 
 def _place_columns(columns: Sequence[_Column], blocks: Sequence[Block], rows: Sequence[int]) -> None:
-    """Moves each column as far left as those before it allow. Short ones come first, so that lines seldom cross."""
+    """Moves each column as far left as those before it allow. Short ones come first, so that lines seldom cross.
+
+    The first column is the axis. `taken` has, for each slot, the x up to which it is occupied.
+    """
     taken = [0] * (2 * max(rows) + 1)
     for column in (columns[0], *sorted(columns[1:], key=lambda it: it.last - it.first)):
         own = {2 * rows[it]: blocks[it] for it in column.members}

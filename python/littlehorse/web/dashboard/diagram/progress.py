@@ -1,4 +1,4 @@
-"""Reads how far a run has come. The cost depends on the threads that are drawn, not on those that the run has."""
+"""Reads how far a run has come. The cost depends on how many threads are drawn, not on how many the run has."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from littlehorse.web.dashboard.server_client import ServerClient
 QUEUED = "QUEUED"
 """The status of a thread that waits for others to end before it starts."""
 ENDED = "ENDED"
-"""The status of a branch that has completed or handed an exception to `gather`, until it has been examined."""
+"""The status of an archived branch that has not been fetched yet to see if its output is an exception."""
 
 # The steps of a run up to this size are read with one call.
 _RUN_STEPS_MAX = 1000
@@ -88,11 +88,11 @@ class Progress:
         return found
 
     def passed_threads(self) -> set[int] | None:
-        """Returns the threads whose failures have not ended the run; None if only their waits show that."""
+        """Returns the threads whose failures have not ended the run; None if that must be derived from the waits."""
         return None
 
     def recorded_number(self, thread: ThreadRun) -> int:
-        """Returns the number that the run has for a thread."""
+        """Returns the number under which the server stores a thread. `BranchProgress` numbers its threads itself."""
         return thread.number
 
     def is_partial(self, thread: ThreadRun, steps: Sequence[NodeRun]) -> bool:

@@ -1,4 +1,13 @@
-"""Reads the flow of a compiled Python function: its steps, and the statements that choose between them."""
+"""Reads the flow of a compiled Python function: its steps, and the statements that choose between them.
+
+This module serves the WfSpecs of earlier releases, whose compiler turned each statement into nodes and edges. Resumable
+WfSpecs are read by `resumable/` instead. A compiled `if a and b` has several NOP nodes, and a `try` has many edges for
+exceptions, but people should see one item for each statement. So nodes are matched to statements by their source lines,
+and the nodes without an item are skipped when the items are linked.
+
+A listener is the thread that waits for the events of an `@on` handler. A report is the thread that a listener starts to
+record an exception of the handler (`report_name`).
+"""
 
 from __future__ import annotations
 
@@ -85,7 +94,7 @@ class _Reader:
                 edges = edges[:1]  # an empty list of threads is not waited for
             elif is_own and is_generated(self._name) and self._is_end(first) and self._statement(name) is None:
                 edges = edges[1:]  # `each` skips its remaining calls after an exception
-        # Of a step with handlers, all edges but the last but one are those of failures and cancellations.
+        # Of a step with handlers, the second-to-last edge is taken on success, and all others on a failure.
         has_handlers = any(it.specific_failure != EXCLUSIVE for it in node.failure_handlers)
         success = len(edges) - 2 if has_handlers and len(edges) > 1 else None
         return [

@@ -1,4 +1,9 @@
-"""Finds the steps in loops that a thread has not executed in the latest round."""
+"""Finds the steps in loops that a thread has not executed in the latest round.
+
+A round is one iteration of a loop. The diagram shows the latest visit of each step, so a step that only an earlier
+round has executed is marked as such. A new round has certainly begun between two steps if every way from the first to
+the second passes the head of the loop.
+"""
 
 from __future__ import annotations
 

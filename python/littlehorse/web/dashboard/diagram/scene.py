@@ -39,9 +39,9 @@ class Plan:
             item: [(it.target if it.target.nodes else it.target.links[0].target, it.is_failure) for it in item.links]
             for item in self.flow
         }
-        """The items that can follow each of them, without headings, and whether they follow an exception."""
+        """For each item, the next items, and whether an exception leads there. Items without nodes are skipped."""
         self.items = structured(self.flow, self.spec)
-        """The outermost items afterwards."""
+        """The outermost items after loops and parallel work have been folded."""
         self.is_listener = is_python(wf_spec) and is_listener(name)
 
     @cached_property

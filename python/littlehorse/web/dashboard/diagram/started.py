@@ -1,4 +1,7 @@
-"""Finds the threads that one thread starts, in any of its versions, and draws them as lanes."""
+"""Finds the threads that one thread starts, in any of its versions, and draws them as lanes.
+
+A lane is the frame in which the threads of one ThreadSpec are drawn (`lanes.py`). A visit is one execution of a step.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from littlehorse.web.dashboard.diagram.trail import Trail
 from littlehorse.web.dashboard.graph import caught_failures
 from littlehorse.web.dashboard.json_view import version
 
-# More threads of one step share one lane, which shows one of them at a time.
+# If a step starts more threads than this, they share one lane, which shows one of them at a time.
 _SIDE_BY_SIDE_MAX = 3
 # This many of the latest handlers of a step, or interrupts of a thread, are found. Each may cost a call.
 _HANDLERS_MAX = 100
@@ -116,7 +119,7 @@ class StartedThreads:
         ]
 
     def _threads_of(self, name: str, numbers: Sequence[int]) -> dict[int, str]:
-        """Returns those of the latest threads that have this ThreadSpec, with their names."""
+        """Returns a label for each of the latest threads among `numbers` that executes the ThreadSpec `name`."""
         progress = self._place.progress
         found = (progress.thread(it) for it in sorted(set(numbers))[-_HANDLERS_MAX:]) if progress else ()
         return {it.number: f"thread {it.number}" for it in found if it is not None and it.thread_spec_name == name}

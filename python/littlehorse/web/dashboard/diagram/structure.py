@@ -1,4 +1,9 @@
-"""Finds the loops and the parallel work of a flow, and makes one item of each. What remains has no cycles."""
+"""Finds the loops and the parallel work of a flow, and makes one item of each. What remains has no cycles.
+
+`layers.py` can only lay out a graph without cycles. So each cycle of the flow (`flow.py`) is replaced by a `loop` item,
+and the items from the start of a thread to the wait for it by a `parallel` item. The replaced items become the `body`
+of the new item, and are structured in the same way. A body begins and ends at an invisible item of the kind `point`.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,10 @@ class _Structure:
         self._awaited = awaited_starts(spec)
 
     def of(self, start: Item, closing: tuple[Item, Item] | None, depth: int) -> list[Item]:
-        """Structures the flow from `start`. `closing` has the last point of a lane, and the item that joins it."""
+        """Structures the flow from `start`.
+
+        Within parallel work, `closing` has the `point` at which the body ends, and the item that waits after the body.
+        """
         items = in_order(start)
         for group in cycles({it: [link.target for link in it.links] for it in items}):
             self._fold_loop(in_order(start), group, depth)
@@ -49,6 +57,7 @@ class _Structure:
         return is_single and self._spec.nodes[item.nodes[0]].WhichOneof("node") in STARTS
 
     def _fold_loop(self, items: list[Item], group: set[Item], depth: int) -> None:
+        """Replaces a cycle of items by one `loop` item, whose title is the loop's test if it has one."""
         head = next(it for it in items if it in group)
         inner, outer = ([it for it in head.links if (it.target in group) == side] for side in (True, False))
         is_test = (

@@ -17,7 +17,7 @@ from littlehorse.web.dashboard.diagram.scene import Plan
 from littlehorse.web.dashboard.json_view import to_milliseconds, version
 from littlehorse.web.dashboard.server_client import ServerClient
 
-# A step has this many of its latest visits to choose from.
+# The viewer can choose among this many of the latest visits of a step. A visit is one execution of it.
 _POSITIONS_MAX = 100
 
 

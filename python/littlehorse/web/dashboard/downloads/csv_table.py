@@ -1,4 +1,9 @@
-"""Writes tables as CSV in which text stays text, although spreadsheets guess the type of each cell."""
+"""Writes tables as CSV in which text stays text, although spreadsheets guess the type of each cell.
+
+A spreadsheet would execute `=1+1`, drop the zeros of `007`, and turn `3 may` into a date. Such a text is therefore
+written as a formula that returns it, such as `="007"`. If it is too long for that or has line breaks or tabs, it gets a
+leading apostrophe instead.
+"""
 
 from __future__ import annotations
 

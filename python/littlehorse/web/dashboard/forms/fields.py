@@ -32,9 +32,9 @@ _LIMITS = {
     "maxItems": "at most {} item{}", "minProperties": "at least {} item{}", "maxProperties": "at most {} item{}",
 }  # fmt: skip
 _LINE_LENGTH_MAX = 200
-"""A text that cannot be longer has one line."""
+"""A text whose maximum length is at most this is entered in a single line."""
 _FIELDS_MAX = 500
-"""Number of fields of a form from which further records are typed as JSON, as is a record within itself."""
+"""Once a form has this many fields, further containers are entered as JSON. So is a recursive record."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,7 @@ class FormField:
         return bool(self.json_types & {own or "number", "any", "number" if own == "integer" else ""})
 
     def count_differences(self, content: Any) -> tuple[int, int]:
-        """Returns how badly a value that fits does so."""
+        """Ranks this member of a union for a value that it can show. The smallest result is the best match."""
         if self.type == "RECORD":
             names = {each.name for each in self.parts or ()}
             return len(content.keys() - names), len(names - content.keys())
@@ -120,7 +120,7 @@ class _FieldBuilder:
     def field(
         self, name: str, title: str, schema: Schema, outer: tuple[int, ...], is_required: bool = True
     ) -> FormField:
-        """`outer` identifies the schemas that contain this one."""
+        """Returns the field for a schema. `outer` has the `id` of each enclosing schema, to detect recursion."""
         self._count += 1
         members = [each for each in members_of(schema, self._root) if each.get("type") != "null"]
         if members and all("enum" in each for each in members):

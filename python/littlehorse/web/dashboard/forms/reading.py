@@ -43,10 +43,12 @@ class FormInput:
     """The changed fields of a form.
 
     `texts` has the text of each field by its path, such as `order/lines/0/price`, or None for a field without a value.
-    That of a container is JSON. Otherwise its path with a final slash has the names of its parts, joined by commas, or
-    None for null. `zone` and `mark` are the time zone and the decimal mark of the page. `like` is the id of a run that
-    the form was made from. `since` is the time in ms at which its user task was opened, or 0. `first_in_date` is
-    "day" or "month" if the language of the browser begins a date with one of these.
+    A container that is edited as JSON has that JSON as its text. If it is edited as fields, its path with a final slash
+    has the names of its parts, joined by commas, or None for null: `order/lines/` may have `0,1`.
+
+    `zone` and `mark` are the time zone and the decimal mark of the page. `like` is the id of a run that the form was
+    made from. `since` is the time in ms at which its user task was opened, or 0. `first_in_date` is "day" or "month" if
+    the language of the browser begins a date with that part.
     """
 
     texts: Mapping[str, str | None]
@@ -79,6 +81,7 @@ class Reading:
         self, form: Form, given: FormInput, saved: Mapping[str, VariableValue], is_complete: bool = True
     ) -> None:
         self._given, self._is_complete = given, is_complete
+        # The paths of the changed fields and of all containers around them.
         self._changed = {path[:at] for path in given.texts for at, it in enumerate(f"{path}/") if it == "/"}
         self._problems: dict[str, tuple[str, str]] = {}
         self._field_paths: dict[FieldPath, tuple[str, str]] = {}
@@ -160,7 +163,7 @@ class Reading:
     def _container(
         self, field: FormField, path: str, field_path: FieldPath, saved: dict[str, Any], names: list[str]
     ) -> Any:
-        """Returns the JSON of a container. `names` are those of the present items of a list, or the member's."""
+        """Returns the JSON of a container. `names` has the items of a list or map, or the chosen member of a union."""
 
         def read(name: str, at: FieldPath) -> Any:
             if (part := field.part(name)) is None:
@@ -198,7 +201,7 @@ class Reading:
         """Returns the JSON of a text. Raises ValueError that contains only the reason."""
         if text is None or (field.type not in _TEXTS and text not in field.choices and not trimmed(text)):
             return ABSENT
-        text.encode()
+        text.encode()  # raises UnicodeEncodeError for half of a surrogate pair
         if field.parts is not None or field.type.startswith("JSON"):
             return _json(text, field)
         if field.choices:
@@ -257,7 +260,7 @@ class Reading:
 
 
 def _capitalized(reason: str) -> str:
-    """Keeps a name at the beginning as it is."""
+    """Capitalizes a reason, unless it may begin with the name of a field."""
     first = reason.partition(" ")[0]
     is_word = first in ("it", "its", "this", "write", "choose", "an", "a", "the")
     return reason[0].upper() + reason[1:] if is_word else reason

@@ -16,7 +16,7 @@ from littlehorse.web.dashboard.response import RequestError
 
 
 def switched(form: Form, name: str, given: FormInput, saved: Mapping[str, VariableValue]) -> dict[str, str | None]:
-    """Returns the texts of a container in its other view. Raises RequestError instead of losing any of them."""
+    """Converts a container's fields to JSON, or its JSON to fields. Raises RequestError rather than lose input."""
     if name not in form.fields:
         raise RequestError(409, "no field", f"There is no field “{name[:100]}” any more: reload the page.")
     field, json = form.fields[name], given.texts.get(name)

@@ -84,7 +84,7 @@ def runs_like(client: ServerClient, text: str, deadline: float, most: int) -> It
             f"Only the newest {RECENT} runs were searched for parts of ids and titles. "
             "Complete ids, titles and searchable values are found in all runs."
         )
-    # The text is the larger part of a short title.
+    # Short labels come first, because the text makes up a larger part of them.
     recent.sort(key=lambda run: len(run.label))
     whole = [run for run in recent if f" {wanted} " in f" {words_of(run.label)} "]
     yield from (Hit("run", run.label, "run", {"id": run.id}) for run in whole[:most])

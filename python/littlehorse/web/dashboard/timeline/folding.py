@@ -1,4 +1,8 @@
-"""Folds the rounds of loops in the steps of a thread."""
+"""Folds the rounds of loops in the steps of a thread.
+
+A round is one iteration of a loop. A loop is identified by the number of its first node, so a new round begins whenever
+the thread is at that node again. The node number -1 marks a step that has not been read.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Returns the lanes of a timeline: the steps of each thread in a time window. Those too short to see are merged."""
+"""Returns the lanes of a timeline: the steps of each thread in a time window. Those too short to see are merged.
+
+A lane is one horizontal line of the timeline, and a round is one iteration of a loop.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from littlehorse.web.dashboard.timeline.recording import DONE, FAILED, OPEN, Rec
 
 # Steps that are shorter than this part of the window are merged with their neighbours.
 _PARTS = 500
-# The same for a lane that many threads share. There may be dozens of such lanes.
+# Replaces `_PARTS` in a lane that many threads share. There may be dozens of such lanes.
 _SHARED_PARTS = 30
 # Maximum number of lanes: threads beyond it are counted only. By default, 65 threads of a run are active at a time.
 LANES_MAX = 80

@@ -35,7 +35,7 @@ class ThreadTimes:
         return len(self.nodes)
 
     def put(self, position: int, node: int, arrived: int, ended: int, state: int) -> None:
-        """Stores a step. Steps that were left out in between stay without a node."""
+        """Stores a step. Earlier steps that have not been read get the node number -1."""
         missing = position + 1 - len(self.nodes)
         if missing > 0:
             self.nodes.extend([-1] * missing)

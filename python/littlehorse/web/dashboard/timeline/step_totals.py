@@ -51,7 +51,7 @@ def totals_of(recording: Recording) -> dict[StepName, StepTotals]:
 
 
 def step_names(keys: list[NodeKey]) -> dict[int, StepName]:
-    """Returns the names by which steps of different versions are the same, by the index of their key."""
+    """Returns for the index of each key a name that identifies its step across versions, without node numbers."""
     seen: Counter[tuple[str, str]] = Counter()
     found = {}
     for index in sorted(range(len(keys)), key=lambda index: (keys[index][0], node_number(keys[index][1]) or 0)):

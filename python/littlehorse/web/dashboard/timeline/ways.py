@@ -1,6 +1,7 @@
 """Puts the steps of all threads of a run into one order that does not depend on timing, so that runs can be compared.
 
-The steps of a thread follow the step that started it, or whose failure it handles. Interrupts come last.
+The steps in this order are the run's way. The steps of a thread follow the step that started it, or whose failure it
+handles. Interrupts come last.
 """
 
 from __future__ import annotations

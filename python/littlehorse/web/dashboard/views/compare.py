@@ -1,4 +1,8 @@
-"""The page "Compare" for two runs: where they part, and which steps took longer."""
+"""The page "Compare" for two runs: where they part, and which steps took longer.
+
+Two runs part at the first step that differs between their ways. A way lists the steps of all threads in an order that
+does not depend on timing, and a visit is one of its entries (`timeline/ways.py`).
+"""
 
 from __future__ import annotations
 

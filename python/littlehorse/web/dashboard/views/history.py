@@ -50,6 +50,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
             counts["completed"][bar] += window.workflow.running_to_completed.count
             counts["failed"][bar] += window.workflow.running_to_error.count
     used = [bar for found in counts.values() for bar, runs in found.items() if runs]
+    # The chart begins one bar before the first bar with runs, but has at least `BARS_MIN` bars.
     first = max(first, min([*used, last - BARS_MIN + 2]) - 1)
     deployments = _deployments(client, name, now - DEPLOYMENT_DAYS * DAY_MS)
     return {

@@ -53,7 +53,10 @@ def _numbers(runs: Counter[str]) -> dict[str, int]:
 
 
 def _times(client: ServerClient, workflow: str) -> dict[str, int | None]:
-    """Returns the median and the maximum duration of the newest completed runs that started in the last days."""
+    """Returns the median and the maximum duration of the newest completed runs that started in the last days.
+
+    An empty `workflow` skips the search, and both durations are None.
+    """
     search = SearchWfRunRequest(wf_spec_name=workflow, status=COMPLETED)
     search.earliest_start.FromMilliseconds(first_day_ms(DAYS))
     rows = fetch_page(client, search, TIMED).rows if workflow else []

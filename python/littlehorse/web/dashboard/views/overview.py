@@ -56,7 +56,7 @@ from littlehorse.web.dashboard.views.tasks import abandoned, failing, paused
 DAYS = 7
 # Maximum number of causes in a list.
 CAUSES_MAX = 50
-# Maximum number of TaskRuns that are read of a job, which gets another one with each rescue.
+# Maximum number of TaskRuns that are read of a job (a task started on its own). Each rescue adds one.
 _JOB_TASKS_MAX = 100
 _OLDEST = 5
 _RECENT = 8

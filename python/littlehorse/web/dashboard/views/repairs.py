@@ -38,7 +38,7 @@ def view(client: ServerClient, _query: Query) -> dict[str, Any]:
 
 
 def unfinished(client: ServerClient) -> list[dict[str, Any]]:
-    """Lists the repairs that are not done, however many later ones are."""
+    """Lists the repairs that are not done, even if many finished repairs are newer."""
     found: ListRepairsResponse = client.call_admin("ListRepairs", ListRepairsRequest(brief=True))
     return first_of([it for it in map(_repair, found.repairs) if it["state"] != "done"], MOST, "repairs in progress")
 

@@ -92,7 +92,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
 def _of_open_runs(client: ServerClient, id: WfSpecId, part: DailyRunCounts) -> list[StepCount]:
     """Returns the counts of a version without the threads that were halted only because their run failed.
 
-    The counts do not tell these from the threads of stopped runs, so those runs are read, unless there are too many.
+    The counts mix such threads with the threads of stopped runs, so the stopped runs are read, unless they are many.
     """
     stopped = sum(part.runs.get(status, 0) for status in _STOPPED)
     if stopped > _STOPPED_MAX:

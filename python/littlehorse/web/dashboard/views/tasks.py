@@ -68,7 +68,7 @@ def queues(client: ServerClient) -> list[dict[str, Any]]:
 
 
 def abandoned(client: ServerClient) -> list[dict[str, Any]]:
-    """Returns the queues with waiting tasks but without workers. The others cost only one call each."""
+    """Returns the queues with waiting tasks but without workers. Empty queues cost only one call each."""
     return [
         _queue(client, name, waiting) for name, waiting in _lengths(client) if waiting and not _workers(client, name)
     ]

@@ -1,4 +1,9 @@
-"""Defines the ThreadSpecs that are drawn for a resumable WfSpec. A helper is repeated in them for each of its calls."""
+"""Defines the ThreadSpecs that are drawn for a resumable WfSpec. A helper is repeated in them for each of its calls.
+
+A resumable WfSpec has a single ThreadSpec with one node for each operation, because workers decide the order. To draw
+it, an outline is built: a made-up WfSpec with a ThreadSpec for the workflow function and for each call that runs beside
+its caller. Its nodes are copies of the nodes of the stored WfSpec, which is called the original.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,7 @@ class Branch:
     """Whether one thread executes several of its calls in turn, as those of `each` do."""
     items: list[Item] = field(default_factory=list)
     copies: dict[str, dict[CallPath, str]] = field(default_factory=lambda: defaultdict(dict))
-    """By the name of the original node."""
+    """The names of the copies of each original node, by the call path for which the copy was made."""
     raises: dict[Frame, str] = field(default_factory=dict)
 
     def copy_of(self, node: str, path: CallPath) -> str | None:
@@ -48,7 +53,7 @@ class Outline:
 
     def __init__(self, original: WfSpec) -> None:
         self.nodes = original.thread_specs[original.entrypoint_thread_name].nodes
-        """Those of the original."""
+        """The nodes of the stored WfSpec."""
         self.wf_spec = WfSpec(id=original.id, entrypoint_thread_name=original.entrypoint_thread_name)
         self.branches = [Branch(original.entrypoint_thread_name)]
         self.originals: dict[str, str] = {}

@@ -1,7 +1,12 @@
 """Follows the statements of a workflow's source, and links the items of its outline as they can follow each other.
 
-The text does not show everything, such as a function that is chosen at run time. A run has such steps in a frame of
-their own.
+The text does not show everything, such as a function that is chosen at run time. The diagram shows such steps in a
+separate box.
+
+`_Walk` visits the syntax tree in the order of execution. It keeps the front: the links that have left earlier items and
+still lack a target. Each new item becomes the target of the whole front. After `if paid: await ship()`, for example,
+the front has the link from `ship` and the "no" link of the test, and both lead to the next step. `return`, `break`,
+`continue` and `raise` move the front to a list of the `_Scope`, where the enclosing statement picks it up.
 """
 
 from __future__ import annotations
@@ -120,12 +125,14 @@ class _Walk:
         self._mark("end", node=Node(exit={}))
 
     def _enter(self, item: Item) -> Item:
+        """Links the front to an item, whose own outgoing link becomes the new front."""
         for source, label, is_failure in self._front:
             source.links.append(Link(item, label, is_failure))
         self._front = [(item, "", False)]
         return item
 
     def _mark(self, kind: Kind, title: str = "", node: Node | None = None) -> Item:
+        """Adds an item that is no step, such as a decision or the end, and links the front to it."""
         return self._enter(self._outline.add_item(self._branch, kind, title, node))
 
     def _step(self, name: str, scope: _Scope) -> Item:
@@ -135,6 +142,7 @@ class _Walk:
         return item
 
     def _body(self, nodes: Iterable[ast.AST | None], scope: _Scope, front: list[_Way] | None = None) -> list[_Way]:
+        """Visits nodes in order, beginning with `front` if that is given. Returns the front after them."""
         self._front = self._front if front is None else front
         for node in filter(None, nodes):
             self._visit(node, replace(scope, line=node.lineno) if isinstance(node, ast.stmt) else scope)
@@ -204,7 +212,7 @@ class _Walk:
 
     def _loop(self, title: str, node: ast.AST, body: Iterable[ast.AST], scope: _Scope) -> None:
         if not any(isinstance(it, (ast.Await, ast.AsyncWith, ast.AsyncFor)) for it in ast.walk(node)):
-            # It can only start branches, all at once.
+            # A loop that never awaits can only start branches, all at once, so it is not drawn as a loop.
             inner, before = replace(scope, is_multiple=True, broken=[], continued=[]), self._front
             self._front = (self._body(body, inner) + inner.broken + inner.continued) or before
             return
@@ -223,7 +231,7 @@ class _Walk:
         inner, before = replace(outer, raised=[]) if node.handlers else outer, self._front
         self._body(node.body, inner)
         ends = list(self._body(node.orelse, outer))
-        # Code without a step may raise, too.
+        # If the body has no step, its code may still raise, so the handlers follow the items before the `try`.
         failing = inner.raised or [(item, label, True) for item, label, _ in before]
         for clause in node.handlers:
             self._front, word = failing, "except*" if isinstance(node, ast.TryStar) else "except"

@@ -1,6 +1,12 @@
 """Presents a run of a resumable WfSpec as threads of the branches in its outline, with steps that start them.
 
 The run's tree of calls says which call has started each branch, and in which state it is.
+
+The drawing code expects a run whose threads execute the ThreadSpecs that are drawn, and in which a step starts each
+thread. A resumable run differs: all its threads have one ThreadSpec, activations start them without a step, and a
+thread of `each` executes several calls in turn. So this module makes up a ThreadRun for each execution of a branch of
+the outline (`outline.py`), renames its NodeRuns to the outline's copies of their nodes, and adds NodeRuns for its
+start, its waits and its end. A row is a row of the tree of calls (`runs/calls/model.py`).
 """
 
 from __future__ import annotations
@@ -31,10 +37,10 @@ from littlehorse.web.dashboard.gaps import note_gap
 from littlehorse.web.dashboard.json_view import version
 from littlehorse.web.dashboard.server_client import ServerClient
 
-# All steps of a run are read up to this number. Of a larger one, only this many of the open branches are.
+# All steps of a run are read up to this number. Of a larger run, only this many open branches are read.
 _STEPS_MAX = 6_000
 _OPEN_BRANCHES_MAX = 50
-# A call that has no thread of its own gets a number from this one on.
+# A call that has no thread of its own gets a made-up thread number, counted from here.
 _FIRST_SPARE_NUMBER = 1_000_000_000
 _NEVER = 1 << 62
 _THREAD_STATUSES = {"CANCELLED": "HALTED", **{name: name for name in ("COMPLETED", "HALTED", "ERROR", "EXCEPTION")}}
@@ -123,7 +129,7 @@ class BranchProgress(Progress):
         return self._counterparts[key].get(step.node_name, "")
 
     def _translated(self, branch: Branch, steps: Sequence[NodeRun]) -> list[NodeRun]:
-        """Returns steps with the names of their copies. Those without one keep theirs, unless they only waited."""
+        """Renames steps to their nodes in the outline. Other steps keep their names, but past waits are dropped."""
         found = []
         for step, node, path in self._identities(steps):
             name = branch.copy_of(node, path)
@@ -200,7 +206,7 @@ class BranchProgress(Progress):
         return self._add_call(call, branches)
 
     def _add_call(self, call: _Call, branches: list[Branch]) -> _Call | None:
-        """Gives a call the branch that fits best, and its caller. Equal calls in one statement get theirs in turn."""
+        """Gives a call the branch that fits best, and its caller. Equal calls in a statement take branches in turn."""
         row = call.row
         caller = self._call_of_row(_branch_row(row.parent), call) if branches and row and row.parent else None
         places = [(caller, branch) for branch in branches if caller is not None and branch.parent is caller.branch]
@@ -238,7 +244,7 @@ class BranchProgress(Progress):
         return shown
 
     def recorded_number(self, thread: ThreadRun) -> int:
-        """Returns the number that the run has for a thread."""
+        """Returns the number of the real thread that has executed a call."""
         return self._calls[thread.number].thread
 
     def _status(self, call: _Call) -> str:
@@ -275,6 +281,7 @@ class BranchProgress(Progress):
     def steps(self, thread: ThreadRun) -> list[NodeRun]:
         """Returns the steps of a call in order, with those that start other calls, and its end."""
         call = self._calls[thread.number]
+        # The second item breaks ties: a start (0) comes before another step (1) of the same millisecond.
         own = [(it.arrival_time.ToMilliseconds(), 1, it) for it in (*call.steps, *self._unrecorded_joins(call))]
         steps = [it for _, _, it in sorted([*self._starts(call), *own], key=lambda it: it[:2])]
         entry = NodeRun(node_name=call.branch.items[0].nodes[0], wf_spec_id=self.run.wf_spec_id, entrypoint={})
@@ -394,7 +401,11 @@ def _start_path(row: CallNode) -> CallPath:
 
 
 def _distance(lines: CallPath, statements: CallPath) -> int:
-    """Returns by how much lines are behind the beginnings of statements; a large number if they are not in them."""
+    """Returns how many lines lie between the calls in `lines` and the beginnings of `statements`, in total.
+
+    A call may be on a later line of its statement, so the nearest statement above it fits best. A call in another file
+    or above its statement, and a difference in depth, add a very large number.
+    """
     total = _NEVER * abs(len(lines) - len(statements))
     for line, statement in zip(reversed(lines), reversed(statements), strict=False):
         is_behind = line.file == statement.file and line.line >= statement.line
@@ -408,6 +419,7 @@ def _first_arrival(call: _Call) -> tuple[int, int]:
 
 
 def _covers(step: NodeRun, time: int) -> bool:
+    """Returns whether a step was open at a time. Every step counts as lasting at least one millisecond."""
     end = step.end_time.ToMilliseconds() if step.HasField("end_time") else _NEVER
     return bool(step.arrival_time.ToMilliseconds() <= time < max(end, step.arrival_time.ToMilliseconds() + 1))
 
