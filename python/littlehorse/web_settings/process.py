@@ -63,7 +63,7 @@ class WebSettings:
     is_server_checked: bool = False
     """Whether the server is known to demand tokens as long as this process runs."""
     inbound_webhooks: Path | None = None
-    """The file that defines them."""
+    """The TOML file that defines the inbound webhooks."""
 
     @property
     def is_published(self) -> bool:

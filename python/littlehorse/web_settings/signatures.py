@@ -1,4 +1,7 @@
-"""Authenticates deliveries, and identifies each by signed data only: anything else can be changed in a replay."""
+"""Authenticates deliveries, and identifies each by signed data only: anything else can be changed in a replay.
+
+A delivery is one request of an inbound webhook. A replay is here a captured delivery that is sent again.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,7 @@ def _hex(digest: bytes) -> bytes:
 
 
 def _standard_header(headers: Headers, name: str) -> str:
-    """Svix, from which the standard comes, has its own prefix."""
+    """Returns a header of Standard Webhooks. Svix, from which the standard comes, uses the prefix `svix-`."""
     return headers.get(f"svix-{name}", "") if "webhook-id" not in headers else headers.get(f"webhook-{name}", "")
 
 
