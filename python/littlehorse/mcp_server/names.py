@@ -32,7 +32,7 @@ def is_derived(tool: str) -> bool:
 
 
 def argument_names(variables: Collection[str], reserved: Collection[str] = ()) -> dict[str, str]:
-    """Returns a different key for each variable. Valid names stay as they are, and no other becomes a reserved one."""
+    """Returns a different key for each variable. Valid names stay as they are, and no derived key is `reserved`."""
     plain = {name: _to_ascii(name) for name in variables if not _KEY.fullmatch(name)}
     taken = [*variables, *reserved, *plain.values()]
     unique = {name: key for name, key in plain.items() if _KEY.fullmatch(key) and taken.count(key) == 1}

@@ -34,7 +34,7 @@ DESCRIPTION_LENGTH_MAX = 1024
 """Some providers refuse tools with longer descriptions."""
 
 WAITING_TOOL = "wait_for_run"
-"""Like a workflow's own tool, it reports a failed run as an error. Other tools have done their work then."""
+"""Like a workflow's own tool, it reports a failed run as an error. For other tools, a failed run is a result."""
 
 
 class WorkflowServer(MCPServer[Any]):

@@ -56,7 +56,7 @@ START_OPTIONS: dict[str, tuple[str, Schema]] = {
     ),
     "run_delay": ("delay", {"type": "number", "minimum": 0, "description": "Seconds until the run begins."}),
 }
-"""Further arguments of a start, with the client's options. None ends an open run: an assistant cannot cancel one."""
+"""Further arguments of a start, with the client's options. `if_open` is left out: assistants cannot cancel runs."""
 
 
 def start_schema(workflow: Workflow) -> Schema:
