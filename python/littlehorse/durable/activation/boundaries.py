@@ -33,7 +33,7 @@ def raise_conversion_fault(error: Exception, problem: str, is_masked: bool) -> N
     if isinstance(error, Unstorable):
         raise Fault(str(error)) from error
     reason = str(error) if isinstance(error, CONVERSION_ERRORS) else repr(error)
-    repeated = problem.rpartition(" is ")[2]  # "not a valid Order"
+    repeated = problem.rpartition(" is ")[2]  # such as "not a valid Order", which the reason may repeat
     raise Fault(f"{problem}: {reason.removeprefix(f'{repeated}: ')}") from error
 
 

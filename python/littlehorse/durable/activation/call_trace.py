@@ -25,7 +25,7 @@ from littlehorse.values.raised.writer import text_of
 _FAILED_CALLS_MAX = 500
 """Number of failed calls that one activation reports. With their texts, they fit into the trace that is stored."""
 _ERROR_LENGTH_MAX = 1_000
-"""Number of the characters of such a text."""
+"""Maximum number of characters in the error text of a failed call."""
 
 
 def call_trace(program: Program, masks: Masks) -> bytes:
@@ -64,7 +64,7 @@ def call_trace(program: Program, masks: Masks) -> bytes:
 
 
 def _has_only_new_tasks(moved: Mapping[int, object], begun: set[int]) -> bool:
-    """Returns whether all branches that have moved have only just begun, as in the first activation of a run."""
+    """Returns whether all branches that have run have only just begun, as in the first activation of a run."""
     for task in moved.values():  # noqa: SIM110  # a generator costs more than the test
         if type(task) is not Task or id(task.coroutine) not in begun:
             return False
@@ -91,7 +91,10 @@ def _add_failed_call(trace: CallTrace, call: FailedCall, masks: Masks) -> None:
 
 
 def _add_return(trace: CallTrace, branch: int, frames: list[Frame], program: Program) -> None:
-    """Adds an event if a branch waits in a call that it has made since its previous event."""
+    """Adds an event if a branch now waits inside a new call, which it has made since its previous event.
+
+    The call path alone would not show that the branch has returned from a helper and called it again.
+    """
     kept = 0
     has_new_call = False
     for frame in frames:

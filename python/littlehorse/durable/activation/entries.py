@@ -73,6 +73,7 @@ Namespace = dict[str, object]
 
 _CONTAINERS = (list, dict, set, deque)
 ATOMS = (type(None), bool, int, float, str, bytes, tuple)
+"""The immutable types that are stored by value, so that rows never refer to them by an entry."""
 _programs = itertools.count(1)
 _unused_modules: list[str] = []
 """The names of the modules of programs that were garbage collected. The next load removes them from `sys.modules`. A
@@ -119,7 +120,8 @@ class Entries(Table):
         self.decimal_context = own.decimal_context
         self.own_definitions = own.definitions
         is_own = self._is_own = bundle.code_digest == own.bundle.code_digest
-        # Anybody may have stored the computed constants of a version with this worker's code.
+        # The digest of the code does not cover the computed constants, so any client could have stored other ones.
+        # For its own code, the worker therefore trusts only the constants that it has computed itself.
         self._trusted = [bundle.code, own.bundle.data if is_own else bundle.data]
         units = self.facts["units"]
         self._worker_supplied = WorkerSuppliedVariables(
@@ -212,7 +214,8 @@ class Entries(Table):
             self._define(entry, cls)
 
     def _build_units(self) -> None:
-        # Later units are those that earlier ones need. Annotations as text need imports without saying so.
+        # A unit is listed before the units that it needs, so they are built backwards. All imports come first, because
+        # a string annotation may need an import that no unit lists as a dependency.
         backwards = reversed(list(enumerate(self.facts["units"])))
         for index, unit in sorted(backwards, key=lambda numbered: numbered[1]["kind"] != "import"):
             if unit["kind"] != "live" or unit_entry(index) in self._bindings:
@@ -276,6 +279,7 @@ class Entries(Table):
                 setattr(cls, name, self._value(rows, key))
 
     def _watch(self, entry: Entry, names: list[str]) -> None:
+        """Lets `changed_constant` notice if a run assigns or mutates these attributes of a frozen class."""
         cls = self._entries[entry]
         for name in names:
             self._class_attributes.append((cls, name))
@@ -305,6 +309,7 @@ class Entries(Table):
             self._originals.append((name, []))
 
     def _shared_parts(self) -> list[object]:
+        """Returns all objects that the watched containers and class attributes hold now, to compare by identity."""
         attributes = map(MappingProxyType.get, self._class_dicts, self._attribute_names)
         return [*gc.get_referents(*self._constants), *attributes]
 
@@ -377,7 +382,10 @@ class Entries(Table):
                 return self._executed(entry, unit)
 
     def _service(self, entry: Entry, original: object, frozen: Mapping[str | None, object]) -> object:
-        """Returns a copy of the worker's service that has this version's frozen code: see `durable/services.py`."""
+        """Returns a copy of a worker's object, such as an agent, in which the project's functions are the frozen ones.
+
+        `durable/services.py` calls such an object a *service*, and explains the copy.
+        """
         by_position = self.services.copy(original, entry, frozen)
         if by_position[entry] is not original:
             self._share(by_position)  # the rows of 0.2.0 have these names

@@ -70,6 +70,7 @@ def _copy(part: object, what: str, /, **attributes: object) -> Copy:
 
 
 _SELF = _copy(MISSING, "the exception inside itself")
+"""The marker for an attribute that refers to the exception itself, which does not exist yet while it is decoded."""
 
 
 def _complete_by_libraries(names: list[str], attributes: dict[str, object]) -> None:
@@ -81,7 +82,7 @@ def _complete_by_libraries(names: list[str], attributes: dict[str, object]) -> N
 
 
 def _split(name: str) -> tuple[list[str], list[str]]:
-    """Returns the parts of the module and of the qualified name in the name of a class."""
+    """Splits a class's dotted name into the module's parts and the qualified name's parts, guessing by capitals."""
     parts = name.split(".")
     first = next((at for at, part in enumerate(parts) if part[:1].isupper() or part == "<locals>"), len(parts) - 1)
     return parts[:first], parts[first:]
@@ -178,7 +179,8 @@ class ExceptionReader:
         """Returns the version's name of a class that another release has renamed or moved (03/E-1311)."""
         facts = self._program.facts
         called = (node["target"] for node in facts["nodes"].values() if node["kind"] in (TASK, CHILD))
-        if name in self._classes or all(target in facts["external"] for target in called):  # shortcuts compare names
+        # With only external tasks, shortcuts may catch the exception. They compare exact names, so a worker must too.
+        if name in self._classes or all(target in facts["external"] for target in called):
             return name
         own_names = {own: own for own, cls in self._program.classes.items() if not is_installed(cls)}
         own_names |= facts.get("aliases", {})
@@ -348,6 +350,7 @@ def _passed_exception(names: list[str], text: str, attributes: dict[str, Any]) -
 
 
 def _end_run(reason: str) -> None:
+    """Fails the current run, if there is one. `values/` calls it through `run_enders`, as it cannot import Fault."""
     if getattr(scope, "host", None) is not None:
         raise Fault(reason)
 

@@ -72,7 +72,10 @@ _log = logging.getLogger("littlehorse.workflow")
 
 
 class ProgramChanged(Exception):
-    """Another activation has changed a constant, or has used the run's aliases. The state must be loaded again."""
+    """The state must be loaded again, because another activation has used objects that this run shares.
+
+    It has changed a constant of the version, or has claimed the worker's objects in this state (`state/aliases.py`).
+    """
 
 
 def activate_in_stages(
@@ -91,8 +94,10 @@ def activate_in_stages(
     """
     if state.aliases is not None and not state.aliases.claim():
         raise ProgramChanged
+    # A large run records which objects it touches, so that the heap need not compare all rows.
     is_large = len(state.heap) > COMPARED_ROWS_MAX
-    pauses = pauses and not (is_large or state.program.has_thread_locals)  # a recording belongs to its thread, too
+    # After a pause, another thread may continue. It would lack that recording, and the workflow's thread-local values.
+    pauses = pauses and not (is_large or state.program.has_thread_locals)
     own_scope = ScopeState()
     own_scope.logger = logger
     activation = None
@@ -290,7 +295,8 @@ class _Activation:
             )
         if current.entered and result.HasField("change"):  # the run is still inside these `with` statements
             current.entered.clear()
-        # A rerun from a step of another branch repeats this activation.
+        # A rerun from a step of another branch repeats this activation. It needs the counts of assignments to keep
+        # corrected values: see `Frame.pin`.
         if current.assignments and not (main is not None and isinstance(main.waiter, Operation)):
             for name, count in current.assignments.items():
                 result.assignments[name] = count
@@ -298,7 +304,7 @@ class _Activation:
         if self.host.has_unreadable_event or (delivery.repairs is not None and delivery.repairs.has_timed_out):
             result.has_timed_out = True
 
-    # ---- their parts
+    # ---- helpers of the stages
 
     def _bind_variables(self, variables: Sequence[ActivationVariable]) -> None:
         """Gives the workflow its inputs, and the values that shortcuts and corrections have written."""
@@ -360,7 +366,7 @@ class _Activation:
         for task in tasks.values():
             if task.callbacks:
                 return True
-            if isinstance(task.waiter, Operation) and task.waiter.kind == CHILD:  # as where shortcuts are allowed
+            if isinstance(task.waiter, Operation) and task.waiter.kind == CHILD:  # a cancellation waits for the child
                 return True
             for frame in frames_of(task):
                 if frame.blocks:

@@ -11,6 +11,8 @@ The handler is then *blocked*: it waits as if its task were still being retried,
 
 For any other error, such as a bug in the handler itself, the repetition *pauses* the handler's branch, which then does
 not run at all. It continues when the server no longer lists it as paused, perhaps on another version (03/E-3020).
+
+A *hold* is the instruction to block or pause one handler in the repeated activation.
 """
 
 from __future__ import annotations
@@ -96,7 +98,8 @@ def keep_paused(state: RunState, branches: Collection[int]) -> None:
 def cancel_paused(state: RunState) -> None:
     """Ends the paused handlers of a run that no longer waits for a rescue."""
     for task in filter(None, map(state.loop.tasks.get, sorted(scope.paused))):
-        if task.coroutine.pc == 0:  # its `finally`, which would count it, is never entered
+        # The handler has never begun, so the `finally` block that would count its end will not run.
+        if task.coroutine.pc == 0:
             state.loop.count_handlers(-1)
         task.cancel()
     keep_paused(state, ())

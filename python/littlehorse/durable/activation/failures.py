@@ -30,7 +30,7 @@ def exception_of(outcome: OperationOutcome, form: str | None, program: Program) 
         return UserTaskCancelled(f"The user task {form} was cancelled")
     try:
         error = ExceptionReader(program).read(failure) if failure["classes"] else ServerFault(failure["message"])
-    except (AttributeError, LookupError, TypeError, ValueError):  # no worker of ours has described it
+    except (AttributeError, LookupError, TypeError, ValueError):  # its fields do not have our workers' format
         error = ExceptionReader(program).read(failure | {"classes": ["Exception"], "fields": {}})
     failure["fields"] = {name: value for name, value in failure["fields"].items() if name == TASK_FRAMES}
     vars(error).update({SOURCE: (outcome.operation, json.dumps(failure)), MASKED_FAILURE: outcome.is_masked})
@@ -48,7 +48,7 @@ def related(error: BaseException | None, seen: set[int], has_contexts: bool = Fa
     if error is not None and id(error) not in seen:
         seen.add(id(error))
         yield error
-        if SOURCE in vars(error) and not has_contexts:  # the operation has failed by itself, even in a handler
+        if SOURCE in vars(error) and not has_contexts:  # its context did not cause the operation to fail
             return
         members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
         for other in (*members, error.__cause__, error.__context__ if has_contexts or not error.__cause__ else None):
@@ -61,7 +61,8 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
     If `masks` hides any exception in the chain, the failure does not describe the chain.
     """
     sources = [vars(each)[SOURCE] for each in related(error, set()) if SOURCE in vars(each)]
-    sources = [each for each in sources if is_rescuable(json.loads(each[1]))] or sources  # an answer is not retried
+    # Technical errors take precedence, because a rescue does not retry a business exception.
+    sources = [each for each in sources if is_rescuable(json.loads(each[1]))] or sources
     first = json.loads(sources[0][1]) if sources else {}
     origin = first["origin"] | {"exception": "".join(first["classes"][:1])} if first.get("origin") else None
     failure = first if SOURCE in vars(error) else own_failure(error) | {"origin": origin}
@@ -75,7 +76,7 @@ def failure_data(error: BaseException, masks: Masks | None = None) -> tuple[dict
 
 
 def is_own(error: BaseException) -> bool:
-    """Returns whether the workflow has raised an exception itself, rather than passed on those of its operations."""
+    """Returns whether the workflow has raised an exception itself, rather than passed on the error of an operation."""
     if SOURCE in vars(error):
         return False
     return not isinstance(error, BaseExceptionGroup) or any(map(is_own, error.exceptions))

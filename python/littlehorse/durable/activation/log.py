@@ -19,6 +19,7 @@ from littlehorse.worker.calling.task_log import FORMATTER, TaskLog, is_of_librar
 _MACHINE_LOGGERS = ("littlehorse", "asyncio")
 _PLACEHOLDER = re.compile(r"%(?:\(\w*\))?[-#0 +*.\d]*[a-zA-Z%]")
 
+# The worker's log handler cannot import this package, so it finds the current activation's logger through this hook.
 task_log.find_activation_log = lambda: scope.current.logger
 
 
@@ -67,4 +68,5 @@ def _masked(record: logging.LogRecord, text: str, masks: Masks) -> str:
 
 
 def _without_arguments(record: logging.LogRecord) -> str:
+    """Returns the format string of a record, with a mask in place of each placeholder such as `%s`."""
     return _PLACEHOLDER.sub(lambda found: "%" if found[0] == "%%" else MASK, record.msg) if record.args else record.msg

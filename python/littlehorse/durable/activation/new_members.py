@@ -35,6 +35,7 @@ def add_new_members(frozen: type[enum.Enum], module: str) -> None:
 
 
 def _present_class(module: str, qualname: str) -> object:
+    """Returns this process's class of that name, or None. A module that runs as a script is named `__main__` here."""
     last_names = (module.rpartition(".")[2], "__main__", "__mp_main__")
     for name in [name for name in list(sys.modules) if name.rpartition(".")[2] in last_names]:
         if module in (name, stable_module_name(name)):

@@ -23,6 +23,7 @@ from littlehorse.values.compiled import Reader, Writer, converter_for
 from littlehorse.values.passing.saved_rows import may_have_rows
 
 _ANY_CALL_SITE = -1
+"""Takes the place of a call site in the key of the fallback node for a kind and a target."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +54,13 @@ class CallPlan:
             annotations.append(BINDING_ANNOTATION)
         self.may_send_rows = not is_external and may_have_rows(annotations)
         self._task_node: tuple[object, bytes] = (None, b"")
+        """A cache of the latest options and their serialized node."""
 
     def task_node(self, options: tuple[tuple[str, Any], ...]) -> bytes:
         """Returns the serialized TaskNode with the options of `with_options`, and without arguments."""
         latest_options, node = self._task_node
         if options != latest_options:
+            # -1 means "not set", so that the retries of the WfSpec's node apply.
             node = TaskNode(**{"retries": -1, **dict(options)}).SerializeToString()
             self._task_node = options, node
         return node
@@ -72,7 +75,8 @@ def _argument_plan(definition: Definition, parameter: tuple[Any, ...], is_extern
     name, _, input_name, annotation, *_ = parameter
     description = f"the parameter {name} of {definition.__name__}"
     converter = converter_for(annotation)
-    # Another program may read the contract's values in any way, so nothing counts as a loss.
+    # The usual writer refuses a value that would not arrive unchanged. That cannot be known for an external task,
+    # whose program may read the value in any way.
     write = converter.plain_writer() if is_external else converter.argument_writer(description)
     return ArgumentPlan(name, input_name, description, write)
 
@@ -155,7 +159,7 @@ class VersionPlan:
         """Returns the plan for a call of a task or a workflow. Raises Fault."""
         key = kind, definition.name, place
         plan = self._calls.get(key)
-        # Two declarations of an external task may have the same name.
+        # Two declarations of an external task may have the same name, so a cached plan must also have these parameters.
         if plan is None or plan.parameters is not definition.parameters:
             is_external = kind == TASK and definition.name in self._external_tasks
             rules = self._rules.get(call_key(definition.kind, definition.name), PLAIN_CALLS)

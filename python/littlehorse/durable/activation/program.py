@@ -3,6 +3,9 @@
 `Entries` executes the frozen code. This subclass answers the questions that activations ask about the result: under
 which name rows refer to an object (`state/table.py`), at which line a frame waits, and whether a run has changed a
 constant.
+
+*Settings* are the values of constants that come from a worker's environment, such as `FEE = int(os.environ["FEE"])`.
+A run keeps its settings, so a version may be loaded several times, once for each set of settings.
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ _VARIANTS_MAX = 32
 
 _NEVER_WORKER_SUPPLIED = (*ATOMS, Tracked)
 _WITHOUT_MEMBERS = (type(None), int, float, str, bytes, enum.Enum, ModuleType)
+"""The types inside which no object of the worker needs to be searched for."""
 
 
 def _strings(data: object) -> Iterator[str]:
@@ -273,4 +277,5 @@ def _is_default(value: object, default: object) -> bool:
 
 
 def _are_same(first: list[object], second: list[object]) -> bool:
+    """Returns whether two lists hold the identical objects."""
     return len(first) == len(second) and all(map(operator.is_, first, second))

@@ -1,4 +1,8 @@
-"""Shows any Python object as JSON, for the Variables whose classes have no compiled writer. It never fails."""
+"""Shows any Python object as JSON, for the Variables whose classes have no compiled writer. It never fails.
+
+A Variable only shows a value to people, and the run never continues from it. So an object without a JSON form is simply
+replaced with a *description*, such as `<Client>`.
+"""
 
 from __future__ import annotations
 
@@ -70,6 +74,8 @@ class _Rendering:
         if value is None or cls is str or cls is bool or (cls is float and math.isfinite(value)):
             return value
         if cls is int or cls is float:
+            # Large integers, NaN and infinity become texts. Huge integers are hexadecimal, as Python limits decimal
+            # digits.
             bits = value.bit_length() if cls is int else 64
             return value if bits < 64 else str(value) if bits < 4_000 else f"{value:#x}"
         if id(value) in around or len(around) > _DEPTH_MAX or self._remaining < 0:
@@ -99,6 +105,7 @@ class _Rendering:
             return f"<function {value.__name__}>" if cls is FunctionType else f"<{cls.__name__}>"
         for base in () if issubclass(cls, enum.Enum) else (str, int, float):
             if issubclass(cls, base):
+                # This gives the plain str, int or float without calling any method of the subclass.
                 return base.__getnewargs__(value)[0]
         try:
             if encoding := passed_encoding(cls):
@@ -126,5 +133,5 @@ def rendered(value: Any) -> VariableValue:
         Fault,
     ) as error:  # a text has surrogates, or code of the workflow has read what it lacks
         _log_description(type(value).__name__, type(error).__name__, True)
-        scope.fault = fault
+        scope.fault = fault  # a Fault records itself in the scope, but showing a value must not fail the run
         return VariableValue(str=f"<{type(value).__name__}>")

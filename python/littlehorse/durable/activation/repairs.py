@@ -58,7 +58,7 @@ _CLOCK_STEP = 0.001
 """Resolution of the server's clock, in seconds."""
 
 _TIMEOUT_MAX = 1e10
-"""Duration from which a timer limits nothing, in seconds. Its end may have no timestamp."""
+"""Duration in seconds from which a timeout counts as infinite. Its end may be too late for a timestamp."""
 
 _ASYNCIO_MANAGERS = frozenset(("_Acquirable", "TaskGroup", "Timeout", "shielded"))
 """The context managers of `library/` whose exit changes nothing outside the run."""
@@ -87,7 +87,7 @@ def _ways_up(operation: Operation) -> Iterator[tuple[Future, list[Future], list[
         raising: list[Future] = []
         watchers: list[object] = []
         for dependant in _dependants(future):
-            # Each version has its own classes for `gather`, `wait` and `TaskGroup`.
+            # Each version has its own frozen classes, so a `gather` is recognised by its `returns_exceptions`.
             if isinstance(dependant, Task) or getattr(dependant, "returns_exceptions", None) is False:
                 raising.append(dependant)
             elif not hasattr(dependant, "returns_exceptions"):
@@ -126,6 +126,7 @@ def _renew(timer: Operation, passed: float = 0) -> None:
 
 def _exit_methods(frame: Frame) -> list[MethodType]:
     """Returns the `__exit__` and `__aexit__` methods that the `with` statements of a frame hold."""
+    # Lowering keeps these methods in temporary variables, whose names begin with `_t`.
     hidden = (cell for name, cell in frame.cells().items() if name.startswith("_t"))
     values = (value for cell in hidden for value in gc.get_referents(cell))
     return [value for value in values if isinstance(value, MethodType)]
@@ -197,7 +198,7 @@ class Repairs:
         self._without_result: list[int] = []
         self._postponed: list[int] = self._notes.pop("postponed", [])
         if self._notes.pop("postponed_in", None) != request.run_id or request.is_rescued:
-            self._postponed = []  # a repair may have retried them, and the server returns the others (03/E-1912)
+            self._postponed = []  # a rescue or rerun retries them, or the server sends them again (03/E-1912)
         self._blocked = held
         self._postponed += [number for number in held if number not in self._postponed]
         scope.postponed = self._postponed
@@ -298,11 +299,13 @@ class Repairs:
         if cell is None:
             return False
         busy, failed = touch(cell.cell_contents)
+        # `busy` has the tasks of the `each` that are in a call. `stopped` has the operations that have failed, and
+        # whose errors nothing in their own branch would catch or that are postponed already.
         stopped = {*self._unhandled, *self._postponed}
         still_failed = (
             other for other in failed if other.error is not None or (other.number in stopped and not other.done())
         )
-        first = next(still_failed, operation)  # a repair has retried or skipped the others
+        first = next(still_failed, operation)  # earlier failures may have been retried or skipped
         is_behind = first is not operation and not first.done()
         if operation.number not in stopped and (not is_behind or any(map(_may_handle, self._own_frames(operation)))):
             return False
@@ -311,8 +314,9 @@ class Repairs:
         if operation.number not in self._postponed:
             self._postponed.append(operation.number)
         waiters = [task.waiter for task in busy if task.waiter is not operation]
-        if any(frame.blocks for frame in self._own_frames(operation)):  # anything but a task may wait for its lock
+        if any(frame.blocks for frame in self._own_frames(operation)):  # it may hold a lock: wait only for tasks
             waiters = [waiter for waiter in waiters if isinstance(waiter, Operation) and waiter.kind == TASK]
+        # The failure is early if another call of the `each` is still under way.
         is_early = any(getattr(waiter, "number", None) not in stopped for waiter in waiters)
         return is_early or (is_behind and not self.postpones(first))
 

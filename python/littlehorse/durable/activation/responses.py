@@ -1,4 +1,4 @@
-"""Stands for the HTTP response in the exception of a task, which a workflow reads like the real one (03/E-2220)."""
+"""Rebuilds the HTTP response in a task's exception, so that a workflow can read it like the original (03/E-2220)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Headers(dict[str, str]):
 
 
 class Url(str):
-    """The text of a URL of httpx, with the attributes of its parts. Its user and query have stayed in the task."""
+    """The text of a URL of httpx, with attributes for its parts. The task omits the user and the query as secrets."""
 
     __slots__ = ()
 
@@ -61,7 +61,7 @@ class Url(str):
 
 
 class ResponseCopy(Copy):
-    """Has the status, the harmless headers and the beginning of the body."""
+    """The stand-in for a response, with its status, the headers that hold no secrets, and the start of its body."""
 
     @property
     def content(self) -> bytes:
@@ -82,7 +82,7 @@ class ResponseCopy(Copy):
 
 
 def response_copy(attributes: dict[str, Any]) -> ResponseCopy:
-    """Returns the copy with the attributes of a `Copy`."""
+    """Builds a response from the attributes that have arrived with the exception."""
     response = ResponseCopy()
     vars(response).update(attributes)
     if isinstance(attributes.get("headers"), dict):

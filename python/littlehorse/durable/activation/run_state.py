@@ -2,6 +2,9 @@
 
 Each activation stores a *change*: the rows that differ from the previous state, with the id of that state as its base.
 When the chain of changes outweighs the state, the worker writes the state whole, which also drops garbage.
+
+The *heap* holds the run's objects with their rows. *Aliases* are objects that the run shares with its worker's globals
+(`state/aliases.py`), and *settings* are the constants that the run has taken from a worker's environment.
 """
 
 from __future__ import annotations
@@ -47,6 +50,7 @@ RELOADED_ROWS_MAX = 1_000
 """Number of rows up to which a run can be loaded for each activation. Beyond it, that would take quadratic time."""
 
 _PLAIN = b"j"
+"""The first byte of a change whose rows are plain JSON. `_COMPRESSED` marks JSON that is compressed with zlib."""
 _COMPRESSED = b"z"
 _PLAIN_BYTES_MAX = 6 << 10
 """Size up to which rows are not compressed, which would cost more than storing them."""
@@ -92,7 +96,7 @@ def _compressed(text: bytes) -> bytes:
 
 
 def _decoded(change: StateChange) -> _DecodedChange:
-    """Raises DamagedRows, and CannotExecute for the rows of a later release."""
+    """Parses a stored change. Raises DamagedRows, and CannotExecute for the rows of a later release."""
     try:
         stored = change.rows
         text = stored[1:]
@@ -263,6 +267,7 @@ class RunState:
         If the chain of changes has grown too long, the whole state is written instead, without its garbage.
         """
         base = self.id
+        # The key "machine" holds the lowest `STATE_VERSION` that can read this change.
         header = {"machine": self._version() if self.loop.unread else 1, "count": self.heap.count, "notes": self.notes}
         if self.program.settings:
             header |= {"machine": 3, "settings": self.program.settings}
@@ -298,6 +303,7 @@ class RunState:
         change.rows = _PLAIN + text if len(text) <= _PLAIN_BYTES_MAX else _COMPRESSED + _compressed(text)
 
     def _version(self) -> int:
+        """Returns the `STATE_VERSION` that the unread events need: 2 if any of them has an id as its fourth item."""
         return 2 if any(len(event) > 3 for event in self.loop.unread) else 1
 
     def _is_whole_due(self, change_bytes: int) -> bool:

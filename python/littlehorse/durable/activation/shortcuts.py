@@ -13,6 +13,12 @@ The server computes with Variables, which are JSON. So an activation allows shor
 read gives exactly the workflow's value when it is read back.
 
 `Shortcuts.outcomes` moves the frame at the start of an activation, and `Shortcuts.allow` makes that check at its end.
+They use these notes of the run (`format/notes.py`):
+
+* "is_behind": shortcuts were allowed, so the server may be ahead of the stored frame.
+* "digests": a digest of the value that the server has for each variable that shortcuts read.
+* "pause": the number of activations that skip the check, and allow no shortcuts, because the variables are large.
+* "hidden", "is_cancelled": what has arrived before the outcome that says where the function is.
 """
 
 from __future__ import annotations
@@ -170,6 +176,7 @@ class Shortcuts:
         self._notes.pop("pause", None)
 
     def _begin(self, start: Callable[[], None]) -> None:
+        """Calls the workflow function without scheduling it, for a run whose first steps shortcuts have taken."""
         start()
         scope.ready.clear()
         if self._facts["has_definitions"] and (frame := self._loop.frame) is not None:
@@ -277,7 +284,7 @@ class Shortcuts:
         return value
 
     def _value(self, name: str) -> Any:
-        """Returns a variable of the function; `_Inexact` itself if it has no value."""
+        """Returns a variable of the function. For an unassigned variable, the class `_Inexact` serves as a sentinel."""
         return next(iter(gc.get_referents(self._cells[name])), _Inexact)
 
     def _bind(self, name: str, value: object) -> None:
@@ -376,12 +383,13 @@ class Shortcuts:
         size = 0
         for stored in point["needs"] or ():
             name = self._program.facts["variables"].get(stored, stored)
-            if name.startswith(HIDDEN) and self._masks.has_sources:  # it is unknown what such a one derives from
+            if name.startswith(HIDDEN) and self._masks.has_sources:  # a hidden variable might reveal a masked value
                 raise _Inexact
             value = values[name] if name in values else self._value(name)
             if value is _Inexact and name in self._facts["unbound"]:
                 value = None
-            if self._state.aliases is not None and self._state.aliases.are_in(value):  # a task may change them
+            # A task may change an object that the run shares with its worker, and the server's copy would miss that.
+            if self._state.aliases is not None and self._state.aliases.are_in(value):
                 raise _Inexact
             annotation = self._program.plan.annotations.get(name, Any)
             try:

@@ -53,7 +53,8 @@ def require_no_shared_effect(state: RunState) -> None:
     """Raises Fault if the workflow waits inside a `with` statement that affects all runs of the worker."""
     for method in scope.entered.values():
         manager = getattr(method, "__self__", None)
-        if affects_process(cls := type(manager)) and id(manager) not in state.heap.lost:  # that error has the line
+        # A lost manager is left to `require_storable`, whose error also names the line.
+        if affects_process(cls := type(manager)) and id(manager) not in state.heap.lost:
             raise Fault(f"The workflow waits inside {described(cls)}, which affects the whole worker: leave it before")
 
 
@@ -81,6 +82,7 @@ def _readable_parts(state: RunState, value: Any, holder: _Holder) -> list[tuple[
     is_shown = state.program.is_in_own_code(value)
     live: Collection[str] = ()
     if value.pc is not None:
+        # A frame that has not begun has no site, and may read all of its variables.
         live = cells if site is None else site["live"]
     parts = [(part, _Holder(value if is_shown else holder.frame)) for part in (value.inner, value.blocks)]
     return parts + [(cells[name], _Holder(value, name) if is_shown else holder) for name in cells if name in live]

@@ -106,7 +106,8 @@ class Variables:
             self._debt = max(notes.pop("debt") - _CREDIT, 0)
         changed = state.heap.changed_cells(watched)
         if self._withheld or (self._received and len(changed) < len(variables)):
-            # The server has another value, even if the activation has restored the stored one.
+            # For a received or withheld variable, the server's value differs from the rows. So it must be sent even if
+            # its rows have not changed.
             outdated = self._received.keys() | (self._withheld or ())
             changed = [at for at, variable in enumerate(variables) if variable.name in outdated or at in changed]
         skips_empty = not state.id and not self._masks.is_active  # a new run's Variables are null
@@ -184,6 +185,7 @@ class Variables:
         is_masked = False
         if self._masks.is_active:
             shown, is_masked = self._masks.shown_variable(variable.name, value, shown)
+        # The variables of a new run are null, which serializes as b"". None means that the server's value is unknown.
         at_server = self._received.get(variable.name, None if self._state.id else b"")
         if is_forced or is_masked or shown != at_server:
             added = result.variables.add()
@@ -199,7 +201,7 @@ class Variables:
             return known[1]
         cls: type = type(value)
         shown = None
-        # JSON would change these results of tasks.
+        # JSON would change bytes, datetimes and integer keys, so such a task result is written in its declared type.
         is_native = cls is bytes or cls is datetime or (cls is dict and type(next(iter(value), "")) is int)
         if value is not None and (variable.is_parameter or (is_native and variable.is_task_result)):
             try:  # noqa: SIM105  # `suppress` would cost three calls for each input of each run

@@ -14,7 +14,8 @@ value instead:
 A path is `live:` and a JSON list: the class, a digest or null, the entry of the variable, and the steps from there.
 The client in `SERVICES["bank"].client` may have the path `live:["Client", null, "u:7", "['bank']", ".client"]`.
 The next worker follows these steps from its own variable, and so finds its own client. A step into a list has the
-position and the traits of the member, as in `#1 0c5e7a41` (`state/_list_members.py`).
+position and the traits of the member, as in `#1 0c5e7a41` (`state/_list_members.py`). *Traits* are digests of the texts
+that distinguish the member from the rest of the list. A variable is *fixed* if no function assigns it.
 """
 
 from __future__ import annotations
@@ -50,6 +51,7 @@ T = TypeVar("T")
 
 WORKER_PATH_PREFIX = "live:"
 _CALL = "()"
+"""The step of a path that calls a cached function."""
 
 _MAPPINGS = (dict, defaultdict, OrderedDict, Counter, MappingProxyType)
 _SEQUENCES = (list, tuple, deque)
@@ -154,6 +156,7 @@ def missing_parameters(bundle: Bundle) -> Iterator[str]:
 
 
 def _first(items: Iterable[Any]) -> list[Any]:
+    """Returns the first `_MEMBERS_MAX` items, which bounds the cost of inspecting a large object."""
     return list(itertools.islice(items, _MEMBERS_MAX))
 
 
@@ -356,7 +359,7 @@ class WorkerSuppliedVariables:
         """Returns whether a class is a container or a record of the project."""
         if cls in self._data:
             return True
-        if cls is MethodType:  # every `gather` stores one
+        if cls is MethodType:  # a quick answer, since every `gather` stores a bound method
             return False
         marks = ("_fields", "__dataclass_fields__", "__attrs_attrs__", "__pydantic_fields__")
         is_record = cls.__eq__ is not object.__eq__ and any(hasattr(cls, mark) for mark in marks)  # type: ignore[comparison-overlap]
@@ -482,9 +485,10 @@ class WorkerSuppliedVariables:
         return Absent(place, f"the {kind} from {self._label(entry)}{path}")
 
     def _supplied(self, place: str, kind: str, entry: str) -> object:
+        """Calls the cached function of a path. Returns its result, or an Absent after an error or for another class."""
         try:
             value = self._suppliers()[entry]()
-        except Exception as error:  # its text may quote the other settings
+        except Exception as error:  # only its class is shown, because its text may quote secret settings
             return Absent(place, f"the {kind} from a cached function ({type(error).__name__})")
         is_same_kind = type(value).__name__ == kind or is_settings_class(type(value))
         return value if is_same_kind else Absent(place, f"the {kind} from a cached function")

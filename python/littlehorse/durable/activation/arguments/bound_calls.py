@@ -52,6 +52,7 @@ class _Writer:
         self._arguments = {argument.name: argument for argument in plan.arguments}
 
     def split(self) -> SplitCall[Input]:
+        """Divides the arguments into serialized inputs, by the names of their parameters, and the argument binding."""
         call = Arguments(self._call.args or (), self._call.kwargs or {})
         parameters = self._plan.signature.parameters
         rules = self._plan.rules
@@ -92,10 +93,12 @@ class _Writer:
         return self._masks.is_active and self._masks.hides_argument(self._plan.node, name, value)
 
     def _written(self, parameter: Parameter, value: object) -> Input:
+        """Serializes an argument, and lets any error of the conversion propagate."""
         argument = self._arguments[parameter.name]
         return argument.input_name, argument.write(value), self._is_masked(parameter.name, value)
 
     def _given(self, parameter: Parameter, value: object) -> Input:
+        """Serializes an argument. Raises Fault if it cannot be converted."""
         problem = f"{self._arguments[parameter.name].description} cannot be stored"
         with converting(problem, self._is_masked(parameter.name, value)):
             return self._written(parameter, value)

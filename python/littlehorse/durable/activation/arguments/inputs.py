@@ -1,4 +1,9 @@
-"""Rebuilds the call of the workflow function from the inputs of its run, as the caller wrote it (03/E-3310)."""
+"""Rebuilds the call of the workflow function from the inputs of its run, as the caller wrote it (03/E-3310).
+
+*Call rules* (`CallRules`) say what a caller must know beyond the inputs, such as which defaults a worker fills in. The
+inputs may then include an argument binding, and markers for omitted arguments. The run's notes list the omitted
+parameters under "omitted" until the function is called, and those that got a worker's default under "defaults".
+"""
 
 from __future__ import annotations
 
@@ -31,6 +36,7 @@ def take_call_input(state: RunState, masks: Masks, written: ActivationVariable) 
     Returns False for an ordinary variable, which the caller must bind itself. Raises Fault.
     """
     inputs = state.loop.inputs
+    # `inputs` is None once the workflow function has been called.
     if written.name == BINDING_INPUT:
         if inputs is not None:
             argument_binding = read_value(

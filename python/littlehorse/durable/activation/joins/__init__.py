@@ -4,7 +4,9 @@ In `await asyncio.gather(*(quote(item) for item in items))`, only the last resul
 The operations of such a fan-out form a *join*. The server keeps their results until it has all of them, or until
 anything else happens, and then delivers them in their order. `each.py` adds the calls that an `each` will make next.
 
-Joins are read from the futures of the run, because each version has frozen its own copy of `library/`.
+The asyncio tasks of an `each` are its *lanes*, and a *collector* is the `gather`, `TaskGroup` or `wait` that awaits a
+task. Collectors cannot report their joins, because each version has frozen its own copy of `library/`. So this module
+finds the joins by inspecting the futures of the run.
 """
 
 from __future__ import annotations
@@ -30,11 +32,11 @@ _INSPECTED_PER_CHANGE = 128
 whose results all need activations would take quadratic time."""
 
 _CALLS_PER_OUTCOME = 8
-"""Number of calls that an activation announces for each of its outcomes. If something else keeps waking the run, they
-are converted in vain."""
+"""Number of an `each`'s next calls that an activation sends in advance (*announces*) for each of its outcomes. The
+number is small because their arguments are converted in vain if something else keeps waking the run."""
 
 _CALLS_MAX = 512
-"""Maximum number of those calls. The run's record holds them, and one activation gets all their results."""
+"""Maximum number of announced calls. The run's record holds them, and one activation gets all their results."""
 
 _COLLECTORS = frozenset(("_Gathering._on_done", "TaskGroup._on_done", "_Counter.on_done"))
 """The callbacks of `gather`, `TaskGroup` and `wait`."""
@@ -44,6 +46,7 @@ def add_joins(result: ActivationResult, request: ActivationRequest, state: RunSt
     """Adds the joins to a result that has its steps and its rows."""
     loop = scope.loop
     # The condition of an `until` may read any future. Queued operations and postponed failures wait for any result.
+    # In these cases every result needs an activation, so there are no joins.
     if loop.conditions or loop.queued or result.postponed or loop.main is None or loop.main.state != PENDING:
         return
     if len(loop.operations) < JOINED_OPERATIONS_MIN:

@@ -47,14 +47,15 @@ class Announcer:
         """The ids of the calls. A list may have a call twice, which fails when it is awaited again."""
 
     def add_calls(self, join: Join, lane: Task) -> None:
-        """Completes the join of the `each` to which a lane belongs."""
+        """Adds to a join the next calls of the `each` to which a lane belongs, in reverse order."""
+        # These are the local variables of `each` in `library/primitives.py`.
         cells = lane.coroutine.cells()
         if cells["failures"].cell_contents:  # no further call begins
             return
         listed: list[object] = cells["listed"].cell_contents
         started: int = cells["started"].cell_contents
         _, retried = cells["_pool_"].cell_contents
-        if all(operation.done() for operation in retried):  # otherwise the lanes wait for them
+        if all(operation.done() for operation in retried):  # no call begins until failed calls are retried
             context = contextvars.copy_context() if lane.context is None else lane.context.copy()
             for node, arguments in reversed(context.run(self._requests, listed[started : started + self._calls_max])):
                 join.calls.add(node_name=node, arguments=arguments)

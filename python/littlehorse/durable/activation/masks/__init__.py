@@ -8,6 +8,9 @@ A value is masked if it derives from a masked one. With a masked parameter `card
 `compiler/masking/` has recorded that the variable `digits` and the argument of `notify` have the *source* `card`
 (`format/flows.py`). A run remembers which of its sources were masked, so a decision is a look-up in two sets.
 
+These records of the compiler are the *flows*. A source is the name of a variable, or the result of a call: `charge#3`
+is the result of `charge` at call site 3, and `!charge#3` is its failure.
+
 A secret may also take a way that the source code does not show, such as a global of the worker. So a run keeps
 *fingerprints* of its masked texts, and masks any value that contains such a text, or that cannot be searched for one.
 """
@@ -48,12 +51,15 @@ _EVERYTHING = "*"
 """The source of a masked value whose call site is unknown."""
 
 _READ = {EMIT: "the event", SEND: "the event", ASK: "the user task"}
+"""The kinds of operations whose arguments people can read despite a mask, with their names for a warning."""
 _UNSHOWN_OPTIONS = ("prefill", "exclude", "distinct")
+"""The options of `ask` that do not reveal a masked value, and thus need no warning."""
 
 _TEXTS_MAX = 32
 """Number of masked texts that a run recognises. Each takes a pass over each value."""
 
 _TEXT = re.compile(r'"((?:[^"\\]|\\.)*+)"(:?)')
+"""Matches a string in JSON. The second group has a colon if the string is a key."""
 _TEXT_LENGTHS = range(12, 4_096)
 """The lengths of the texts that get a fingerprint. A shorter text may occur by chance, and a longer is slow to find."""
 
@@ -79,6 +85,7 @@ def _shown_text(shown: bytes) -> str | None:
 
 
 def _fingerprint(text: str) -> Fingerprint:
+    """Returns the first and last character, the length and a checksum: enough to find a text without storing it."""
     return [text[0], text[-1], len(text), zlib.crc32(text.encode(errors="replace"))]
 
 
@@ -136,7 +143,7 @@ class Masks:
             self._sources = {*notes.get("masked", ()), *self._declared} - {RESULT}
             if (
                 notes.get("masked_in", program.bundle.code_digest) != program.bundle.code_digest
-            ):  # call sites have moved
+            ):  # after a migration, call sites have other numbers, so all results of these targets count as masked
                 self._add(*(_at_any_call_site(source) for source in self._sources if "#" in source))
 
     @property
@@ -159,13 +166,13 @@ class Masks:
             return False
         mask = partial_mask(source, value, self._flows["by_field"], earlier)
         if mask is not None:
-            self._add(source)  # which is all that a worker of an earlier release sees
+            self._add(source)  # a worker of an earlier release ignores "partly", and masks the whole source
             self._notes.setdefault("partly", {})[source] = mask
             self._add_texts(secret_contents(value))
         return mask is not None
 
     def hide_columns(self, names: set[str]) -> None:
-        """Records columns whose values have come back from a task, although no code has passed them."""
+        """Records the names of database columns that Variables must mask in every ORM row, as they are secret."""
         if names:
             self.is_active = True
             self._notes["columns"] = sorted(names.union(self._notes.get("columns", ())))
@@ -222,6 +229,7 @@ class Masks:
         return self._flows["unnamed"]
 
     def _source_of(self, node: str) -> str:
+        """Returns the source that stands for the result of a node: `TARGET#SITE`, or `#SITE` if the flows lack that."""
         facts = self._program.facts["nodes"][node]
         place = "" if facts["place"] is None else facts["place"]
         named = f"{facts['target']}#{place}"
@@ -306,6 +314,10 @@ class Masks:
         return (written, True) if partly is None else (partly, False)
 
     def _sources_of_argument(self, node: str, name: str | int, flows: Flows) -> list[Source] | None:
+        """Returns the sources from which an argument of a node derives; None if they are unknown.
+
+        If the flows do not know the current line or the parameter, the result covers all lines or all parameters.
+        """
         by_line = flows["arguments"].get(self._source_of(node), {})
         if not by_line:
             return None
@@ -363,7 +375,7 @@ class Masks:
         return RESULT in self._declared or self._hides(_sources_of_result, value)
 
     def hides_text(self, lines: Iterable[str], text: str) -> bool:
-        """Returns whether a logged text is masked. `lines` has the running ones as FILE:LINE, the innermost first."""
+        """Returns whether a logged text is masked. `lines` is the call stack as FILE:LINE, the innermost first."""
         return self._hides(partial(_sources_of_lines, list(lines)), text)
 
     def is_in_source(self, text: str) -> bool:
@@ -382,7 +394,8 @@ class Masks:
             return False
         locations = (f"{file}:{line}" for file, line, _ in reversed(tracebacks.entries_of(error.__traceback__)))
         sources = partial(_sources_of_lines, list(locations))
-        # The text of a Fault has no values, and the machine raises these others without any.
+        # The line does not matter for an exception that cannot quote its values: the failure of an operation, a
+        # Fault, or an exception without arguments and attributes.
         is_plain = MASKED_FAILURE in vars(error) or isinstance(error, Fault) or not (error.args or vars(error))
         said = [text_of(error), *(part for part in (*error.args, *vars(error).values()) if isinstance(part, str))]
         return bool(vars(error).get(MASKED_FAILURE)) or self._hides((lambda _: ()) if is_plain else sources, said)

@@ -33,7 +33,7 @@ _SEARCHED_MAX = 5_000
 """Number of the members of one global that an activation looks at, the outermost first. It takes about 2 ms."""
 
 _NEWEST_MAX = 1_000
-"""Number of the last members of a larger table that it looks at too."""
+"""Number of the newest members that are searched in addition, in a container that exceeds `_SEARCHED_MAX`."""
 
 _EXACT_MARKS_MAX = 64
 """Number of marks per class that cover the values of an object. Further marks cover only its keys, so that one mark
@@ -50,6 +50,7 @@ _COLLECTIONS = (list, tuple, deque, set, frozenset)
 _INLINE = (tuple, frozenset)
 """The containers that may be written inside the row of their owner, without a row of their own."""
 _PLAIN = (*_SCALARS, enum.Enum, type, FunctionType, MethodType, ModuleType, BaseException, Tracked, logging.Logger)
+"""The types whose members are never searched."""
 
 _Members = list[tuple[object, object]]
 
@@ -140,8 +141,9 @@ def _mark(value: object, members: _Members, is_exact: bool) -> int:
 
 
 def _comparable(item: object) -> object:
+    """Returns a scalar in a form that can be printed for a mark, and None for any other object."""
     if type(item) is int:
-        return hex(item)  # decimal digits are limited
+        return hex(item)  # Python refuses to print a huge integer in decimal
     return item if type(item) in _SCALARS else None
 
 
@@ -158,7 +160,7 @@ class WorkerObjects:
             self.is_complete &= _add_objects(root, self._objects)
         self.with_rows = [value for value in self._objects.values() if state.heap.parts_of(value) is not None]
         """The objects that have rows in the run's state."""
-        for value in self._retained():  # a helper may hold it now, and return it days later
+        for value in self._retained():  # even if no Variable shows it yet: a helper may return it days later
             self._remember(value)
 
     def _retained(self) -> list[object]:

@@ -1,4 +1,10 @@
-"""Decides which parts of a value with masked fields are public, and which columns Variables hide (03/E-3111)."""
+"""Decides which parts of a value with masked fields are public, and which columns Variables hide (03/E-3111).
+
+A *source* names a value that enters a run, such as the input `order`, or a field that the code reads from it. The
+*flows* say which sources each value derives from (`format/flows.py`). If only `order.card` is masked, the mask of
+`order` lists that path as `hidden`, and the source for `order.id` as `public`, so that values computed from the id stay
+visible. The empty path `[]` stands for the whole value.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +66,7 @@ def _is_public(data: object, keys: Sequence[str]) -> bool:
 
 
 def without_columns(value: object, shown: bytes, columns: Collection[str]) -> bytes:
-    """Returns a serialized Variable with some columns masked, if it has any rows."""
+    """Returns the serialized Variable `shown` with these database columns masked, if `value` contains ORM rows."""
     if not any(is_row_class(type(part)) for part in objects_in(value)):
         return shown
     return with_masked_columns(VariableValue.FromString(shown), columns).SerializeToString()
