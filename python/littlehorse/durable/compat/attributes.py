@@ -1,6 +1,7 @@
 """Decides which attributes of a value a step may use.
 
-A WfSpec names the attributes and methods that its steps use. Without a limit, a name such as `__class__` would let it
+In a WfSpec of the first compiler, a *step* is a task that evaluates one Python operation (see `__init__.py`). The
+WfSpec names the attributes and methods that its steps use. Without a check, a name such as `__class__` would let it
 reach any code in the worker. `str.format` reads attributes too, as in `"{0.__class__}"`, so its templates are checked.
 """
 
@@ -40,7 +41,7 @@ def require_public_fields(template: str, method: str, arguments: Sequence[Any], 
             _require_public_path(arguments if isinstance(first, int) else named, [(False, first), *path])
         except ForbiddenAttribute as error:
             raise ForbiddenAttribute(f"A step cannot use {method} with this text. {error}") from None
-        except Exception:  # the method raises the same error, which the workflow gets
+        except Exception:  # `format` itself will raise the same error to the workflow
             continue
 
 

@@ -1,4 +1,8 @@
-"""Refuses the values whose JSON would lose something, for workflows of the first compiler, which have no type notes."""
+"""Refuses the values whose JSON would lose something, for workflows of the first compiler, which have no type notes.
+
+The first compiler stored values as plain JSON (see `__init__.py`). So each value is written and read back, and is
+refused if it has changed. A *record* is an instance of a class with fields, such as a dataclass or a model.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
 """Converts between Python values and their stored form. A value that would not come back unchanged is refused.
 
+It serves the WfSpecs of the first compiler (see `__init__.py`), whose tasks pass each value with a *description* of its
+type: a JSON list with the kind, the name of the class, and the descriptions of the type arguments.
+
 A value of the type ANY is stored as `{"$python": [description of its type, data]}`, unless it is a number, a text, None
 or a list.
 """
@@ -114,6 +117,7 @@ class Encoding:
             return None
         if cls is int and value not in _INTS:
             raise Unstorable("the integer has more than 64 bits")
+        # A narrower number fits a wider kind: a bool is accepted for an int, and both for a float.
         if kind in NUMBERS and cls in (bool, int, float)[: NUMBERS.index(kind) + 1]:
             return value
         if kind is Kind.ANY:

@@ -1,6 +1,7 @@
 """Defines the task that executes one operation of a workflow.
 
-Its input `operation` is JSON text with these keys:
+The first compiler has made such a task, a *step*, for each Python operation that the server cannot evaluate, such as
+`round(total)`. Its input `operation` is JSON text with these keys:
 
 | Key | Contents |
 |---|---|
@@ -84,7 +85,7 @@ def execute(operation: dict[str, Any], data: list[Any], code: UserCode) -> dict[
         result = function(*arguments, **keywords)
     except Unstorable as error:
         return _fatal(error)
-    except Exception as error:  # the workflow raises it
+    except Exception as error:  # it is passed to the workflow, which may catch it
         if operation["raises"]:
             raise
         return {"failure": failure_of(error)}
@@ -137,12 +138,13 @@ def _matches(function: Any, arguments: list[Any], keywords: dict[str, Any], resu
         inspect.signature(function).bind(*arguments, **keywords)
     except TypeError:
         return False
-    except ValueError:  # it is written in C
+    except ValueError:  # a function in C may have no signature
         return True
     return True
 
 
 def _without_numbers(description: list[Any]) -> str:
+    """Returns a type's description without the numbers, as in `Order#2`, that tell classes of one name apart."""
     return re.sub(r"#\d+", "", json.dumps(description))
 
 

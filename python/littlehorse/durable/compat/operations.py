@@ -1,4 +1,8 @@
-"""Lists the operations of the standard library that built-in steps execute. Open runs refer to them by name."""
+"""Lists the operations of the standard library that built-in steps execute. Open runs refer to them by name.
+
+In a WfSpec of the first compiler, a *step* is a task that evaluates one Python operation (see `__init__.py`). A
+built-in step needs none of the user's code, and finds its function in `OPERATIONS`.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +66,7 @@ IMPURE: dict[str, Function] = {
     **_named("uuid.", uuid, "uuid4"),
     **_named("random.", random, "choice choices gauss randint random randrange sample shuffle uniform"),
 }
-"""Functions that are called in each run. The run records their results."""
+"""Functions with an effect or a varying result. Each run calls them itself, and records their results."""
 
 
 def _sort_by(items: list[Any], keys: list[Any], reverse: bool = False) -> list[Any]:
@@ -92,6 +96,7 @@ def _unpack(values: Any, before: int, after: int | None) -> list[Any]:
 
 
 def _set_slice(items: Any, start: Any, stop: Any, step: Any, *new: Any) -> None:
+    """Assigns `new[0]` to a slice, or deletes the slice if `new` is empty."""
     if new:
         items[start:stop:step] = new[0]
     else:

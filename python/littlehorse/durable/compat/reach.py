@@ -1,5 +1,8 @@
 """Searches a workflow and its `async` helpers for the classes and functions that its steps may name.
 
+A *step* is a task of the first compiler that evaluates one Python operation (see `__init__.py`). It names the user's
+classes and functions, here called *things*, as follows:
+
 | Thing | Name |
 |---|---|
 | a class, a function, a class method of its own class | its qualified name |
@@ -86,6 +89,7 @@ class Reach:
 
     @contextlib.contextmanager
     def _certain_if(self, condition: bool) -> Iterator[None]:
+        """Marks the code that is visited in the block as uncertain, unless the condition holds."""
         before = self._is_certain
         if not condition:
             self._is_certain = False
@@ -309,7 +313,7 @@ class Reach:
             with self._certain_if(len(callees) == 1):
                 self._use(callee, text)
         self._visit([node.args, node.keywords], scope)
-        if inner := scope.inner.pop(text, None):  # it is absent during its own call
+        if inner := scope.inner.pop(text, None):  # removed during the visit, so that recursion ends
             given = _arguments([parameter.arg for parameter in (*inner.args.posonlyargs, *inner.args.args)], node)
             with self._certain_if(False):
                 before = scope.constants

@@ -1,4 +1,8 @@
-"""Knows what the names in one call of a workflow's function may stand for."""
+"""Knows what the names in one call of a workflow's function may stand for.
+
+`reach.py` walks the source of a workflow to find the classes and functions that the first compiler has found there.
+Like that compiler, it follows the names whose values are known without running the workflow.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Finds the user's classes and functions by the names that a stored WfSpec has for them."""
+"""Finds the user's classes and functions by the names that a stored WfSpec has for them.
+
+It serves the WfSpecs of the first compiler (see `__init__.py`), which have only the names of the user's code.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +39,12 @@ class UserCode:
         if not 0 <= position < len(things):
             return [self._defined(name)]
         only_log = all(isinstance(getattr(each, "__self__", None), (Logger, LoggerAdapter)) for each in things)
-        # A line in the log of another module is better than a failed run.
+        # If the order is uncertain, the caller must choose, and may fail. Among the methods of loggers a guess is
+        # taken instead, because a line in the wrong log is better than a failed run.
         return things if own in self._reach.unordered and not only_log else [things[position]]
 
     def _defined(self, name: str) -> Any:
-        """Returns a definition of the module, which only an earlier version of the workflow may use."""
+        """Looks up a name in the workflow's module, since an old version may use what the source no longer reaches."""
         namespace = getattr(self._function, "__globals__", {})
         first, *rest = name.split(".")
         found = namespace.get(first)
