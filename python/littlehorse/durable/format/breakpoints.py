@@ -4,6 +4,7 @@
     if _f_.pc == 1: return "await", charge(order), 2
     if _f_.pc == 2: pass; receipt = _v_                 # moved
 
+The compiler cuts a coroutine into such numbered blocks (`README.md`), and `_v_` is the result of the await.
 The statements that only lead to the await, or store its result, move to the line of the function. A debugger then sees
 the line of the await only once. None of these statements can raise, so tracebacks stay as they are.
 """

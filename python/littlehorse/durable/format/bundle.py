@@ -27,6 +27,7 @@ from littlehorse.durable.format.units import Entry, StoredNamespace, StoredUnit
 
 LIBRARY_FILE: Final = "<littlehorse>"
 RELIED_ON: Final = "relied_on"
+"""A key of `Lines`, as is the following constant."""
 WORKER_SUPPLIED_PARAMETERS: Final = "live_parameters"
 
 COMPILER: Final = 1
@@ -125,7 +126,7 @@ class Provenance(TypedDict):
     compiler: NotRequired[int]
     """The `COMPILER` that has compiled the version. The releases up to 0.2.0 did not record it."""
     services: NotRequired[dict[str, list[str]]]
-    """The names of the code that is frozen for each service."""
+    """The names of the frozen code for each service: a worker's object that holds such code (`../services.py`)."""
 
 
 class Lines(TypedDict):
@@ -140,9 +141,9 @@ class Lines(TypedDict):
     helper_types: dict[str, Outline]
     """The annotations in the workflow's helpers, by keys such as `total of price()` (03/E-1391)."""
     raised: NotRequired[list[str]]
-    """The exception classes that the code names, and that its tasks or children know too."""
+    """The exception classes that the code names, and that its tasks or child workflows know too."""
     relied_on: NotRequired[dict[str, ReliedOn]]
-    """By the names of the classes."""
+    """What the code relies on in the classes of exceptions, by the names of these classes."""
     live_parameters: NotRequired[dict[str, list[list[str]]]]
     """The positional and the keyword-only parameters of the worker-supplied functions and classes, by `MODULE.NAME`."""
     service_attributes: NotRequired[dict[str, list[str]]]
@@ -171,12 +172,12 @@ class Bundle:
 
     @cached_property
     def code_digest(self) -> str:
-        """Identifies the code."""
+        """The digest of `code`."""
         return _digest(self.code)
 
     @cached_property
     def data_digest(self) -> str:
-        """Identifies the computed constants."""
+        """The digest of `data`, the computed constants."""
         return _digest(self.data)
 
     @cached_property

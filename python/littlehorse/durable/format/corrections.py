@@ -7,7 +7,8 @@ that are already stored. There are three fixes:
 * `async for` ends normally if `__anext__` raises StopAsyncIteration before it returns an awaitable.
 * Each exception handler can tell the machine which classes it catches.
 
-The fixed code uses `machine/corrections.py`, which it sees as `_fix_`.
+The fixed code uses `machine/corrections.py`, which it sees as `_fix_`. These corrections are unrelated to an operator's
+corrections of variables.
 """
 
 from __future__ import annotations
@@ -59,6 +60,10 @@ def _is_tracking(call: ast.Call) -> bool:
 
 
 def _is_chosen_by_run(callee: ast.expr, variables: set[str]) -> bool:
+    """Returns whether only a run knows what a callee is, as for a local variable or a method.
+
+    `_rt_`, `_f_` and `_live_` are the machine, the frame and the worker-supplied variables in lowered code.
+    """
     match callee:
         case ast.Name():
             return callee.id in variables

@@ -1,4 +1,8 @@
-"""Declares from which sources each value that leaves a run can derive, so that masks follow it (03/E-1136)."""
+"""Declares from which sources each value that leaves a run can derive, so that masks follow it (03/E-1136).
+
+In `await notify(card[-4:])`, the argument has the source `card`. The compiler records such *flows* in the bundle. If
+`card` is masked in a run, its worker looks up the flows and masks that argument too (`activation/masks/`).
+"""
 
 from typing import NotRequired, TypedDict
 
@@ -26,7 +30,7 @@ class Flows(TypedDict):
     """The sources of each value that leaves a run. A value is masked if one of its sources was masked in this run."""
 
     results: dict[str, list[Source]]
-    """The sources of the result, by the line of the `return` statement. The empty key has those of all statements."""
+    """The sources of the result, by the line of the `return` statement. The empty key has those of every `return`."""
     variables: dict[str, list[Source]]
     arguments: dict[Source, dict[str, dict[str, list[Source]]]]
     """The sources of the arguments of operations, under three keys:

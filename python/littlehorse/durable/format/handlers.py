@@ -4,8 +4,8 @@ The handler of a `try` is a chain of blocks. Each tests one clause, and the last
 
     if not _rt_.is_caught(KeyError): return "jump", 7, 1
 
-`with` and `except*` are lowered to one clause for `_rt_.BaseException`, whose first statement shows which of the two it
-was.
+A `with` statement and a `try` with `except*` are both lowered to a single clause for `_rt_.BaseException`. The first
+statement of that clause shows which of the two it was. A *step* is the function that holds the blocks (`functions.py`).
 
 Stored bundles have no table of the caught classes, so this module recognises the patterns that lowering generates.
 """
@@ -62,7 +62,7 @@ def catchers_of(blocks: Blocks, handler: int) -> list[ast.expr] | None:
 def _catchers_of_clause(blocks: Blocks, classes: ast.expr, first_statement: ast.stmt) -> list[ast.expr]:
     match classes, first_statement:
         case ast.Attribute(ast.Name("_rt_")), ast.Assign([ast.Name(manager)], ast.Constant(False)):
-            number = int(manager.strip("_t"))  # the next hidden variable has the exit method
+            number = int(manager.strip("_t"))  # if this flag is `_t1_`, then `_t2_` holds the exit method
             return [ast.Name(f"_t{number + 1}_", ast.Load())]
         case ast.Attribute(ast.Name("_rt_")), ast.Assign([ast.Name(group)], ast.Call(ast.Attribute(attr="Star"))):
             return list(_matched_by(blocks, group))

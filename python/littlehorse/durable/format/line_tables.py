@@ -18,6 +18,7 @@ _ENTRY_UNITS_MAX = 8
 """Code units, of two bytes each, that one entry covers."""
 _LINE_WITHOUT_COLUMNS = 0x80 | 13 << 3
 _NO_LOCATION = 0x80 | 15 << 3
+"""The first bytes of two kinds of entries: a start bit and a code. The low three bits get the covered units minus 1."""
 
 
 def with_real_lines(code: CodeType, real_lines: Mapping[int, int], numbers: dict[int, int]) -> CodeType:

@@ -12,12 +12,12 @@ Fingerprint = list[str | int]
 
 
 class PartialMask(TypedDict):
-    """What is known about a source of which only some fields were masked (03/E-3111)."""
+    """The mask of a source (an input or a result: see `flows.py`) that has only some masked fields (03/E-3111)."""
 
     hidden: list[list[str]]
     """The paths of the masked fields."""
     public: list[Source]
-    """The fields that the code reads, as far as they had no secret."""
+    """The fields that the code reads, and that have never held a secret in this run."""
 
 
 class Notes(TypedDict, total=False):
@@ -52,11 +52,13 @@ class Notes(TypedDict, total=False):
 
     # Variables
     taken: dict[str, list[int]]
-    """Digests of the data that the run has taken from workers, by class. Variables only name it (03/E-4501)."""
+    """Digests of the worker's own objects that the run holds, by class. Variables show such an object only as the name
+    of its class, because it may hold secrets (03/E-4501)."""
     withheld: list[str]
     """The large variables that have changed, and that the server shows only when the run waits or ends."""
     debt: int
-    """The number of items of large variables that were shown, less a credit for each activation."""
+    """The number of items of large variables that were shown, less a credit for each activation. While it is high,
+    large variables stay withheld."""
 
     # Shortcuts (03/E-1132, E-1133)
     is_behind: bool
@@ -71,7 +73,7 @@ class Notes(TypedDict, total=False):
     Each is an `ActivationVariable` in Base64.
     """
     is_cancelled: bool
-    """The cancellation of the run has arrived before that outcome too."""
+    """The cancellation of the run has arrived before the outcome that says to which point the frame must move."""
 
     # Repairs (03/E-1150, E-1151)
     postponed: list[int]
@@ -89,6 +91,6 @@ class Notes(TypedDict, total=False):
     rivalled: int
     """The latest operation that has failed while the workflow could have continued without it (03/E-1574)."""
     timeout_ms: int
-    """The shortest timer that limited the work at that time."""
+    """The duration of the shortest timer that limited a task or a child run when the `rivalled` operation failed."""
     has_rivals: bool
     """The note that earlier builds wrote instead of `rivalled`. It applies to all operations."""

@@ -16,7 +16,7 @@ from typing import Any, Final, Protocol, TypeGuard, get_args, get_origin
 Outline = dict[str, "Outline"]
 
 HELPER_TYPES: Final = "helper_types"
-"""Key in the `lines` of a bundle for the outlines, by where they are written."""
+"""The key in a bundle's `lines` that has the outlines, each under a description such as `total of price()`."""
 
 _CONTAINERS = (list, tuple, set, frozenset, dict)
 _DEPTH_MAX = 8
@@ -24,6 +24,7 @@ _DEPTH_MAX = 8
 
 
 def _union(outlines: Iterable[Outline]) -> Outline:
+    """Merges outlines so that the result allows any of their values. An empty outline makes the result empty."""
     merged: Outline = {}
     for outline in outlines:
         if not outline:

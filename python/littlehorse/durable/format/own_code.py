@@ -1,4 +1,8 @@
-"""Defines what the compiler hands to the worker in its own process: a bundle, and objects that cannot be stored."""
+"""Defines what the compiler hands to the worker in its own process: a bundle, and objects that cannot be stored.
+
+An unchanged source may compile differently in a later release of littlehorse. So that a worker still recognises a
+version that an earlier release has deployed as its own code, it can also compile the earlier *variants*.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,7 @@ class OwnCode:
     global_names: Mapping[tuple[str, str], tuple[Mapping[str, object], str]] = field(default_factory=dict)
     """The namespace and the name of each global that it reads, by the `module` and the `name` of a FrozenGlobal."""
     replaced_globals: frozenset[tuple[str, str]] = frozenset()
-    """The globals that this process has changed, and that its deployer may have taken for constants."""
+    """The globals that this process has changed, and that the deploying process may have frozen as constants."""
     stored_data: tuple[Entry, ...] = ()
     """The computed constants that may differ between machines."""
     event_names: frozenset[str] = frozenset()
@@ -87,6 +91,6 @@ class OwnCode:
         if code_digest == self.bundle.code_digest or not (stored is None or stored.has_earlier_compiler):
             return self
         variant = next((variant for variant in self.variants if variant.bundle.code_digest == code_digest), self)
-        # What a deployment has recorded about the exceptions of tasks holds for every variant.
+        # Copy the keys that only this bundle has: what a deployment records about exceptions holds for every variant.
         variant.bundle.lines.update({**self.bundle.lines, **variant.bundle.lines})
         return variant

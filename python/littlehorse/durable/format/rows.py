@@ -48,14 +48,14 @@ NAME_PREFIXES: Final = {
 
 
 Settings = dict[str, ConstantRows]
-"""The values that a run has in place of constants of its version (03/E-3312)."""
+"""The values that a run has in place of constants of its version, taken from a worker's environment (03/E-3312)."""
 
 
 class Header(TypedDict):
     """What a change says about the whole state."""
 
     machine: int
-    """The lowest version of this format that can read it: 2 if an unread event has its id, else 1."""
+    """The lowest version of this format that can read it: 3 with `settings`, 2 if an unread event has an id, else 1."""
     count: int
     """The highest row number so far."""
     settings: NotRequired[Settings]

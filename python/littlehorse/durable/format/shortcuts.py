@@ -29,7 +29,7 @@ class StoredPoint(TypedDict):
     needs: list[str] | None
     """The variables of the WfSpec that the following shortcuts read, or None if no worker can supply them."""
     is_timed: NotRequired[bool]
-    """The server keeps the timeout of a `wait_for` around the call."""
+    """Whether the call is inside a `wait_for` whose timeout the server applies, without a timer of the workflow."""
     loops: dict[str, StoredLoop]
     """The cursors of the open loops, by the hidden variables of the frame that hold them."""
     kept: dict[str, str]

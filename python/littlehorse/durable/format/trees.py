@@ -88,7 +88,7 @@ class MovableTree:
     def __init__(self, tree: TreeData) -> None:
         self._tree = tree
         self._moving: set[int] = set()
-        """The ids of the functions, and of the nodes and lists that lead to one."""
+        """The ids of the function nodes, and of the nodes and lists that contain a function. Only these are copied."""
         self._find_functions(tree)
 
     def _find_functions(self, data: TreeData | list[_Field]) -> bool:
@@ -182,7 +182,7 @@ def codes_of(tree: TreeData, file: str, lines: list[int], is_lazy: bool, is_debu
     `is_lazy` says that the module has `from __future__ import annotations`.
     """
     arguments = tree, file, lines, is_lazy, is_debugged
-    return _compiled(marshal.dumps(arguments, 2))  # the cache key; later formats depend on reference counts
+    return _compiled(marshal.dumps(arguments, 2))  # a cache key; marshal versions above 2 vary with refcounts
 
 
 @lru_cache(maxsize=256)  # workflows share their helpers and `library/`, and versions most of their code

@@ -123,7 +123,8 @@ class ClassUnit(_Definition):
     kind: Literal["class"]
     qualname: NotRequired[str]
     attributes: NotRequired[dict[str, Entry]]
-    """The attributes that registering has given the class. Its frozen statement leaves out the code that sets them."""
+    """The attributes that registration code, such as a decorator, has set or changed. The frozen `class` statement
+    leaves that code out, so a worker sets the attributes from these entries."""
     watched: NotRequired[list[str]]
     """The attributes that all runs share, so that no run may change them."""
 
