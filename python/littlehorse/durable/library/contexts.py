@@ -13,13 +13,13 @@ from littlehorse.durable.machine.runtime import entered, leaving
 
 class _GeneratorContext:
     def __init__(self, function: Any, args: Any, kwargs: Any) -> None:
-        self.gen, self._call = function(*args, **kwargs), (function, args, kwargs)
+        self.gen, self._call = function(*args, **kwargs), (function, args, kwargs)  # `_call` restarts it in a decorator
 
     def _is_suppressed(self, error: BaseException, raised: BaseException, stop: type) -> bool:
         """Returns whether the generator, which ended with `raised`, has suppressed `error`. Raises any other error."""
         if isinstance(raised, stop):
             return raised is not error
-        if raised is error or (isinstance(error, (StopIteration, stop)) and raised.__cause__ is error):
+        if raised is error or (isinstance(error, (StopIteration, stop)) and raised.__cause__ is error):  # see PEP 479
             return False
         raise raised
 
@@ -172,7 +172,7 @@ class _Stack:
                 f"'{type(cm).__module__}.{type(cm).__qualname__}' object does not support the context manager protocol"
             )
         result = cm.__enter__()
-        self._exits.append((False, entered(cm.__exit__)))
+        self._exits.append((False, entered(cm.__exit__)))  # so that a discarded activation still leaves it
         return result
 
     def callback(self, callback: Any, /, *args: Any, **kwds: Any) -> Any:
@@ -197,14 +197,14 @@ def _chained(raised: BaseException, current: BaseException | None, outer: BaseEx
     return raised
 
 
-def _finish(first: BaseException | None, last: BaseException | None) -> bool:
+def _finish(first: BaseException | None, last: BaseException | None) -> bool:  # raises `last` if it is a new error
     if last is None or last is first:
-        return last is not first
+        return last is not first  # True tells the `with` statement that its error `first` was suppressed
     context = last.__context__
     try:
         raise last
     finally:
-        last.__context__ = context
+        last.__context__ = context  # `raise` has overwritten the context that `_chained` has set
 
 
 class ExitStack(_Stack):

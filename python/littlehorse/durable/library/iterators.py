@@ -42,7 +42,7 @@ def chain_from_iterable(iterables: Any, /) -> Iterator[Any]:
 
 
 def accumulate(iterable: Any, func: Any = None, *, initial: Any = None) -> Iterator[Any]:
-    total = END
+    total = END  # a sentinel for "no item", since None is a valid item
     for item in iterable if initial is None else chain([initial], iterable):
         total = item if total is END else (func or operator.add)(total, item)
         yield total
@@ -87,7 +87,7 @@ class islice:
         given = slice(*bounds)
         if given.step == 0 or any(it is not None and operator.index(it) < 0 for it in bounds):
             raise ValueError("Arguments for islice() must be None or integers that are not negative")
-        self._inner, self._taken = iter(iterable), 0
+        self._inner, self._taken = iter(iterable), 0  # `_taken` counts the items read; `_next` is the index to return
         self._next, self._stop, self._step = given.start or 0, given.stop, given.step or 1
 
     def __iter__(self) -> Any:
@@ -134,7 +134,7 @@ class groupby:
 
     def __init__(self, iterable: Any, key: Any = None) -> None:
         self._inner, self._function, self._groups = iter(iterable), key, 0
-        self._item = self._key = self._current = END
+        self._item = self._key = self._current = END  # `_key` is the key of `_item`, `_current` that of the group
 
     def __iter__(self) -> Any:
         return self
@@ -168,7 +168,7 @@ def tee(iterable: Any, n: int = 2, /) -> tuple[Iterator[Any], ...]:
 
     def items(own: deque[Any]) -> Iterator[Any]:
         while own or (item := next(source, END)) is not END:
-            for queue in () if own else queues:
+            for queue in () if own else queues:  # a new item from the source goes to every copy
                 queue.append(item)
             yield own.popleft()
 

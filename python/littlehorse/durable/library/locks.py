@@ -34,7 +34,7 @@ class _Waiters:
                 future.set_result(True)
 
     async def wait(self, pass_on: Any = None) -> None:
-        """Waits to be woken. A task that is cancelled after its wake-up calls `pass_on`, so that it is not lost."""
+        """Waits to be woken. A task cancelled after its wake-up calls `pass_on` to give that wake-up to another."""
         self.futures.append(future := Future())
         try:
             await future
@@ -150,7 +150,7 @@ class Condition(_Acquirable):
         try:
             await self._waiters.wait(self._waiters.wake_one)
         finally:
-            cancellation = None
+            cancellation = None  # as in asyncio, the lock is acquired again even if the task is cancelled meanwhile
             while True:
                 try:
                     await self.acquire()
@@ -286,7 +286,7 @@ class Queue:
         return item
 
     def _refusal(self, usual: type[Exception]) -> Exception:
-        return getattr(asyncio, "QueueShutDown", RuntimeError)() if self._is_shut_down else usual()
+        return getattr(asyncio, "QueueShutDown", RuntimeError)() if self._is_shut_down else usual()  # new in 3.13
 
     def shutdown(self, immediate: bool = False) -> None:
         self._is_shut_down = True

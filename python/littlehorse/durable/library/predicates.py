@@ -15,7 +15,7 @@ def _has_kind(function: Any, frame_class: str, flag: int) -> bool:
     """Returns whether a native function has a code flag, or a lowered function returns a frame of this class."""
     while isinstance(function, functools.partial):
         function = function.func
-    code = getattr(function, "__code__", None)
+    code = getattr(function, "__code__", None)  # a lowered function has no names but those of `_rt_.Coroutine(...)`
     return code is not None and (code.co_names == ("_rt_", frame_class) or bool(code.co_flags & flag))
 
 

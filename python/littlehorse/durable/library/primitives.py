@@ -1,4 +1,4 @@
-"""Replaces the primitives of `littlehorse.durable`, whose own bodies serve direct calls."""
+"""Replaces `receive`, `ask`, `each` and the like in frozen code. The originals serve plain Python calls."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def _call(kind: str, target: Any, arguments: tuple[Any, ...], place: Any) -> Any
 
 async def receive(name: str, annotation: Any = None, /, *, key: str | None = None, _place_: Any = None) -> Any:
     annotation = scope.host.storable_annotation(annotation)
-    unread = scope.loop.take_unread(name, key)
+    unread = scope.loop.take_unread(name, key)  # a list with an event that a cancelled `receive` has left, or empty
     content = unread[0] if unread else await _call("receive", name, (key,), _place_)
     return None if annotation is None else scope.host.read_content(content, annotation, f"The event {name}")
 
@@ -31,7 +31,7 @@ async def _handle(handler: Any, name: str, annotations: tuple[Any, ...], content
             await result
     except Exception:
         logging.getLogger("littlehorse.workflow").exception("The handler of the event %s failed", name)
-        raise  # nothing awaits this branch, but its thread shows the exception
+        raise  # nothing awaits this branch, but the server shows the exception on its thread
     except CancelledError:
         if (main := scope.loop.main) is not None and main.done() and not main.cancelled():
             logging.getLogger("littlehorse.workflow").warning(CANCELLED_HANDLER, name, scope.host.run_id)
@@ -45,7 +45,7 @@ async def _answer(handler: Any, name: str, annotations: tuple[Any, ...], request
         logging.getLogger("littlehorse.workflow").error("The event %s has no id: send it with request()", name)
         scope.loop.count_handlers(-1)
         return
-    outcome: tuple[Any, ...] = ()
+    outcome: tuple[Any, ...] = ()  # stays empty if the handler is cancelled
     try:
         what = f"The request {name.removeprefix('request-')}"
         result = handler(*[scope.host.read_content(request.get("content"), each, what) for each in annotations])
@@ -75,7 +75,7 @@ def _listener(name: str, serve: Any, place: Any) -> Any:
             scope.loop.count_handlers(1)
             Task(serve(handler, name, annotations, content))
 
-        for earlier in scope.loop.listeners(name):
+        for earlier in scope.loop.listeners(name):  # a new handler replaces the earlier handlers of this event
             earlier.cancel()
         while unread := scope.loop.take_unread(name, None):
             take(unread[0])
@@ -119,7 +119,7 @@ async def _remind(remind: Any, times: list[float]) -> None:
                 await result
         except Exception:  # the user can answer without it
             logging.getLogger("littlehorse.workflow").exception("A reminder of a user task failed")
-        if (task := current_task()) and task.cancelling():  # a failure has taken the place of the cancellation
+        if (task := current_task()) and task.cancelling():  # the `except` above may have swallowed a cancellation
             return
 
 
@@ -143,7 +143,7 @@ async def ask(
     reminding = Task(_remind(remind, [due_time(each) for each in delays])) if delays else None
     shown = notes
     try:
-        while True:
+        while True:  # asks again until the answer is valid, with the refused answer filled in
             prefill = await _call("ask", form, (user, group, shown, reassign_after, reassign_to, prefill), _place_)
             try:
                 return scope.host.read_content(prefill, form, "The previous answer")
@@ -183,7 +183,7 @@ async def each(calls: Any, /, *, at_once: int) -> list[Any]:
     results: dict[int, Any] = {}
     failures: list[Exception] = []
     started = 0
-    # The tasks that are in a call, and the failed operations that `activation/repairs.py` keeps from them.
+    # The tasks that are in a call, and the failures that `activation/repairs.py` delays. It finds `_pool_` by name.
     _pool_: tuple[dict[Any, None], list[Operation]] = {}, []
 
     async def work() -> None:

@@ -27,7 +27,7 @@ from littlehorse.durable.machine import runtime
 
 
 def _by_name(original: Any, *modules: Any) -> list[tuple[Any, Any]]:
-    """Pairs the public functions and classes of library modules with those of the same name."""
+    """Pairs each public function and class of `modules` with the object of the same name in the module `original`."""
     members = ((name, value) for module in modules for name, value in vars(module).items())
     own = ((name, value) for name, value in members if getattr(value, "__module__", "").startswith(__package__ or ""))
     return [(getattr(original, name), value) for name, value in own if name[0] != "_" and hasattr(original, name)]
@@ -57,7 +57,7 @@ _SUBSTITUTES = dict(_PAIRS)
 
 
 def substitute(value: Any) -> Any:
-    """Returns what frozen code gets for a class or a function, which is usually that itself."""
+    """Returns the replacement that frozen code gets for a class or a function; the value itself if there is none."""
     is_code = inspect.isclass(value) or inspect.isfunction(value) or inspect.isbuiltin(value)
     is_hashable = is_code and isinstance(getattr(value, "__self__", None), (type, type(time), type(None)))
     return _SUBSTITUTES.get(value, value) if is_hashable else value

@@ -50,7 +50,7 @@ async def sleep(delay: float, result: Any = None, *, _place_: int | None = None)
 
 
 async def to_thread(func: Any, /, *args: Any, **kwargs: Any) -> Any:
-    await pause(0, None)
+    await pause(0, None)  # a workflow has no threads, so the function runs here, after the other ready tasks
     return func(*args, **kwargs)
 
 
@@ -64,7 +64,7 @@ def _outcome_of(future: Future) -> Any:
     return future.result() if future.exception() is None else future.exception()
 
 
-class _Gathering(Future):
+class _Gathering(Future):  # the result of `gather`; `left` counts the children that are not done
     __slots__ = ("children", "is_cancelled", "left", "returns_exceptions")
 
     def __init__(self, children: list[Future], returns_exceptions: bool) -> None:
@@ -172,8 +172,8 @@ class _Completions:
     """The result of `as_completed`."""
 
     def __init__(self, futures: list[Future], timeout: float | None, place: int | None) -> None:
-        self.open, self.left = dict.fromkeys(futures), len(futures)
-        self.finished: deque[Future | None] = deque()
+        self.open, self.left = dict.fromkeys(futures), len(futures)  # `left` counts the items still to hand out
+        self.finished: deque[Future | None] = deque()  # None stands for a future that has missed the timeout
         self.waiters: deque[Future] = deque()
         callback = self._on_done
         for future in futures:

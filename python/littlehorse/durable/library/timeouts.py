@@ -14,7 +14,7 @@ class Timeout:
         self._when, self._place, self._state = when, _place_, "created"
         self._timer: Any = None
         self._task: Any = None
-        self._cancels = 0
+        self._cancels = 0  # how many cancellations the task already had when it entered the block
 
     def when(self) -> float | None:
         return self._when
@@ -59,7 +59,7 @@ class Timeout:
             self._when, self._state = when, "finished"
             return
         self._state = "expired"
-        if self._task.uncancel() > self._cancels or error is None:
+        if self._task.uncancel() > self._cancels or error is None:  # also cancelled from outside, or not interrupted
             return
         if isinstance(error, CancelledError):
             raise TimeoutError from error
@@ -86,14 +86,14 @@ def timeout_at(when: float | None, *, _place_: int | None = None) -> Timeout:
     return Timeout(when, _place_=_place_)
 
 
-class TaskGroup:
+class TaskGroup:  # a task has a `deferral` while its cancellation is postponed: see `Task` in `machine/futures.py`
     def __init__(self) -> None:
         self._parent: Any = None
         self._tasks: dict[Task, None] = {}
         self._errors: list[BaseException] = []
         self._is_exiting = self._is_aborting = self._has_cancelled_parent = False
-        self._emptied: Future | None = None
-        self._callback = self._on_done
+        self._emptied: Future | None = None  # `__aexit__` awaits this future, which is done when no task is left
+        self._callback = self._on_done  # all tasks share one bound method, so the run stores it only once
 
     async def __aenter__(self) -> TaskGroup:
         if self._parent is not None:
@@ -103,10 +103,10 @@ class TaskGroup:
 
     def create_task(self, coro: Any, *, name: Any = None, context: Any = None) -> Task:
         state = "has not been entered" if self._parent is None else "is shutting down" if self._is_aborting else ""
-        if state := "is finished" if self._is_exiting and not self._tasks else state:
+        if state := "is finished" if self._is_exiting and not self._tasks else state:  # a reason to refuse the task
             coro.close()
-            if self._is_aborting and scope.task and scope.task.deferral is not None:
-                raise CancelledError
+            if self._is_aborting and scope.task and scope.task.deferral is not None:  # a postponed cancellation
+                raise CancelledError  # asyncio would have cancelled the caller before it got here, so cancel it now
             raise RuntimeError(f"TaskGroup {self!r} {state}")
         task = Task(coro, name=name, context=context)
         self._tasks[task] = None
@@ -136,8 +136,8 @@ class TaskGroup:
         cancellation = error if isinstance(error, CancelledError) else None
         if error is not None:
             self._abort()
-        if self._tasks and not self._is_aborting:  # this wait is no cleanup
-            self._parent.end_deferral(handlers=1)
+        if self._tasks and not self._is_aborting:  # a normal wait for the tasks, which a cancellation may interrupt
+            self._parent.end_deferral(handlers=1)  # raise a postponed cancellation; `__aexit__` itself is 1 handler
         while self._tasks:
             self._emptied = Future()
             try:
@@ -152,8 +152,8 @@ class TaskGroup:
             if isinstance(fatal, (SystemExit, KeyboardInterrupt)):
                 raise fatal
         if errors:
-            if self._parent.cancelling():  # a cancellation from outside must not be lost, nor hit the cleanup
-                self._parent.deferral = self._parent.deferral or 1
+            if self._parent.cancelling():  # cancelled from outside too: postpone that, as the errors are raised first
+                self._parent.deferral = self._parent.deferral or 1  # until all handlers are left; `__aexit__` is 1
             raise BaseExceptionGroup("unhandled errors in a TaskGroup", errors) from None
         if cancellation is not None:
             raise cancellation

@@ -47,8 +47,8 @@ def _current(option: object) -> Any:
 
 
 def _library_waits(function: LibraryFunction, /, **options: object) -> Generator[Any, object, None]:
-    """Yields the waits of one of backoff's generators. A run cannot store it, so each wait replays a new generator."""
-    outcome = yield None
+    """Yields the waits of a generator of backoff. A run cannot store that generator, so each wait rebuilds it."""
+    outcome = yield None  # like backoff's generators, it first yields nothing, and then gets each try's outcome
     for count in itertools.count(1):
         try:
             seconds = _last_wait(function(**options), 1 if function.name == "runtime" else count, outcome)
@@ -86,7 +86,7 @@ class _Tries:
         self._elapsed = time.monotonic() - self._start
 
     async def judge(self, result: object) -> float | None:
-        if "exception" in self._policy:
+        if "exception" in self._policy:  # for `on_exception`, any returned value is a success
             await self._notify("on_success", {})
             return None
         predicate = self._policy["predicate"]

@@ -1,4 +1,4 @@
-"""Replaces the loop of tenacity and stamina. The library's own strategies decide, by the server's clock."""
+"""Replaces the loop of tenacity and stamina. Their stop and wait strategies still apply, on the server's clock."""
 
 from __future__ import annotations
 
