@@ -1,4 +1,8 @@
-"""Executes lowered asynchronous generators."""
+"""Executes lowered asynchronous generators.
+
+The frame executes the generator's blocks (`frames.py`), and suspends both at `await` and at `yield`. `Advance` passes
+each `await` on to the asyncio task, and turns a `yield` into its own result.
+"""
 
 from __future__ import annotations
 
@@ -56,6 +60,7 @@ class Advance(Resumable):
             if generator.inner is not None or generator.is_running:
                 method = "aclose" if self.is_closing else "anext"
                 raise RuntimeError(f"{method}(): asynchronous generator is already running")
+            # As in CPython, `athrow` and `aclose` do nothing to a generator that has ended.
             if generator.pc is None and first[1] is not None:
                 return "return", None
             self.first, value, error = None, first[0], error or first[1]
@@ -66,6 +71,7 @@ class Advance(Resumable):
                 raise
             kind, out = "return", None
         finally:
+            # A generator that is suspended inside a `try` must be closed when the run ends, so that its cleanup runs.
             scope.loop.set_neglected(generator, bool(generator.blocks) and not self.is_closing)
         if kind == "await":
             return kind, out

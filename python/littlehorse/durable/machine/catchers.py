@@ -31,10 +31,11 @@ QUESTION = object()
 function, and does not run its body. `format/corrections.py` adds that code."""
 
 _LIBRARY = "<littlehorse"
+"""The prefix of the file name of code that was frozen from `library/`, and is thus not the user's."""
 
 
 def could_handle_cancellation(frame: Frame, handler: int) -> bool:
-    """Returns whether the handler with this number in a frame would give a CancelledError to the user's code."""
+    """Returns whether the handler that begins at this block would give a CancelledError to the user's code."""
     if frame.step.__code__.co_filename.startswith(_LIBRARY):
         return False
     pc = frame.pc

@@ -34,7 +34,11 @@ def stopped() -> Iterator[None]:
 
 
 def unrecorded_time() -> float:
-    """Returns the seconds since the epoch. Outside an activation, such as in a class statement, the system's."""
+    """Returns the seconds since the epoch, without recording the value for a replay.
+
+    In an activation, that is the server's time at its start plus the time that has passed since. Outside an activation,
+    as while a class statement is loaded, it is the system's time.
+    """
     return scope.now + _pace.rate * (system.monotonic() - scope.began) if scope.now else system.time()
 
 

@@ -26,7 +26,7 @@ class Copy:
         raise Fault(f"{self._lh_what}{name} has not come with the exception: {self._lh_advice}")
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("_"):  # libraries ask for these
+        if name.startswith("_"):  # libraries probe for such attributes, and expect an AttributeError
             raise AttributeError(name)
         self._refuse(name=f".{name}")
 

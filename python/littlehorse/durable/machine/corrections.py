@@ -1,6 +1,9 @@
 """Provides the functions that frozen code calls after `format/corrections.py` has patched it.
 
 A worker patches the code whenever it loads a bundle, so no stored bundle or row names these functions.
+
+The patches fix faults in the code that earlier compilers have frozen. They are unrelated to an operator's corrections
+of variables.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ def _count_references(value: object) -> int:
 
 
 _REFERENCES_OF_ARGUMENT = _count_references(object())
+"""The reference count of an argument to which nothing else refers. It depends on the version of Python."""
 
 
 def next_item(method: Callable[[], Any]) -> Any:

@@ -133,12 +133,15 @@ class Selections:
 def iterate(iterable: Any) -> Any:
     """Returns an iterator for a `for` statement."""
     cls = type(iterable)
+    # `Cursor` calls `len`, which overflows for a huge range.
     if cls in (list, tuple, str) or (cls is range and abs(iterable.stop - iterable.start) < 2**62):
         return Cursor(iterable)
     if cls in (dict, set, frozenset, Counter, OrderedDict, defaultdict):
         return KeyCursor(iterable, "keys")
     if cls in VIEWS:
+        # The only object to which a view refers is its dict.
         return KeyCursor(gc.get_referents(iterable)[0], VIEWS[cls])
     iterator = iter(touch(iterable))
-    # A collection of an installed package, such as an enumeration, may use a generator that a run cannot store.
+    # A collection of an installed package, such as an enumeration, may use a generator that a run cannot store,
+    # so its items are read at once.
     return Cursor(list(iterator)) if type(iterator) is GeneratorType and hasattr(cls, "__len__") else iterator

@@ -1,4 +1,8 @@
-"""Describes an exception of a workflow as a failure (03/E-1001). Workers and shortcuts must agree on it."""
+"""Describes an exception of a workflow as a failure (03/E-1001). Shortcuts must build the same failure.
+
+A *failure* is the JSON object that the server stores for an exception. Its `name` decides how the run ends: one of the
+contract's error names means ERROR, which a rescue can continue, and any other name is a business exception.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +44,7 @@ def own_failure(error: BaseException) -> dict[str, Any]:
         first = error.exceptions[0]
         failure["message"] = f"{text}: {classes_of(first)[0]}: {text_of(first)}"
         members = list(map(_failure_of_member, error.exceptions))
+        # A group of nothing but business exceptions ends the run as its first member would.
         if is_rescuable(failure) and not any(map(is_rescuable, members)):
             failure |= {key: members[0][key] for key in ("name", "message", "content") if key in members[0]}
     if UNREADABLE in vars(error):

@@ -103,6 +103,7 @@ class Frame(Tracked):
             return ("return", None) if error is None else throw(error)
         if self.pc == 0 and value is not None:
             raise TypeError(f"can't send non-None value to a just-started {self.noun}")
+        # GeneratorExit is raised in this frame itself, after `_send` has closed the awaited frames.
         is_closing = error is not None and isinstance(error, GeneratorExit)
         stack = [self._entered()]
         while isinstance(inner := stack[-1].inner, _Delegate) and not is_closing:
@@ -197,6 +198,7 @@ class Frame(Tracked):
         `catchers.py` has an example (03/E-2901).
         """
         task = current.task
+        # A `deferral` of 0 means that a cancellation is postponed, and that the task is not in a cleanup.
         if task is None or task.deferral != 0 or not could_handle_cancellation(self, handler):
             return None
         task.deferral = None
@@ -223,7 +225,10 @@ gc.get_referents(vars(Frame))[0]["__qualname__"] = property(lambda self: self.st
 
 
 def _count_handlers(current: ScopeState, change: int) -> None:
-    """Records that the current task enters or leaves a handler."""
+    """Records that the current task enters or leaves an `except` or `finally` block.
+
+    The count matters only for a postponed cancellation, which must not interrupt such a cleanup: see `Task.deferral`.
+    """
     if (task := current.task) is not None and (task.deferral is not None or current.new_handlers is not None):
         task.count_handlers(change)
 
@@ -249,6 +254,7 @@ def _send(inner: Any, value: Any, error: BaseException | None) -> Any:
     if error is None:
         return next(inner) if value is None and hasattr(inner, "__next__") else inner.send(value)
     if isinstance(error, GeneratorExit):
+        # `tuple` serves as a function that does nothing, for an iterator without `close`.
         getattr(inner, "close", tuple)()
     elif hasattr(inner, "throw"):
         return inner.throw(error)
@@ -370,7 +376,7 @@ def _is_call_of_mock(coroutine: CoroutineType[Any, Any, Any]) -> bool:
 
 def _await_mock(coroutine: CoroutineType[Any, Any, Any]) -> abc.Generator[None, None, object]:
     """Executes the call of a mock without suspending, so that the run never has to store it (09/E-2503)."""
-    yield from ()
+    yield from ()  # makes this function a generator
     try:
         coroutine.send(None)
     except StopIteration as stop:

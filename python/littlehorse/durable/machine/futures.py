@@ -34,6 +34,10 @@ _GIVEN_NAME = "\0"
 
 
 def _stored_name(event: str, name: str) -> str:
+    """Returns the value for the slot `Task.name`, which holds both the handled event and the given name.
+
+    A given name that happens to begin with the prefix is stored in the long form too, so that it is not misread.
+    """
     return f"{_HANDLER}{event}{_GIVEN_NAME}{name}" if event or name.startswith(_HANDLER) else name
 
 
@@ -227,7 +231,8 @@ class Task(Future):
             return True
         touch(self).cancels += 1
         if scope.is_run_cancelled and self.cancels == 1 and (handlers := (scope.new_handlers or {}).get(self.branch)):
-            self.value, self.deferral = msg, handlers  # their steps have not left the worker yet (03/E-1972)
+            # The server has not got the steps of that cleanup yet, so cancelling now would drop them (03/E-1972).
+            self.value, self.deferral = msg, handlers
             return True
         if not getattr(self.waiter, "is_stopping", False):  # as in CPython, the first message is raised
             self.value = msg
@@ -242,7 +247,7 @@ class Task(Future):
         return self.cancels
 
     def uncancel(self) -> int:
-        """Takes back one cancellation, and returns the number of the others."""
+        """Takes back one cancellation, and returns the number of cancellations that remain."""
         if self.cancels:
             touch(self).cancels -= 1
             if not self.cancels:
@@ -279,6 +284,7 @@ class Task(Future):
         moved = current.moved
         moved.pop(self.branch, None)  # the branches stay in the order of their latest steps
         moved[self.branch] = self
+        # This is a failed event handler, which must not run until a rescue.
         if self.branch in current.paused:
             self.waiter = current.task = None
             return

@@ -75,6 +75,7 @@ class Loop(Tracked):
         self.queued: list[Operation] = []
         """Operations that the server has not got yet, usually because the run has too many open tasks or children."""
         self.conditions: tuple[tuple[Future, Any], ...] = ()
+        """The open calls of `until`: the future that each awaits, and its condition."""
         self.unread: tuple[tuple[Any, ...], ...] = ()
         """Events that the server has delivered, but that nothing has taken, as after a cancelled `receive`. Each has
         its name, its key, its content and perhaps its NAME/GUID."""
@@ -82,7 +83,7 @@ class Loop(Tracked):
         """The objects that the end of the run must finalize: async generators that are suspended inside a `try`
         statement, and tasks whose exceptions nothing has read."""
         self.busy_handlers = 0
-        """Number of the events that handlers have taken and not finished with."""
+        """Number of the event handlers that have begun and not ended."""
         self.random: random.Random | None = None
         self.renewal: tuple[Any, ...] | None = None
         """The node and the arguments with which the run continues as new."""
@@ -111,7 +112,7 @@ class Loop(Tracked):
             if isinstance(each, Task):
                 _log.error("Task exception was never retrieved: %s", each.get_name(), exc_info=each.error)
             elif each.inner is None:
-                Task(each.aclose()).cancels = 1  # so that it is not cancelled
+                Task(each.aclose()).cancels = 1  # `wind_down` skips a task that counts as cancelled already
 
     def count_handlers(self, change: int) -> None:
         """Records that the handler of an event begins (1) or ends (-1). A handler that begins is the next new task."""
@@ -124,6 +125,7 @@ class Loop(Tracked):
         if self.renewal is not None or not (listeners := self.listeners(name)):
             return False
         scope.next_event = scope.event
+        # The `detail` of a listener holds the function that starts a task for its handler.
         touch(listeners[0].detail[0])(content)
         return True
 
@@ -193,7 +195,7 @@ class Loop(Tracked):
         again.
         """
         while self.tasks:
-            # A cleanup that waits for other tasks may have started them.
+            # A cancelled task that waits for other tasks may have started them as its cleanup, so their work is spared.
             is_cleaning = any(it.cancels and not isinstance(it.waiter, Operation) for it in self.tasks.values())
             kinds = (TASK, CHILD, START, SEND, EMIT, REPLY) if spares_work or is_cleaning else (REPLY,)
             remaining = [task for task in unprotected(list(self.tasks.values())) if not task.cancels]
@@ -201,7 +203,7 @@ class Loop(Tracked):
                 getattr(task.waiter, "kind", None) in kinds or task.branch in scope.paused for task in remaining
             ]
             waiting = [task for task, spared in zip(remaining, is_spared, strict=True) if not spared]
-            if any(is_spared):  # the others may wait for those
+            if any(is_spared):  # a task that waits for no operation may be waiting for a spared task
                 waiting = [task for task in waiting if isinstance(task.waiter, Operation)]
             if not waiting:
                 break
@@ -248,6 +250,8 @@ class Loop(Tracked):
 
 
 def _refusal(name: str) -> property:
+    """Returns a property that raises a Fault, for a method of asyncio's loop that workflows cannot use."""
+
     def refuse(_: Loop) -> None:
         raise Fault(f"The event loop of a workflow has no {name}: do this in a task")
 

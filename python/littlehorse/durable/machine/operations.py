@@ -99,6 +99,7 @@ class Definition(Tracked):
         main = scope.task
         if main is None or main is not scope.loop.main:
             raise Fault(f"Only {self.__name__} itself can continue as new, and not in a handler or another branch")
+        # A cancelled run must not escape its cancellation by beginning again.
         if main.cancels or main.must_cancel or main.deferral is not None:
             touch(main).must_cancel, main.deferral = False, None
             throw(main.cancelled_error())
@@ -189,6 +190,7 @@ class Converted(Awaiting):
         """As `Frame.resume`."""
         kind, out = super().resume(value, error)
         if kind != "return" or self.inner.kind == TASK:
+            # The result of a `gather` becomes a list. A suspension is passed on unchanged.
             return kind, out and list(out) if kind == "return" else out
         what = f"The form {self.annotation.__name__}" if self.inner.kind == ASK else f"The event {self.inner.target}"
         return kind, self.annotation and scope.host.read_content(out, self.annotation, what)
@@ -208,7 +210,7 @@ class Operation(Future):
     * `is_stopping` means that the workflow has cancelled the operation, and waits for the server to report its end.
     * `is_late` means that a timeout inside a cleanup has cancelled it, so that its result is discarded.
     * `detail` depends on the kind. It is the end and the start of a timer, the key and the annotation of an event, the
-      `sent_changes` of a task, and the rules of a signed form.
+      database rows that were sent to a task (`sent_changes`), and the rules for who may sign a form.
     """
 
     __slots__ = ("arguments", "branch", "detail", "is_late", "is_stopping", "kind", "node", "number", "target")

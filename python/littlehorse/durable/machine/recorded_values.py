@@ -23,7 +23,7 @@ Number = TypeVar("Number", int, float)
 TIME = "time"
 
 _DRAWS_MAX = 10_000
-"""Number of the values that one activation records. A replay notices that further ones are missing."""
+"""Maximum number of values that one activation records. A replay notices if later values are missing."""
 
 
 class Player(Protocol):
@@ -44,7 +44,7 @@ playing = _Playing()
 
 
 def drawn(kind: str, value: Number) -> Number:
-    """Records a fresh value and returns it, or returns the recorded one in a replay."""
+    """Records a fresh clock reading or random value, and returns it. A replay gets the originally recorded value."""
     if not scope.now:  # outside an activation
         return value
     if playing.player is not None:
@@ -53,6 +53,7 @@ def drawn(kind: str, value: Number) -> Number:
         scope.recorded_values = []
     if len(scope.recorded_values) < _DRAWS_MAX:
         outcome = scope.outcome
+        # -1 is no thread's number, and stands for a value that was drawn outside any reaction to an outcome.
         place = "-1,0" if outcome is None else f"{outcome.thread_run_number},{outcome.position}"
         scope.recorded_values.append(f'[{place},"{kind}",{value!r}]\n')
     return value

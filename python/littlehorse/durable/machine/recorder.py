@@ -1,7 +1,7 @@
 """Collects the ids of the objects that the activation in the current thread touches, for `tracking.py`.
 
 Frozen code reports every value that it reads, hundreds of times per run, so the extension has these functions in Rust
-(`lh_python/src/heap/recorder.rs`). The ones here serve where the extension is missing.
+(`lh_python/src/heap/recorder.rs`). The Python versions here are used where the extension is missing.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Postpones the cancellations of an asyncio task while it is inside `with shielded()` (03/E-2903).
 
 While a block is open, `Task.cancel` only counts the cancellation in a `Shield`. When the block ends, the task gets
-these cancellations as postponed ones. A timeout or a TaskGroup that was entered inside the block must still work, so
+a postponed cancellation: see `Task`. A timeout or a TaskGroup that was entered inside the block must still work, so
 its cancellations pass through.
 """
 
@@ -26,7 +26,7 @@ class Shield:
         assert scope.task is not None
         self.task = task = touch(scope.task)
         self.count = scope.loop.count
-        """The timers and tasks with higher numbers have begun inside the block."""
+        """The loop's latest number when the block began. Timers and tasks with higher numbers have begun inside it."""
         self.cancels = 0
         """The number of the cancellations that it has postponed."""
         self.deferral = 0 if task.must_cancel else task.deferral
@@ -47,6 +47,7 @@ class Shield:
         task.remove_done_callback(self)
         task.cancels += self.earlier_cancels + self.cancels
         if self.cancels or self.deferral is not None:
+            # `deferral` counts the handlers that the task must leave before the cancellation is raised.
             task.deferral = (self.deferral or 0) + 1  # `__exit__` runs in a handler
 
     def is_cancelled_from_inside(self) -> bool:
@@ -54,6 +55,8 @@ class Shield:
         if scope.callback is None:
             return False
         callback, arguments = scope.callback
+        # The callback is a bound method, perhaps inside a `Handle`. Its owner is recognised by its attributes, because
+        # each version has its own frozen classes: a Timeout has `_task`, and a TaskGroup has `_parent`.
         owner = getattr(getattr(callback, "callback", callback), "__self__", None)
         if getattr(owner, "_task", None) is not self.task and getattr(owner, "_parent", None) is not self.task:
             return False
@@ -66,9 +69,9 @@ def shields_of(task: Task) -> list[Shield]:
 
 
 def postpone_cancellation(task: Task) -> bool:
-    """Records the current cancellation in the outermost shield that it does not come from inside of.
+    """Records the current cancellation in a task's outermost shield, ignoring the shields inside which it arose.
 
-    Returns False if the task has no such shield, so that it must be cancelled now.
+    Returns False if no shield remains, so that the task must be cancelled now.
     """
     for shield in shields_of(task):
         if not shield.is_cancelled_from_inside():

@@ -61,9 +61,9 @@ def note_start(branch: int) -> None:
     current = scope.current
     positions: list[Position] = []
     begun = current.begun
-    kept = -1
+    kept = -1  # the number of frames before the first new frame; -1 until a new frame is found
     for stack in current.stacks:
-        if stack[0].noun == "generator":  # a frame executes it in a statement, without awaiting it
+        if stack[0].noun == "generator":  # it is iterated, not awaited, so it is no part of the call path
             break
         for frame in stack:
             if id(frame) in begun:
@@ -74,7 +74,7 @@ def note_start(branch: int) -> None:
     while running is not None and running.f_code is not positions[-1][0]:
         running = running.f_back
     line = 0
-    if running is not None:  # CPython finds a line by decoding the table of the whole function
+    if running is not None:  # lines are cached, because `f_lineno` decodes the line table of the whole function
         lines = current.host.known_lines
         key = id(running.f_code), running.f_lasti
         line = lines.get(key) or lines.setdefault(key, running.f_lineno)

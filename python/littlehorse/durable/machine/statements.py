@@ -20,6 +20,7 @@ _PROCESS_WIDE = {
     "_thread": ("lock", "RLock"),
     "threading": ("Condition", "Semaphore", "BoundedSemaphore"),
 }
+"""The context managers that affect the whole process or hold a thread's lock, by their modules."""
 
 
 def affects_process(maker: Any) -> bool:
@@ -33,13 +34,14 @@ def entered(method: Any) -> Any:
     Only managers whose code is not frozen are recorded. They may hold something of the worker, such as a lock, which
     `leave_contexts` must release if the activation is discarded.
     """
+    # Only frozen code has the global `_rt_`.
     if "_rt_" not in getattr(method, "__globals__", ()):
         scope.entered[id(method)] = method
     return method
 
 
 def leaving(method: Any) -> Any:
-    """Reverses `entered`."""
+    """Forgets an `__exit__` method that `entered` has recorded, since it is about to be called. Returns the method."""
     scope.entered.pop(id(method), None)
     return method
 

@@ -166,6 +166,7 @@ class _View:
     _items: Any
 
     def _edits(self) -> list[Any]:
+        """Records that the container may have grown, and returns the list to which the assigned keys are added."""
         return scope.current.edited.setdefault(id(self._items), [])
 
     def __getitem__(self, key: Any) -> Any:
