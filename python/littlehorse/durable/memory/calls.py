@@ -1,4 +1,9 @@
-"""Describes an operation for which a run in memory waits."""
+"""Describes an operation for which a run in memory waits.
+
+A *step* is the message with which an activation tells the server to begin an operation. Its arguments are a serialized
+`Node`, in which a masked value is wrapped in a `format_string`. The functions here read such arguments as the server
+does.
+"""
 
 from __future__ import annotations
 
@@ -61,6 +66,7 @@ def task_inputs_of(node: Node, task_def: TaskDef) -> list[VarNameAndVal]:
         inputs.append(
             VarNameAndVal(var_name=BINDING_INPUT, value=value_of(argument_binding), masked=is_masked(argument_binding))
         )
+    # Like the server, add an empty argument binding if the call has omitted an argument.
     elif any(is_omitted(given.value) for given in inputs):
         inputs.append(VarNameAndVal(var_name=BINDING_INPUT))
     return inputs

@@ -6,7 +6,8 @@
             run.end(next(iter(run.open.values())), OperationOutcome.FINISHED, result)
         run.activate(now_ms)
 
-A subclass learns of the run's steps through the methods whose names begin with `on_`.
+The *inbox* has the outcomes that the workflow has not received yet. A *step* is an activation's instruction to begin,
+cancel or leave an operation. A subclass learns of the steps through the methods whose names begin with `on_`.
 """
 
 from __future__ import annotations
@@ -87,12 +88,12 @@ class MemoryRun:
         return self._state
 
     def start(self, inputs: Iterable[ActivationVariable]) -> None:
-        """Has the next activation call the workflow function."""
+        """Makes the next activation call the workflow function with these inputs."""
         self.written += inputs
         self.inbox.append(OperationOutcome(branch=MAIN_BRANCH))
 
     def cancel(self) -> None:
-        """Has the next activation cancel the workflow function."""
+        """Makes the next activation cancel the workflow function."""
         self.inbox.append(OperationOutcome(kind=OperationOutcome.RUN_CANCELLED, branch=MAIN_BRANCH))
 
     def end(
@@ -109,7 +110,7 @@ class MemoryRun:
         return outcome
 
     def add_call(self, step: BranchStep) -> OpenCall:
-        """Has the run wait for the operation of a step."""
+        """Records that the run waits for the operation of a step, and returns that call."""
         stored = self.program.facts["nodes"][step.node_name]
         call = OpenCall(step, stored["kind"], stored["target"] or "", Node.FromString(step.arguments))
         self.open[step.operation] = call
@@ -153,7 +154,7 @@ class MemoryRun:
         holds = NO_HOLDS
         while True:
             state = self.state
-            self._state = None  # an activation without a change spoils it
+            self._state = None  # the activation mutates it, so it stays valid only if the result has a change
             request.state = state.id
             validated = () if state.id else self.validated
             try:
