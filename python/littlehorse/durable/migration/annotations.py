@@ -1,4 +1,8 @@
-"""Tests the values that a run holds against annotations, without converting them."""
+"""Tests the values that a run holds against annotations, without converting them.
+
+A migration uses this to refuse a run whose values do not fit the types of the new version. The test is lenient: a value
+fits whenever the annotation cannot be checked.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +65,7 @@ def _fits_keys(value: Mapping[str, object], annotations: Mapping[str, object], r
     unknown = value.keys() - annotations.keys()
     if missing & required:
         return False
-    if missing and unknown:  # a key may have been renamed
+    if missing and unknown:  # an optional key may have been renamed, and its value would be ignored
         return False
     return all(fits(item, annotations.get(key), depth) for key, item in value.items())
 

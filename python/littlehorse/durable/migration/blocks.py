@@ -1,4 +1,9 @@
-"""Reads the control flow graph of a lowered function from its stored tree: its numbered blocks and their successors."""
+"""Reads the control flow graph of a lowered function from its stored tree: its numbered blocks and their successors.
+
+The compiler turns a coroutine into a *step*: a function with one `if _f_.pc == N:` for each block. A block ends by
+returning an action, such as `("jump", 3, 0)`, which names the next block (`format/README.md`). A migration uses the
+graph to find out which statements a waiting run has passed.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +68,8 @@ class Blocks:
 
     def may_precede(self, block: int) -> list[int]:
         """Returns the blocks that a call may have executed before it reaches `block`."""
-        # An exception may leave any block of a `try` statement, but only the first one names the handler.
+        # An exception may leave any block of a `try` statement, but only its first block names the handler. So for a
+        # block in or after a handler, the graph is incomplete, and all blocks count.
         handlers = {handler for handlers in self._handlers.values() for handler in handlers}
         if any(handler == block or block in self._reached(handler) for handler in handlers):
             return list(self.statements)

@@ -21,6 +21,7 @@ from littlehorse.durable.migration.pairs import Pairs
 from littlehorse.durable.migration.versions import Version
 
 _IGNORED = "None"
+"""The source text of the annotation with which a `receive` ignores the content of its event."""
 
 
 def read_as_new_version(waiter: Frame | Converted, pairs: Pairs) -> None:
@@ -32,7 +33,7 @@ def read_as_new_version(waiter: Frame | Converted, pairs: Pairs) -> None:
     before = {_annotation_at(pairs.old, old_node) for old_node in pairs.old.nodes if pairs.node_of(old_node) == node}
     if before != {_IGNORED} or (after := _annotation_at(pairs.new, node)) in (_IGNORED, None):
         return
-    if after != ANY_CONTENT:  # only the new code can evaluate it
+    if after != ANY_CONTENT:  # it names a type, which only the new code can evaluate
         raise CannotMove(f"It waits for {call.target}, and would ignore its content. Migrate it after that step")
     if isinstance(waiter, Converted):
         waiter.annotation = object
@@ -40,7 +41,7 @@ def read_as_new_version(waiter: Frame | Converted, pairs: Pairs) -> None:
         waiter.cells()["annotation"].cell_contents = object
 
 
-@functools.lru_cache(maxsize=16)  # the runs of a migration wait at a few steps
+@functools.lru_cache(maxsize=16)  # most runs of one migration wait at the same few nodes
 def _annotation_at(version: Version, node: str) -> str | None:
     """Returns the code of the annotation in the `receive` of a node; None if the code does not show that call."""
     place = version.nodes[node]["place"]

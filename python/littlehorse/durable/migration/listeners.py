@@ -1,4 +1,8 @@
-"""Registers the new handlers of a version in a run that has just moved there (03/E-2470)."""
+"""Registers the new handlers of a version in a run that has just moved there (03/E-2470).
+
+A run may have passed the line at which the new version has an `@on("pause")`. `new_handlers.py` finds such statements,
+and describes them as `Additions`. This module executes them in the migrated frames.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +59,7 @@ def _register(state: RunState, frame: Frame, added: NewHandler) -> None:
 
 
 def _evaluated(expression: ast.expr, namespace: dict[str, Any], cells: Mapping[str, CellType]) -> Any:
+    """Evaluates an expression with the globals and the assigned variables of a frame."""
     variables = {}
     for name, cell in cells.items():
         with contextlib.suppress(ValueError):  # it is not assigned
@@ -64,6 +69,7 @@ def _evaluated(expression: ast.expr, namespace: dict[str, Any], cells: Mapping[s
 
 def _defined(state: RunState, definition: ast.FunctionDef, cells: Mapping[str, CellType]) -> FunctionType:
     """Builds the function that a `def` statement would create, with its annotations as strings."""
+    # In a stored tree, the line of a function is `FUNCTION_LINE` plus the function's number.
     code, namespace = state.program.code(definition.lineno - FUNCTION_LINE)
     arguments = definition.args
     function = FunctionType(code, namespace, closure=tuple(cells[name] for name in code.co_freevars))

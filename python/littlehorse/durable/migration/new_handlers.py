@@ -64,6 +64,7 @@ def additions_before(
     """
     blocks = Blocks(step)
     earlier = [statement for block in blocks.may_precede(pc) for statement in blocks.statements[block]]
+    # `finish_handlers()` ends all handlers, so a run that may have passed it must not get new ones.
     if "finish_handlers" in _names(nodes_in_scope(earlier)):
         return NO_ADDITIONS
     call_sites = [(node["place"], node["target"]) for node in nodes.values() if node["kind"] == HANDLE]

@@ -32,6 +32,7 @@ from littlehorse.values.schemas.comparison import reused_names
 
 _CONSTRUCTORS = ("__init__", "__post_init__", "model_post_init")
 _GIVEN = "__pydantic_fields_set__"
+"""The attribute in which a Pydantic model keeps the names of the fields that were set explicitly."""
 _KINDS = (enum.Enum, enum.Flag, BaseException, tuple, dict, list)
 """The base classes that change how an instance is stored."""
 
@@ -156,7 +157,7 @@ def _assignments(cls: type, program: Program, version: Version) -> Iterator[tupl
     """Yields the name of a method and that of an attribute for each `self.name = ...` in a class."""
     entry = program.own_name(cls)
     functions = [member for member in vars(cls).values() if type(member) is FunctionType]
-    numbers = {program.code_number(function.__code__) for function in functions}  # an inner class has no unit
+    numbers = {program.code_number(function.__code__) for function in functions}  # for a class without its own unit
     for method in version.functions.values():
         is_of_unit = method.unit == entry and method.parent is None
         parameters = [*method.tree.args.posonlyargs, *method.tree.args.args]
@@ -169,7 +170,7 @@ def _assigned_attributes(tree: ast.AST, variable: str) -> Iterator[str]:
     for node in ast.walk(tree):
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
             owner = node.value
-            if isinstance(owner, ast.Call) and owner.args:  # tracking wraps it in a call
+            if isinstance(owner, ast.Call) and owner.args:  # lowering turns `self` into `holder(self, ...)`
                 owner = owner.args[0]
             if isinstance(owner, ast.Name) and owner.id == variable:
                 yield node.attr
@@ -214,7 +215,7 @@ class ClassChange:
         attributes = _attributes(instance)
         head = parts[: len(parts) - 2 * len(attributes)]
         if isinstance(instance, tuple) and _tuple_fields(self._new.cls) != _tuple_fields(self._old.cls):
-            head[1] = self._reordered(instance)
+            head[1] = self._reordered(instance)  # the second part of a named tuple has its items
         return head + flat(self._translated(instance, attributes))
 
     def _require_same_kind(self) -> None:
@@ -258,7 +259,7 @@ class ClassChange:
                 raise CannotMove(f"It holds the flag {self._name}.{member.name}, which now has another number")
 
     def complete(self, old: object, new: object) -> None:
-        """Gives an instance the defaults of its new fields, and tests the types of the others."""
+        """Gives a migrated instance the defaults of its new fields, and checks the types of its existing fields."""
         layout = self._new
         before = self._old.values(old)
         after = layout.values(new)

@@ -4,7 +4,8 @@ A run that waits at `receive("paid", key=reference(order))` has already given it
 changes `reference`, the run would keep waiting with the old key. The same holds for the arguments of a failed task.
 
 An *origin* is the text of such an expression, together with the code of the plain functions and the values of the
-constants that it names. Two origins are only tested for equality.
+constants that it names. Two origins are only tested for equality. (The glossary's origin, the step at which a failure
+began, is something else.)
 """
 
 from __future__ import annotations
@@ -110,6 +111,7 @@ def _expanded(text: str, sources: Mapping[str, set[str]], outer_names: tuple[str
 
 
 def _origin(version: Version, unit: Entry, text: str) -> Origin:
+    """Returns an expression's text with the plain functions and constants that it names, directly or indirectly."""
     files = version.bundle.lines["units"]
     own = [function for function in version.functions.values() if files[function.unit]["file"] != LIBRARY_FILE]
     steps = [function for function in own if function.sites]

@@ -8,6 +8,8 @@ Units are paired by their names, functions by their units and their paths, and t
 the migration. A run that waits for `paid` then gets the number of the block that follows this await in the new version.
 An *obstacle* is a reason why that would change the meaning of what the run has done, such as `score` having moved there
 from below.
+
+A `Site` is an await in one version (`versions.py`), and the *plan* maps the nodes of the old version to new nodes.
 """
 
 from __future__ import annotations
@@ -30,6 +32,8 @@ T = TypeVar("T")
 
 
 class _Position(IntEnum):
+    """Where an operation lies relative to an await: before it, inside the awaited call, or after it."""
+
     BEFORE = 0
     WITHIN = 1
     AFTER = 2
@@ -96,6 +100,7 @@ class Pairs:
         return unit, function.path[1:]
 
     def _site_key(self, version: Version, site: Site) -> Hashable | None:
+        """Returns the key that pairs awaits: the new node for an operation, and otherwise the text of the await."""
         if not site.is_operation:
             return site.text, *site.around
         return site.nodes[0] if version is self.new else self.plan.get(site.nodes[0])
@@ -126,7 +131,8 @@ class Pairs:
             return "the try statement around it has changed"
         if events := self._new_events(site) - {handler.event for handler in self.additions(site).handlers}:
             return f"it would lack the handler of {min(events)}, which is registered on an earlier line"
-        if origin_of_key(self.old, site) != origin_of_key(self.new, new):  # 03/E-1544
+        # The server already has the correlation key of a waiting `receive`, so it cannot change (03/E-1544).
+        if origin_of_key(self.old, site) != origin_of_key(self.new, new):
             return "it would keep waiting with its old key, which the new version computes in another way"
         if forms := self._forms_with_other_signers:  # a state does not show whether a form has been answered
             return f"it might keep an answer to {forms[0]}, for which the new version has other rules on who may sign"
@@ -194,6 +200,7 @@ class Pairs:
         return found
 
     def _lacking(self, site: Site, defaults: set[str]) -> str:
+        """Returns the obstacle if the new version reads variables that the source shows no value for; else ""."""
         names = [node for node in ast.walk(site.function.tree) if isinstance(node, ast.Name)]
         assigned = {name.id for name in names if isinstance(name.ctx, ast.Store) and name.lineno < site.line}
         lacking = self.newly_read(site) - assigned - site.function.parameters() - defaults

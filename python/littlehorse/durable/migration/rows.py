@@ -1,4 +1,9 @@
-"""Rewrites the state of a run for another version: it is written with the names of that version, and loaded again."""
+"""Rewrites the state of a run for another version: it is written with the names of that version, and loaded again.
+
+`migrate` answers the server's request for a migration. It pairs the functions and awaits of both versions (`Pairs`),
+writes the run's objects as rows through a `Translation`, and loads these rows with the new version. If a step of this
+raises CannotMove, the answer is a refusal, and the run stays as it is.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +38,7 @@ from littlehorse.values.schemas import schema_of
 from littlehorse.values.schemas.comparison import Difference, Kind, differences
 
 _MISREAD = (Kind.REFUSED, Kind.DEFAULTED)
+"""The differences between two types for which the new code would refuse a result, or would fill in a default."""
 
 
 @functools.lru_cache(maxsize=4)
@@ -46,7 +52,8 @@ def migrate(state: RunState, request: ActivationRequest, program: Program) -> Ac
     result = ActivationResult()
     try:
         catch_up(state, request)
-        if not request.migration.HasField("replay"):  # which gives recorded results to the new code in any case
+        # A replay needs no such check, because it gives the recorded results to the new code in any case.
+        if not request.migration.HasField("replay"):
             _require_readable_outcomes(state, program, request.migration.retried)
         outdated = [number for number in request.migration.retried if _is_outdated(state, request, number, pairs)]
         translation = Translation(state, program, pairs)

@@ -3,6 +3,9 @@
 Rows refer to code only by names such as `u:3`, by the numbers of functions, and by the `pc` of frames. A `Translation`
 takes the place of the old version's table while the rows are written, and answers with what the new version has there.
 The new version then loads these rows like any others, and `complete` looks at each object beside its copy.
+
+The *table* gives rows the names of a version's objects (`state/table.py`), and a *shape* takes an object apart into the
+*parts* of its row. `Pairs` says what corresponds in the two versions.
 """
 
 from __future__ import annotations
@@ -292,7 +295,7 @@ class Translation(Table):
         if has_ended or (is_unchanged and not (site is not None and site.is_own)):
             return
         if site is None:
-            if frame.pc != 0:  # shortcuts were passing a loop
+            if frame.pc != 0:  # shortcuts have left it inside a loop, at a block that follows no await
                 raise CannotMove("It was between two steps: migrate it again")
             self._require_values(frame, new, new.parameters() - old.parameters())
             return

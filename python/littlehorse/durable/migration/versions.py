@@ -29,11 +29,14 @@ from littlehorse.durable.format.trees import tree_of
 from littlehorse.durable.format.units import Entry, StoredUnit, unit_entry
 
 ENTRY = re.compile(r"\bu:\d+")
+"""Matches the entry of a unit, such as `u:3`."""
 TEMPORARY = re.compile(r"_t\d+_")
+"""Matches a variable that lowering has added, such as `_t1_`."""
 LAMBDA = "<lambda>"
 
 _NUMBERS = re.compile(r"\bu:\d+|_place_=\d+")
 _TAKING_CALL = re.compile(r"\b(pop|popleft|popitem|next)\(")
+"""Matches a call that removes an item, so that evaluating it again would give another value."""
 
 FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
@@ -130,13 +133,14 @@ class Site:
         return names
 
     def _may_follow(self, statement: ast.stmt) -> bool:
+        """Returns whether this await may run after a statement: that is on an earlier line, or a loop may repeat it."""
         return statement.lineno < self.line or bool(self.around)
 
     @functools.cached_property
     def bindings(self) -> dict[Binding, set[str]]:
         """The variables that may have been assigned a computed value before this await, by the source of the value."""
         found: defaultdict[Binding, set[str]] = defaultdict(set)
-        hidden: dict[str, Site | str] = {}  # what each hidden variable stands for
+        hidden: dict[str, Site | str] = {}  # what each variable of the compiler stands for; `_v_` is an await's result
         for node in _statements(self.function.tree):
             match node:
                 case ast.If(ast.Compare(ast.Attribute(ast.Name("_f_"), "pc"), [ast.Eq()], [ast.Constant(int(pc))])):
@@ -172,6 +176,7 @@ def _name_in(node: ast.AST) -> str | None:
 
 
 def _is_computed(value: ast.expr) -> bool:
+    """Returns whether an expression names any variable or function, unlike a literal."""
     return any(isinstance(node, ast.Name) for node in ast.walk(value))
 
 
