@@ -1,4 +1,8 @@
-"""Builds the result of a replay: the new state of the run, and the operations that this state waits for."""
+"""Builds the result of a replay: the new state of the run, and the operations that this state waits for.
+
+A replay executes fixed code against the record of a run, and each such execution is a *play*. `decision.py` chooses the
+play from whose end the run continues. `__init__.py` defines the other terms, such as withheld and adopted.
+"""
 
 from __future__ import annotations
 
@@ -87,11 +91,12 @@ def _continuation(play: Play) -> ActivationResult:
     result.begun_events.extend(task.event for task in loop.tasks.values() if task.event)
     result.unread_events.extend(name for name, key, *_ in loop.unread if key is None)
     _add_operations(result.migration.replay, play)
-    # The server takes no shortcut from this state, and has other values in its Variables.
+    # These notes assume a server that has followed the play. The real server takes no shortcut from this state, and
+    # has other values in its Variables.
     state.notes.pop("is_behind", None)
     state.notes.pop("digests", None)
     state.notes.pop("clock", None)
-    state.id = b""
+    state.id = b""  # a state without an id is written whole
     state.write()
     state.add_change(result)
     return result
@@ -112,7 +117,9 @@ def _add_operations(replayed: ReplayResult, play: Play) -> None:
             call.recorded = next((recorded for recorded in same if can_adopt(call, recorded)), None)
             same[:] = [recorded for recorded in same if recorded is not call.recorded]
         replayed.operations.append(_operation(call, play))
-    if play.script.request.migration.replay.skips:  # it concerns one step, and the other failed ones are retried
+    # A skip applies to the operations that are marked as retries. If there are several, only the cause of the failure
+    # keeps the mark, so that the other failed steps are executed again.
+    if play.script.request.migration.replay.skips:
         retries = [pair for pair in zip(replayed.operations, play.pending_calls, strict=True) if pair[0].is_retry]
         for operation, call in retries if len(retries) > 1 else ():
             operation.is_retry = call.recorded is not None and call.recorded.last.is_cause
@@ -136,6 +143,7 @@ def _operation(call: PlayedCall, play: Play) -> ReplayedOperation:
     operation.is_adopted = can_adopt(call, recorded) and not operation.is_retry
     operation.earlier.CopyFrom(recorded.last.outcome)
     operation.earlier.ClearField("value")
+    # The child run exists already, so the branch goes straight to the node that waits for it.
     if recorded.kind == RecordedStep.CHILD:
         step.node_name = play.program.facts["nodes"][step.node_name]["awaited"]
         child = literal(VariableValue(wf_run_id=recorded.last.child))

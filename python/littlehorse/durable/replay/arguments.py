@@ -1,4 +1,8 @@
-"""Reads the arguments of calls in one form, whether the server has recorded them or a workflow has just made them."""
+"""Reads the arguments of calls in one form, whether the server has recorded them or a workflow has just made them.
+
+A replay of fixed code recognises a call that the run has already made by the digest of its arguments. So equal
+arguments must get equal digests, however they were stored and however the call was written.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,10 @@ KINDS = {
 
 
 def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
-    """Returns the arguments in a step, without options such as timeouts. Those of a task need their names."""
+    """Returns the arguments in a step's node, without options such as timeouts.
+
+    A task's node has its arguments only by position, so the caller must pass their `names`.
+    """
     given: dict[str, VariableAssignment] = {}
     if node.HasField("task"):
         given = dict(zip(names, node.task.variables, strict=False))
@@ -49,13 +56,14 @@ def arguments_of(node: Node, names: Iterable[str] = ()) -> Arguments:
         given = {"user": node.user_task.user_id, "group": node.user_task.user_group, "notes": node.user_task.notes}
         if (rules := signing_rules_in(node)) is not None:
             given["notes"] = node.user_task.notes.format_string.args[0]
-            # Its step does not say whether the rules derive from masked values.
+            # The step does not say whether the rules derive from masked values, so they are masked to be safe.
             given["exclude"] = assignments.argument(VariableValue(json_arr=json.dumps(rules.excluded[:])), True)
             given["distinct"] = assignments.argument(VariableValue(str=rules.distinct), True)
     elif node.HasField("external_event"):
         given = {"key": node.external_event.correlation_key}
     elif len(addressed := node.throw_event.content.format_string.args) == 2:
-        # Its step does not say whether the content derives from a masked value.
+        # An event for another run has an address and a content. The step does not say whether they derive from a
+        # masked value, so both are masked to be safe.
         address, content = (part.literal_value for part in addressed)
         return [
             ActivationVariable(name="to", value=address, is_masked=True),
@@ -81,7 +89,7 @@ def given_of(inputs: Iterable[ActivationVariable]) -> Arguments:
         if given.name == BINDING_INPUT:
             argument_binding = json.loads(given.value.json_obj or "{}")
             if further := {key: argument_binding[key] for key in ("args", "kwargs") if key in argument_binding}:
-                # The new value lacks the notes that mask single fields.
+                # The new value lacks the type notes that mask single fields, so any such note masks all of it.
                 is_secret = given.is_masked or bool(notes_of(given.value))
                 value = VariableValue(json_obj=json.dumps(further))
                 arguments.append(ActivationVariable(name=BINDING_INPUT, value=value, is_masked=is_secret))
@@ -97,7 +105,7 @@ def without_defaults(arguments: Arguments, called: Definition, kept: Collection[
 
 
 def defaults_of(called: Definition, names: Collection[str]) -> dict[str, str]:
-    """Returns the canonical defaults of these inputs, except those that a worker fills in."""
+    """Returns the `canonical` defaults of the inputs with these names, except the defaults that workers fill in."""
     return {
         name: canonical(VariableValue.FromString(converter_for(annotation).write_parameter_variable(default[0])))
         for _, _, name, annotation, *default in called.parameters

@@ -2,7 +2,9 @@
 
 The new code should begin as early as possible, because the bug may lie long before the failure. But it may also contain
 unrelated edits to steps that the run has already executed, and these steps cannot be changed any more. Several plays
-tell the two cases apart (`__init__.py` defines the terms):
+tell the two cases apart. A *play* is one execution of code against the run's record. It consists of *moments*, each of
+which is the reaction to one outcome, and the *wrong moment* is the first that has raised the error or computed a failed
+call. (`__init__.py` defines the other terms.) The plays are:
 
 1. The *old* code is played from the input, or else from the earliest stored state from which it makes the recorded
    calls again and arrives at the stored values. That proves that the record explains the run, and finds the wrong
@@ -143,7 +145,8 @@ def _with_earlier_fix(
 ) -> Verdict:
     """Returns the verdict of a search, unless the fix changes a value from before the search's first state.
 
-    In that case, the verdict comes from a second search that begins with the input (03/E-3008).
+    In that case, the verdict comes from a second search that begins with the input (03/E-3008). There is no second
+    search if the first has begun with the input, if the run is too long, or if the record lacks the input.
     """
     verdict = search.verdict()
     start = search.script.start
@@ -194,6 +197,7 @@ def _starts(common: Script) -> list[RecordedStep | None]:
     chosen: list[RecordedStep | None] = [states[index] for index in sorted(_backwards(len(states) - 1, 0))]
     if record.inputs is None or restorable_from:
         return chosen
+    # `first` is not 0 if early states were left out because the run is very long.
     return [*chosen, None] if moved_at or first else [None, *chosen]
 
 
@@ -336,6 +340,7 @@ class _Search:
         self.script.withheld |= causes - self.script.skipped
 
     def _wrong_moment(self) -> int:
+        """Returns the index of the wrong moment in the play of the old code; negative if it precedes the play."""
         original = self._original
         failed = [call for call in original.calls.values() if call.recorded in self.script.withheld]
         unrecorded = [call for call in original.pending_calls if call.recorded is None]
@@ -378,7 +383,8 @@ class _Search:
 
     def verdict(self) -> Verdict:
         """Returns how the run would continue from this beginning."""
-        # An operator may have sent the event of a handler again that has ended with an error.
+        # If a handler has failed and was given up, an operator may have sent its event again. The new code should
+        # begin only after such handlers, or else it would handle that event twice.
         errors = self._original.handler_errors.items()
         given_up = max(
             (moment + 1 for event, (moment, _) in errors if event not in self._replay.held_events), default=0
@@ -506,11 +512,13 @@ def can_continue(call: PlayedCall, recorded: RecordedCall) -> bool:
 
 
 def _recorded(play: Play, operations: Sequence[int]) -> set[RecordedCall]:
+    """Returns the recorded calls that a play has matched with the operations of these numbers."""
     calls = (play.calls[number].recorded for number in operations if number in play.calls)
     return {call for call in calls if call is not None}
 
 
 def _fatal_calls(play: Play) -> set[RecordedCall]:
+    """Returns the recorded calls whose failures have ended a play."""
     failure = play.failure
     return set() if failure is None else _recorded(play, [*failure.operations, *failure.further_operations])
 

@@ -3,6 +3,8 @@
     for customer in customers:
         await pay(customer, amount, reference=uuid4())
 
+A *play* executes fixed code against the recorded calls of a run (see `__init__.py`).
+
 A call with changed arguments gets the outcome of the call that the old code has made in its position. If a fix removes
 the first customer, the second customer moves into that position, and also draws the recorded `uuid4()`. The play would
 then count the first customer's payment for the second. So neither the position nor a drawn value shows that two calls
@@ -28,7 +30,8 @@ Fields = dict[str, object]
 """The numbers, texts and truth values in the arguments of a call, by their paths."""
 
 _CLOCK_SHIFT_SECONDS = ((400 * 24 + 1) * 60 + 1) * 60 + 1
-"""Changes every part of a date. The clock goes back, so that no timeout expires."""
+"""The shift of the clock in `_Redrawing`, chosen to change every part of a date and time. The clock goes back, so that
+no timeout expires."""
 
 
 def require_certain_items(play: Play) -> None:
@@ -119,6 +122,7 @@ class _Series:
         self._telling = [path for path in self._owners if path not in drawn and self._distinguishes(path)]
         """The paths at which the items themselves differ."""
         self._counts: dict[tuple[str, ...], Counter[tuple[object, ...]]] = {}
+        """A cache: for some paths, how many recorded calls have each combination of values at these paths."""
 
     def _distinguishes(self, path: str) -> bool:
         """Returns whether a field tells items apart. A constant does not, nor does a counter, as from `enumerate`."""
@@ -149,7 +153,8 @@ class _Series:
             return True
         if any(isinstance(new.get(path), str) and self._only_owner(path, new[path]) for path in changed):
             return False
-        # Two items may have the same amount by chance, whereas their names usually come first.
+        # The first distinguishing field usually names the item, so it must be unchanged. Later fields, such as an
+        # amount, may be equal by chance.
         if not self._telling or self._telling[0] in changed:
             return False
         kept = tuple(path for path in self._telling if path not in changed)
@@ -158,7 +163,7 @@ class _Series:
         return self._counts[kept][tuple(map(old.get, kept))] == 1
 
     def resembling(self, call: PlayedCall) -> Iterator[RecordedCall]:
-        """Yields the recorded calls whose item or whose random reference a new call may have."""
+        """Yields the recorded calls that a new call might repeat, as they share its item or a unique value with it."""
         if len(self._fields) == 1 and not call.is_in_loop:
             return
         for path, value in _fields_of(call.arguments).items():

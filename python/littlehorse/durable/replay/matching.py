@@ -1,7 +1,8 @@
 """Finds the recorded call for each call that replayed code makes (03/E-3003).
 
 Two calls *match* if they have the same target and the same arguments. A call without a match may still have a
-*counterpart*: the call that the old code has made in its place, in reaction to the same outcome.
+*counterpart*: the call that the old code has made in its place, in reaction to the same outcome. All calls
+that the code makes in reaction to one outcome belong to one *moment*. `__init__.py` defines the other terms.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ _TIMER_TOLERANCE_MS = 5_000
 """How far a recorded timer may be from the replayed one. The record lacks the time that an activation has taken."""
 
 _NAMED = (RecordedStep.TASK, RecordedStep.START, RecordedStep.CHILD, RecordedStep.EVENT)
+"""The kinds of calls whose target is the name of a task, workflow or event. Other calls use the title of their node."""
 
 
 @dataclass(eq=False)
@@ -62,6 +64,7 @@ class Matcher:
     def __init__(self, calls: Iterable[RecordedCall], withheld: Collection[RecordedCall]) -> None:
         self.unused = dict.fromkeys(calls)
         self._queues: defaultdict[Hashable, deque[RecordedCall]] = defaultdict(deque)
+        # Withheld calls are failures that the rescue will retry. They are sorted to the end of each queue.
         for call in sorted(self.unused, key=withheld.__contains__):
             self._queues[call.kind, call.target, call.digest].append(call)
             self._queues[call.kind, call.target].append(call)

@@ -1,4 +1,9 @@
-"""Describes for an operator what a run would do with the new code (03/E-3006). The server applies the masks."""
+"""Describes for an operator what a run would do with the new code (03/E-3006). The server applies the masks.
+
+The report is made from a `Verdict`: the execution (*play*) of the new code from whose end the run would continue, and
+the *doubts*, which are risks that the operator must accept by forcing the rescue. Each listed call has a *role*, such
+as new, retried or abandoned.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +38,7 @@ _VALUE_BYTES_MAX = 1 << 10
 _ENDS = {RETURN_NODE: "The run completes without a further step.", RAISE: "The run ends with an exception of its own."}
 
 _Entry = tuple["ReplayedCall.Role", PlayedCall | None, RecordedCall | None]
+"""A line of the report: its role, the call of the new code, and the recorded call."""
 
 
 def report_of(verdict: Verdict, operations: Sequence[ReplayedOperation], is_forced: bool) -> ReplayReport:
@@ -60,7 +66,8 @@ def report_of(verdict: Verdict, operations: Sequence[ReplayedOperation], is_forc
 
 def _entries(play: Play, operations: Sequence[ReplayedOperation]) -> Iterator[_Entry]:
     for call, operation in zip(play.pending_calls, operations, strict=True):
-        if call.open.kind in (DEADLINE, HANDLE) or (call.differs and call.keeps_work):  # unmatched work stands for it
+        # Timeouts and listeners are not listed. A changed call that keeps its work is listed as unmatched below.
+        if call.open.kind in (DEADLINE, HANDLE) or (call.differs and call.keeps_work):
             continue
         if operation.is_adopted:
             yield ReplayedCall.ADOPTED, call, None
@@ -70,7 +77,7 @@ def _entries(play: Play, operations: Sequence[ReplayedOperation]) -> Iterator[_E
             yield ReplayedCall.CHANGED if call.differs else ReplayedCall.RETRIED, call, call.recorded
     for recorded, instead in unmatched_work(play):
         if instead is not None and recorded.kind == RecordedStep.CHILD and recorded in play.script.withheld:
-            continue  # the next calls show it
+            continue  # the first loop has listed it as a changed call
         yield ReplayedCall.UNMATCHED if recorded.has_ended or instead else ReplayedCall.ABANDONED, instead, recorded
     for call in play.omitted:
         yield ReplayedCall.OMITTED, call, None

@@ -1,4 +1,8 @@
-"""Extracts what decides the future of a run, so that plays can be compared: its next calls and its live variables."""
+"""Extracts what decides the future of a run, so that plays can be compared: its next calls and its live variables.
+
+A *play* is one execution of old or new code against the record of a run. If two plays end with equal values, the run
+would continue in the same way after either of them, so the difference between their codes does not matter.
+"""
 
 from __future__ import annotations
 
