@@ -1,4 +1,8 @@
-"""Keeps the objects of the runs that this process has served last, for all of its workflows together."""
+"""Keeps the objects of the runs that this process has served last, for all of its workflows together.
+
+A cached run need not be loaded from its rows for its next activation. The cache is only an optimisation: any run may be
+dropped at any time.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from collections import OrderedDict
 from littlehorse.durable.activation.run_state import RunState
 
 CACHED_SECONDS = 60
-"""Time for which a worker keeps a run that it has served. An erased run leaves its memory after that."""
+"""Time for which a worker keeps a run that it has served. This also bounds how long erased data stays in its memory."""
 
 MEMORY_BYTES_MAX = 128 << 20
 """Memory that the runs may take, apart from the latest one. It holds about 7,000 small runs."""
@@ -74,10 +78,10 @@ class RunCache:
             self._timer = None
             if self._runs:
                 self._start_timer()
-        del dropped
+        del dropped  # the runs are freed only here, outside the lock
 
 
 RUNS = RunCache()
 
-if hasattr(os, "register_at_fork"):  # a child has neither the timer's thread nor the one that may hold the lock
+if hasattr(os, "register_at_fork"):  # a forked child lacks the timer's thread, and may inherit a held lock
     os.register_at_fork(after_in_child=RUNS.__init__)  # type: ignore[misc]

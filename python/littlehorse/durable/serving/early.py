@@ -46,13 +46,15 @@ _JOINED_BYTES_MAX = 2 << 10
 """Maximum size of an output that waits for the rest of its join. The last report carries that output a second time."""
 
 _NESTING_MAX = 64
-"""Depth of JSON that the server accepts. The converter refuses everything else that it would refuse or round."""
+"""Maximum depth of JSON that the server accepts. The converter has already refused any other content that the server
+would refuse or round."""
 
 _CLOCK_LAG_MAX = 0.05
 """Time by which the worker's clock may be behind the server's, in seconds. A timer may end early by that much."""
 
 _LATE_SECONDS = 5
-"""Time for which an activation that has missed its report waits for its task."""
+"""Time for which the result of a *late* activation is kept. Such an activation could not be sent with the report, so
+the server schedules an ordinary activation task, for which this worker can reuse the result."""
 
 _NAME = tag(EarlyActivationMessage, "task_def_name")
 _REQUEST = tag(EarlyActivationMessage, "request")
@@ -93,7 +95,7 @@ class Previews:
         return early.outcome() if early is not None and early.answers(request) else None
 
     def forget_late(self, run_id: str, identity: int) -> None:
-        """Drops a late activation whose task has gone to another worker."""
+        """Drops the late activation with this `id()`, for which no request has come. Another worker has got it."""
         if id(self.late.get(run_id)) == identity:
             self.late.pop(run_id, None)
 
@@ -167,15 +169,19 @@ class EarlyActivation(ActivationPreview):
         attempt = self._attempt
         if self._is_abandoned or attempt.cancellation is not None:
             return 0
-        if attempt.number:  # the workflow's code may have ended the previous worker before its report
+        if attempt.number:  # a retry: the early activation may be what has crashed the previous attempt
             return 0
         if len(output) > _BYTES_MAX:
             return 0
+        # The number of brackets is a cheap upper bound for the depth.
         if len(output) > _NESTING_MAX and output.count(b"[") + output.count(b"{") > _NESTING_MAX:
             return 0
         now = time.monotonic()
         if now + settings.EARLY_WAIT_SECONDS >= attempt.lease_end:
             return 0
+        # The preview has the server's time of the claim. `age` measures the time since then by the wall clock, and
+        # `elapsed` by the monotonic clock since the task arrived. If `age` is clearly less, this worker's clock is
+        # behind.
         claimed_ms = self.request.now_ms
         age = time.time() - claimed_ms / 1000
         elapsed = now - attempt.received
@@ -194,13 +200,13 @@ class EarlyActivation(ActivationPreview):
             if (external := version.program.facts["external"]) and self._attempt.delivered.task_def_id.name in external:
                 return None
             state = state_for(self, version, self.request, may_read_rows=False)
-        except CannotExecute:  # the activation that follows the report says why
+        except CannotExecute:  # the ordinary activation that follows will report this error
             return None
         if state is None:
             return None
         awaited: Set[int] = state.loop.operations.keys()
         if joined := self._of_run.joined:
-            for delivered in joined.keys() - awaited:  # an activation has had them since
+            for delivered in joined.keys() - awaited:  # an activation has delivered these results meanwhile
                 del joined[delivered]
             awaited -= joined.keys()
         if not awaited <= self._of_run.keys():
@@ -239,9 +245,9 @@ class EarlyActivation(ActivationPreview):
         self._has_begun_code = True
         try:
             result = self._outcome = yield from self._activations.activate(self, version, state, request, pauses)
-        except (ProgramChanged, GeneratorExit):  # the activation's own task repeats it
+        except (ProgramChanged, GeneratorExit):  # the ordinary activation will repeat it
             return b""
-        except BaseException as error:  # the activation's own task reports it
+        except BaseException as error:  # the ordinary activation will report it
             self._outcome = error
             self._keep_for_its_task()
             return b""
@@ -254,7 +260,7 @@ class EarlyActivation(ActivationPreview):
         return encode_early_activation(self.host.task_def_name, assumed, serialized)
 
     def _keep_for_its_task(self) -> None:
-        """Keeps the outcome, so that the code does not run twice if this worker gets the activation's task."""
+        """Keeps the outcome, so that the code does not run twice if this worker gets the same activation as a task."""
         self._previews.late[self._run_id] = self
         loop = self.host.loop
         with contextlib.suppress(RuntimeError):  # the loop was closed

@@ -1,4 +1,8 @@
-"""Ends the code of a workflow from another thread, so that its run fails with the line that it has reached."""
+"""Ends the code of a workflow from another thread, so that its run fails with the line that it has reached.
+
+A loop without an `await` would otherwise occupy the activation's thread for ever. A thread cannot be killed, so CPython
+is asked to raise a `Fault` in it, which the workflow cannot catch.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ _LIBRARIES = (str(Path(littlehorse.__file__).parent), sysconfig.get_path("stdlib
 
 
 def interrupt(thread: int, seconds: float) -> str | None:
-    """Has a Fault raised in a thread that has executed a workflow for so many seconds. Returns the text of the Fault.
+    """Raises a Fault in a thread that has been executing a workflow for `seconds`. Returns the text of the Fault.
 
     Returns None if the thread is outside the workflow, where an exception could damage what runs share. CPython raises
     the Fault between two bytecodes, so a call of C code ends first.

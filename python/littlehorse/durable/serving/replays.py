@@ -1,4 +1,8 @@
-"""Serves a replay: fetches both versions, the record and the stored states that it needs (03/E-3002)."""
+"""Serves a replay: fetches both versions, the record and the stored states that it needs (03/E-3002).
+
+A replay executes a fixed version against the *record* of a run: the steps that the server has stored for it. `replay/`
+does that in memory, and this module makes the calls to the server that it needs.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,11 @@ _RECORD_BYTES_MAX = 256 << 20
 def serve_replay(
     call: ActivationCall, request: ActivationRequest, old: Version, versions: Versions, validated: Sequence[Parameter]
 ) -> ActivationResult:
-    """Returns the result of a replay. What this worker cannot do is a refusal, because an operator is waiting."""
+    """Returns the result of a replay.
+
+    If this worker cannot execute it, the result is a refusal. The task is not left to another worker, because an
+    operator is waiting for the answer.
+    """
     try:
         new = versions.get(call, request.migration.destination, request.migration.header)
         if reason := new.refusal or parent_refusal(call.task, request.migration.destination, old.program, new.program):
@@ -42,6 +50,7 @@ def serve_replay(
     except CannotExecute as error:
         return refusal(str(error))
     for version in (old, new):
+        # The replayed code has changed a shared constant, so the version must be loaded again.
         if version.program.is_changed:
             versions.forget(version)
     if result.HasField("change"):
@@ -65,6 +74,7 @@ def _read_steps(call: ActivationCall) -> Iterator[RecordedStep]:
 
 
 def _read_state(call: ActivationCall, version: Version, activation: RecordedStep) -> list[StateChange]:
+    """Returns the changes that make up the state which a recorded activation has left."""
     thread, position = step_key_of(activation)
     request = ActivationRequest(older=StateCursor(thread_run_number=thread, position=position))
     changes = read_changes(call, request, b"")

@@ -1,4 +1,8 @@
-"""Gets the state that an activation continues from, and keeps the state that it leaves."""
+"""Gets the state that an activation continues from, and keeps the state that it leaves.
+
+The server stores a state as a whole set of rows followed by *changes*, each of which names the state before it as its
+`base`. A worker also caches the objects of the runs that it has served last (`cache.py`).
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,8 @@ def state_for(
             raise CannotExecute(version.refusal)
         return RunState(version.program)
     kept = RUNS.take(request.run_id)
+    # All programs of one loaded version share `variants`. A state of another version, or of an earlier load, is
+    # useless.
     if kept is not None and kept.program.variants is not version.program.variants:
         kept = None
     if kept is not None and kept.id == state_id:
@@ -59,7 +65,7 @@ def _build(
     except DamagedRows as error:
         raise CannotExecute(f"The state of the run cannot be loaded here: {error}") from error
     if trust.keys and signers != {trust.keys[0]}:
-        state.must_write_whole = True  # so that the present key has signed all of it
+        state.must_write_whole = True  # so that the whole state gets signed with the current key
     return state
 
 
@@ -79,7 +85,8 @@ def keep(version: Version, state: RunState, run_id: str, result: ActivationResul
     """Signs the rows of a result that has a change, and keeps the state for the next activation."""
     if version.trust.keys:
         version.trust.sign_rows(version.program.bundle.code_digest, result.change)
-    # The workflow must behave the same with and without the cache, so such a state is loaded again (03/E-5151).
+    # These objects may be shared with the worker, whereas loading would make copies. The workflow must behave the same
+    # with and without the cache, so the state is not cached unless loading it is too slow (03/E-5151).
     if state.may_differ_from_rows and len(state.heap) <= RELOADED_ROWS_MAX:
         return
     # Shortcuts may end the run without telling any worker. So a small state is cached only at a node from which

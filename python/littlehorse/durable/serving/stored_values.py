@@ -1,6 +1,8 @@
 """Compares the computed constants that a version stores with those that this worker has compiled (03/E-2482).
 
-This finds the settings that no global shows, such as the argument of a factory that `main()` calls.
+A *computed constant* gets its value when the program runs, as `FEE = int(os.environ["FEE"])` does, so it may differ
+between the deploying process and a worker. `comparison.py` compares the globals. This module also finds the values
+that no global shows, such as the argument of a factory that `main()` calls.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from littlehorse.durable.format.rows import ConstantRows
 from littlehorse.durable.format.units import Entry
 
 _ENTRY = re.compile(r'"u:\d+')
-"""The numbers of classes differ between versions."""
+"""Matches an entry in stored rows. The numbers of units differ between versions, so comparisons ignore them."""
 
 
 class OtherValue(NamedTuple):

@@ -1,4 +1,9 @@
-"""Reads and sends what does not fit into the request and the report of an activation (03/E-1120, E-1121)."""
+"""Reads and sends what does not fit into the request and the report of an activation (03/E-1120, E-1121).
+
+Both are gRPC messages of limited size. A run's state is stored as a chain of *changes*, of which a request has only the
+newest, so the worker reads the rest with `ReadRows`. For a large result, the worker first uploads (*stages*) parts with
+`StageRows`, and its report only gives their number.
+"""
 
 from __future__ import annotations
 

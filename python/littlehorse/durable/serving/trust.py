@@ -6,6 +6,8 @@ key also sign the rows of runs, because rows decide which code runs with which d
 
 Without LHC_CODE_KEY, a worker accepts code that is signed with the user's key file, or that a principal with the right
 `code` has stored.
+
+A *header* is the JSON text with the digests of a version (`Bundle.header`).
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ KEY_FILE = "littlehorse.code-key"
 """The key of one user, in the user's configuration folder. A deployment without LHC_CODE_KEY creates it."""
 
 _CODE, _RUNS = "code", "runs"
-"""What a signature of a version vouches for."""
+"""What a signature of a version vouches for: its code, or the unsigned rows of its runs, which it then *adopts*."""
 _KEY_ID_BYTES = 8
 
 _SIGNED = b"s"
@@ -49,7 +51,7 @@ class Trust:
 
     @classmethod
     def of(cls, config: LHConfig, workflow: str) -> Trust:
-        """Raises ValueError for an invalid key."""
+        """Returns the keys of a configuration for a workflow. Raises ValueError for an invalid key."""
         return cls(config.tenant_id or "default", workflow, config.code_keys)
 
     def _signature(self, key: str, *subject: str, rows: bytes = b"") -> bytes:
@@ -90,6 +92,7 @@ class Trust:
 
     def refusal(self, header: str, code: WfSpecCode) -> str | None:
         """Returns why a worker of another version must not execute this code, and what to do; None if it may."""
+        # The server sets `deployer` if a principal with the right `code` has stored the version.
         if self.has_signed(header, code) or (code.deployer and not self.keys):
             return None
         if self.keys:

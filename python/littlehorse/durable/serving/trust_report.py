@@ -1,4 +1,8 @@
-"""Tells the server which stored code a worker trusts, so that deployments can protect open runs (03/E-2451)."""
+"""Tells the server which stored code a worker trusts, so that deployments can protect open runs (03/E-2451).
+
+A worker executes the stored code of another version only if it trusts that code (`trust.py`). A deployment that knows
+the workers' keys can notice that they would refuse the versions of open runs.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +36,11 @@ async def report_trust(config: LHConfig, own: OwnCode) -> None:
     request = PutWorkerTrustRequest(name=workflow, trust=trust.report())
     try:
         latest: ListWfSpecCodeResponse = await put(request, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
-    except grpc.RpcError as error:  # deployments then assume that workers have their settings
+    except grpc.RpcError as error:  # deployments then assume that workers have the same keys as they do
         _log.debug("Workflow %s: the server was not told which code this worker trusts: %s", workflow, error.details())
         return
     for version in latest.versions:
+        # Earlier variants are needless only if the latest version is 0.0, and is exactly this worker's own version.
         if version.id != WfSpecId(name=workflow) or version.header != own.bundle.header:
             await _prepare_earlier_variants(config, own)
         refusal = trust.refusal(version.header, version.code)
@@ -61,7 +66,7 @@ async def _prepare_earlier_variants(config: LHConfig, own: OwnCode) -> None:
     try:
         code = await get(first, timeout=settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS)
         stored = Bundle.from_bytes(code.bundle)
-    except (grpc.RpcError, ValueError) as error:  # the first run that needs them has them compiled
+    except (grpc.RpcError, ValueError) as error:  # the variants are then compiled when a run first needs them
         _log.debug("Workflow %s: its first version was not read: %s", first.name, error)
         return
     await asyncio.to_thread(own.variant_of, stored, stored.code_digest)
@@ -70,9 +75,10 @@ async def _prepare_earlier_variants(config: LHConfig, own: OwnCode) -> None:
 async def _report_difference(
     config: LHConfig, own: OwnCode, id: WfSpecId, request: PutWorkerTrustRequest, is_trusted: bool
 ) -> None:
-    """Says how the latest version differs from this program (03/E-5460).
+    """Logs how the latest version differs from this program (03/E-5460).
 
-    If this worker will decline that version, it repeats the report, so that `lh deploy` shows why (03/E-3313).
+    If this worker will decline that version, it sends `request` again with the difference, so that `lh deploy` shows
+    why (03/E-3313).
     """
     channel = config.channel(name=HEARTBEAT_CHANNEL, async_channel=True)
     timeout = settings.GRPC_UNARY_CALL_TIMEOUT_SECONDS

@@ -1,4 +1,9 @@
-"""Finds the code of any version of a workflow, and keeps the programs that are in use."""
+"""Finds the code of any version of a workflow, and keeps the programs that are in use.
+
+A run stays on the version with which it began, so a worker also serves versions other than its own. It fetches their
+bundles from the server, checks that it may trust them (`trust.py`), and loads each as a `Program`. *Settings* are the
+constants that come from the environment: new runs get this worker's values for them.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,7 @@ class Version:
     """A loaded version of a workflow."""
 
     program: Program
-    """With the settings that new runs get."""
+    """The loaded code, with the settings that new runs get."""
     trust: Trust
     has_own_code: bool
     """Whether it has the code that this process has compiled. Its computed constants may differ."""
@@ -43,6 +48,7 @@ class Version:
     refusal: str = ""
     """The reason why this worker begins no new run of the version; empty if it does (03/E-3313)."""
     has_adopted_runs: bool = False
+    """Whether an operator has signed that the unsigned rows of the version's runs may be loaded."""
     resumed_nodes: set[str | None] = field(default_factory=set)
     """The nodes at which runs have waited whose states then had to be loaded. `states.keep` caches runs there."""
 
@@ -68,6 +74,8 @@ class Versions:
         """Returns a version. Raises CannotExecute if it cannot be loaded, or must not be."""
         key = call.host.tenant, call.host.code_keys, id.name, header
         version = self._versions.get(key) or self._load(call, id, key)
+        # The version has copies of some of the worker's objects (`durable/services.py`). If the program has changed the
+        # originals since, the version is loaded again.
         services = version.program.services
         if services.containers and services.is_outdated():
             self.forget(version)
@@ -123,7 +131,9 @@ class Versions:
         digests = digests_in(header)
         has_own_code = digests[0] == own.code_digest
         if trust.workflow != self.workflow:
-            code.deployer = ""  # of a former child, only a signature shows that it was part of this program
+            # This worker serves another workflow only if that was once its child. Who has deployed it does not show
+            # that it was part of this program, so it needs a signature.
+            code.deployer = ""
         # Constants decide what code does, such as the account of a payout. So a key must have signed them too.
         if (trust.keys or not has_own_code) and (refusal := trust.refusal(header, code)):
             raise CannotExecute(refusal)

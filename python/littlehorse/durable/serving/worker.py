@@ -1,4 +1,11 @@
-"""Serves the TaskDef `WORKFLOW-python-step`: finds the code and the state of a run, and executes its activation."""
+"""Serves the TaskDef `WORKFLOW-python-step`: finds the code and the state of a run, and executes its activation.
+
+The server schedules each activation as a task of this TaskDef. Its first input is the *header* with the digests of the
+run's version, and its last input is the `ActivationRequest`.
+
+The methods that return `Stages` are generators. With `pauses`, they yield between the stages of an activation, so that
+a thread can interleave a batch of activations.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +67,8 @@ class Activations:
         request = ActivationRequest.FromString(inputs[-1].value.bytes)
         if self._previews.late and (result := self._previews.late_result(request)) is not None:
             return report_of(call, result)
-        pauses = pauses and request.run_id not in self._previews.runs  # previews continue from the state that it leaves
+        # The run's waiting previews must continue from the state that this activation leaves, so it must not pause.
+        pauses = pauses and request.run_id not in self._previews.runs
         holds = NO_HOLDS
         order = None
         while True:
@@ -77,10 +85,10 @@ class Activations:
                 break
             except MustHold as must:  # it is repeated without the failures that would end handlers
                 holds = must.holds
-            except MustReorder as must:
+            except MustReorder as must:  # it is repeated with its outcomes in another order
                 order = must
             except ProgramChanged:
-                pauses = False  # so that it cannot happen again
+                pauses = False  # without pauses, no other activation of this thread can interfere again
             request = ActivationRequest.FromString(inputs[-1].value.bytes)
             if order is not None:
                 order.apply_to(request)
@@ -131,7 +139,7 @@ class Activations:
     def _migrate(self, call: ActivationCall, state: RunState, request: ActivationRequest) -> ActivationResult:
         try:
             version = self.versions.get(call, request.migration.destination, request.migration.header)
-        except CannotExecute as error:  # the run would otherwise wait for ever if no worker can
+        except CannotExecute as error:  # refuse, or the run would wait for ever if no worker can load it
             return refusal(str(error))
         if version.refusal:
             return refusal(version.refusal)
