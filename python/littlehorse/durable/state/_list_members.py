@@ -84,6 +84,7 @@ def _is_text(value: object) -> bool:
 
 
 def _settings_in(member: object) -> _Settings:
+    """Returns the texts and integers inside a member, such as its host and port, by their attribute paths."""
     settings: _Settings = {}
     pending = [(type(member).__name__, member)]
     seen = {id(member)}
@@ -113,5 +114,5 @@ def _parts(owner: object) -> Iterable[tuple[object, object]]:
 
 def _digest(setting: tuple[str, object]) -> str:
     path, value = setting
-    text = hex(value) if type(value) is int else ascii(value)  # decimal digits are limited
+    text = hex(value) if type(value) is int else ascii(value)  # Python refuses huge decimal numbers
     return hashlib.sha256(f"{path!a}={text}".encode()).hexdigest()[:8]

@@ -44,6 +44,8 @@ GlobalsByRow = Mapping[str, str]
 
 @dataclass(slots=True)
 class _Record:
+    """The aliases of one state. `table` belongs to the version that has written it, and `size` is the state's size."""
+
     table: Table
     objects: ObjectsByRow
     size: int
@@ -74,6 +76,7 @@ class _Records:
                 self._bytes -= record.size
 
     def claim(self, state_id: bytes) -> bool:
+        """Marks a state's record as used. Returns False if it is missing, or if an activation has used it already."""
         with self._lock:
             record = self.by_state.get(state_id)
             if record is None or record.is_used:
@@ -210,6 +213,8 @@ def _with_objects(table: Table, rows: Rows, objects: ObjectsByRow) -> Rows:
         tag, *parts = rows[number]
         if tag != LOST:
             replaced[number] = [_existing(table.shape_with(tag), value), *parts]
+    # A stored loop may iterate over a shared dict whose size has changed since. Its iterator then gets the impossible
+    # size -1.
     iterator = BY_TAG["dict-iterator"]
     for number, row in rows.items():
         if row[0] == iterator.tag and number not in objects and (owner := row[1][0]) in objects:
@@ -220,6 +225,7 @@ def _with_objects(table: Table, rows: Rows, objects: ObjectsByRow) -> Rows:
 
 
 def _existing(shape: Shape, value: object) -> Shape:
+    """Returns a shape that loads a row as this existing object, and leaves the object's content alone."""
     return shape._replace(make=lambda *_: value, fill=None if shape.fill is None else lambda *_: None)
 
 

@@ -1,5 +1,7 @@
 """Implements the heap in Python: keeps the objects of a run with their rows, and writes the rows that have changed.
 
+A row is a tag followed by the object's *parts*, such as the items of a list. Here an `Entry` is an object with its row.
+
 The heap remembers the parts that each object had when it was last stored. After an activation, it asks the objects for
 their parts again, and compares by identity. If `items = [1, 2]` has row 7, and the activation appends a new dict:
 
@@ -134,6 +136,8 @@ class Heap:
         for entry, keys in edits:
             if entry.number not in compared:
                 self._write_edits(entry, keys)
+        # Finished calls and operations come last, when no stored parts refer to them any more, so that they can be
+        # dropped as garbage instead of being written.
         for entry in itertools.chain(*short_lived.values()):
             if not self._forget_if_garbage(entry):
                 self._write_patch(entry)
@@ -157,7 +161,7 @@ class Heap:
         """
         value = entry.value
         if type(value) is FunctionType and id(value.__code__) in self.table.tracked_codes:
-            return entry.parts[2:]  # without its closure
+            return entry.parts[2:]  # skips its number and its closure
         if type(value) is MethodType and reports_receiver(value.__func__):
             return [value.__func__]
         if isinstance(value, Tracked) and not type(value).__dictoffset__:

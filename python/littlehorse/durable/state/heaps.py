@@ -1,6 +1,9 @@
 """Defines what a heap does, and chooses between the heap in the extension and the heap in Python.
 
-Both write the same bytes, which a test checks with generated programs. `heap.py` is the easier one to read.
+A *heap* holds the Python objects of one run, each with the row of JSON that stores it. A row lists the object's
+*parts*, such as the items of a list. The heap loads objects from rows, and finds the rows that have changed.
+
+Both heaps write the same bytes, which a test checks with generated programs. `heap.py` is the easier one to read.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ class RunHeap(Protocol):
     count: int
     """The highest row number so far. The root has number 1."""
     has_absent: bool
-    """Whether an `Absent` was loaded."""
+    """Whether it has loaded an `Absent`: the placeholder for an object of another worker that this worker lacks."""
 
     @property
     def lost(self) -> dict[int, str]:

@@ -57,6 +57,7 @@ def _neighbours(path: str, owner: object) -> list[tuple[str, object]]:
 
 
 def _used_globals(function: object) -> list[tuple[str, object]]:
+    """Returns the globals that a function of the project names, with their paths; nothing for frozen code."""
     if type(function) is not FunctionType or FROZEN_MODULE in function.__globals__ or not _is_of_project(function):
         return []
     module = stable_module_name(function.__module__)
@@ -78,7 +79,7 @@ def _members(owner: Any) -> dict[str, object]:
     if owner is not cls:
         for name, slot in list(members.items()):
             if type(slot) is MemberDescriptorType:
-                with contextlib.suppress(AttributeError):  # it is empty
+                with contextlib.suppress(AttributeError):  # the slot has no value
                     members[name] = slot.__get__(owner)
         with contextlib.suppress(AttributeError):  # it has only slots
             members.update(object.__getattribute__(owner, "__dict__"))
@@ -86,5 +87,5 @@ def _members(owner: Any) -> dict[str, object]:
 
 
 def _is_of_project(definition: Any) -> bool:
-    module = definition.__module__  # the class of a proxy has a property there
+    module = definition.__module__  # for the class of a proxy, this is a property and not a string
     return type(module) is str and not is_installed(definition)

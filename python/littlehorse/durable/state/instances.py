@@ -4,6 +4,7 @@
 slots and its `__dict__` directly. No `__init__`, `__setattr__` or `__reduce__` runs, so a row cannot call a function,
 and an object can be made before the objects that it refers to, which cycles need.
 
+A *shape* (`shapes/registry.py`) is the set of functions that take an object apart, make a blank object, and fill it.
 The *native base* of a class decides on its shape: `object` for a plain instance, `dict` or `list` for a container with
 attributes, `tuple` or `str` for an immutable value with attributes.
 """
@@ -146,7 +147,7 @@ def _set_attributes(value: object, parts: list[Any], start: int) -> None:
     for name, slot in _slots(cls).items():
         is_empty = name not in attributes
         slot.__set__(value, attributes.pop(name, None))
-        if is_empty:  # only a slot with a value can be deleted
+        if is_empty:  # it was set to None first, because deleting an empty slot would raise
             slot.__delete__(value)
     if attributes or cls.__dictoffset__:
         own = object.__getattribute__(value, "__dict__")
@@ -161,6 +162,7 @@ def _blank(cls: type) -> object:
 
 
 def _container_parts(value: object) -> list[object]:
+    """Returns the class, the number of the base container's parts, those parts, and then the attributes."""
     items = BY_CLASS[_native_base(type(value))].parts(value)
     return [type(value), len(items), *items, *_attributes(value)]
 
@@ -180,6 +182,7 @@ def _native_new(cls: type, *arguments: object) -> object:
 
 
 def _immutable_parts(value: Any) -> list[object]:
+    """Returns the class, the value as an instance of its native base, and then the attributes."""
     base: Any = _native_base(type(value))
     if base is decimal.Decimal:
         return [type(value), base(value), *_attributes(value)]
@@ -188,6 +191,7 @@ def _immutable_parts(value: Any) -> list[object]:
 
 
 def _exception_parts(error: BaseException) -> list[object]:
+    """Returns eight fixed parts, which `_fill_exception` unpacks, followed by the attributes."""
     group = (error.message, error.exceptions) if isinstance(error, BaseExceptionGroup) else None
     special = [
         (name, getattr(error, name))
@@ -222,6 +226,7 @@ def is_local_class(cls: type) -> bool:
 
 
 def _class_parts(cls: type) -> list[Any]:
+    """Returns the five arguments of `_class`, followed by the names and values of the class's members."""
     module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
     members = {
         name: member
@@ -287,7 +292,7 @@ def _message(name: str, serialized: bytes) -> Message:
 
 
 def _mapped_parts(model: Any) -> list[object]:
-    """Returns the loaded attributes and the changes of a model with a table. It is stored without its session."""
+    """Returns the loaded attributes and unsaved changes of an ORM object. It is stored without its session."""
     fields = orm().retained_attributes(model)
     return [type(model), tuple(sorted(getattr(model, "__pydantic_fields_set__", ()))), *flat(fields)]
 
@@ -360,7 +365,8 @@ def shape_of_class(cls: type) -> Shape:
     encoding = None if issubclass(cls, (type, enum.Enum, BaseException)) else retained_encoding(cls)
     if encoding is None:
         return built_in_shape(cls)
-    # Workers of earlier releases can load the built-in shapes of the classes of Python and Pydantic.
+    # The classes of Python, whose encodings have no dot in their names, and of Pydantic keep their built-in shapes,
+    # because workers of earlier releases can load those.
     if "." not in encoding.name or encoding.name.startswith("pydantic"):
         with contextlib.suppress(NotStorable):
             return built_in_shape(cls)
@@ -390,6 +396,6 @@ def is_plain_instance(value: object) -> bool:
 
 
 def described(cls: type) -> str:
-    """Returns "a module.Class"."""
+    """Returns the phrase for an instance of a class in messages, such as "a socket.socket"."""
     module = getattr(sys.modules.get(cls.__module__), FROZEN_MODULE, cls.__module__)
     return f"a {cls.__qualname__}" if module == "builtins" else f"a {module}.{cls.__qualname__}"

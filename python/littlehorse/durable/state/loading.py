@@ -1,8 +1,9 @@
 """Builds objects from rows, and brings loaded ones up to date, for the heap in Python.
 
 An object is built in two steps: its shape *makes* it from the first parts, and then *fills* it with all of them.
-Objects are built after those that they refer to. In a cycle, one of them is made but still empty at that time. The
-order comes from a loop with a stack, because a linked list may be longer than Python can recurse.
+(A row is a tag followed by *parts*, and the tag names the *shape*: see `shapes/registry.py`.) Each object is built
+after the objects that it refers to. In a cycle, one of these is made but still empty at that time. The order comes
+from a loop with a stack, because a linked list may be longer than Python can recurse.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ def merge(changes: Sequence[Rows]) -> Rows:
 
 
 def _references(parts: Iterable[Any]) -> list[int]:
+    """Returns the numbers of the rows to which some parts refer, as in `[12]`."""
     return [part[0] for part in parts if type(part) is list and type(part[0]) is int]
 
 
@@ -86,7 +88,7 @@ class Loader:
     def load(self, rows: Rows) -> Any:
         """See `RunHeap.load`."""
         self._rows = rows
-        return self._build([[1]])[0]
+        return self._build([[1]])[0]  # row 1 is the root
 
     def update(self, change: Rows) -> bool:
         """See `RunHeap.update`."""
@@ -99,7 +101,7 @@ class Loader:
         new_parts = [self._build(row[3:]) for _, row in patches]
         for (entry, row), parts in zip(patches, new_parts, strict=True):
             entry.parts[row[1] : row[2]] = parts
-        # The keys of a dict must have their final hashes.
+        # Dicts and sets are filled last, because their keys must have their final hashes by then.
         for entry, _ in sorted(patches, key=lambda patch: patch[0].shape.is_hashing):
             assert entry.shape.fill is not None
             entry.shape.fill(entry.value, entry.parts)
@@ -129,7 +131,7 @@ class Loader:
                     break
             else:
                 order.append(stack.pop()[0])
-        return order[:-1]
+        return order[:-1]  # without the 0 with which the stack began
 
     def _make(self, number: int) -> Entry:
         if (entry := self._by_number.get(number)) is not None:

@@ -11,6 +11,9 @@ A row is `[tag, *parts]`, or `["~", start, stop, *parts]` to replace some parts 
 
 Each other object has exactly one row, so sharing and cycles need no analysis. Both heaps ask this module about every
 class that they do not handle themselves.
+
+A *shape* takes the objects of one class apart into parts (`shapes/registry.py`), and the *table* has the names of the
+version's own objects (`table.py`).
 """
 
 from __future__ import annotations
@@ -77,7 +80,7 @@ def is_inline(value: Any, depth: int = INLINE_DEPTH_MAX) -> bool:
     if cls is tuple:
         return len(value) <= INLINE_ITEMS_MAX and depth > 0 and all(is_inline(item, depth - 1) for item in value)
     if cls is dt.datetime or cls is dt.time:
-        zone = value.tzinfo
+        zone = value.tzinfo  # `TzInfo` is Pydantic's class for a fixed offset
         return zone is None or type(zone).__name__ == "TzInfo" or is_inline(zone)
     return cls in _ATOMS or cls in LEAVES or isinstance(value, enum.Enum)
 
@@ -90,7 +93,7 @@ def part_without_row(table: Table, value: Any) -> Row | None:
             return _inline_encoding(table, value)
         name = None if cls in _NAMELESS else table.name_of(value)
     except NotStorable:
-        return None  # its row says why
+        return None  # it gets a row, which records why it cannot be stored
     if name is None:
         return None
     if id(value) in table.names:

@@ -44,6 +44,7 @@ _DATA_MODULES = frozenset((
     "statistics", "string", "textwrap", "typing", "urllib.parse", "uuid", "zoneinfo", "collections.abc",
     "annotated_types", "graphlib",
 ))  # fmt: skip
+"""The modules of the standard library whose classes rows may name."""
 _DATA_PACKAGES = ("pydantic", "pydantic_core")
 _BUILT_IN = (
     bool,
@@ -68,13 +69,15 @@ _RUNTIME["rt:NoneType"] = type(None)
 
 
 def _decimal_variable() -> Any:
+    """Returns the private context variable in which `decimal` keeps its context."""
     context = contextvars.Context()
     context.run(decimal.getcontext)
     return next(iter(context))
 
 
 _FIRST_TOKENS = contextvars.ContextVar[dict[Any, Any]]("first_tokens")
-"""In a context that was loaded, the tokens that unset its variables."""
+"""In a context that was loaded from rows, the token of each variable's first `set`. Resetting it unsets the
+variable."""
 
 
 _RUNTIME["rt:decimal"] = _decimal_variable()
@@ -225,7 +228,7 @@ class Table:
         shape = self._shapes.get(cls)
         if shape is None:
             shape = shape_of_class(cls)
-            if not is_local_class(cls):  # each run has its own
+            if not is_local_class(cls):  # each run has its own copy of a local class, so caching it would leak
                 self._shapes[cls] = shape
         return shape
 
@@ -243,6 +246,7 @@ class Table:
         return found if place and type(found := self.entry(place)) is cls else INSTANCE.make(cls)
 
     def _fill_shared(self, value: Any, parts: list[Any]) -> None:
+        """Fills the copy that `_shared_instance` has made. The worker's own instance is left as it is."""
         is_empty = len(INSTANCE.parts(value)) == 1
         if INSTANCE.fill and is_empty and not (parts[1] and self.entry(parts[1]) is value):
             INSTANCE.fill(value, parts[1:])
@@ -296,6 +300,7 @@ class Table:
         return flat(collections.OrderedDict(item for item in context.items() if self._keeps(*item)))
 
     def _keeps(self, variable: contextvars.ContextVar[object], value: object) -> bool:
+        """Returns whether a run stores a context variable. An undeclared one is skipped if it cannot be stored."""
         name = self.name_of(variable)
         if name is None or not _is_undeclared(name) or type(value) in _BUILT_IN:
             return name is not None
@@ -307,6 +312,7 @@ class Table:
 
 def _is_undeclared(name: str) -> bool:
     """Returns whether nobody has asked to store a context variable, which may then hold what a run cannot store."""
+    # A name like `context:structlog:user` belongs to a family of variables that a library creates on demand.
     is_of_family = name.startswith("context:") and name.count(":") > 1
     return is_of_family or name.startswith(INNER)
 
@@ -318,6 +324,7 @@ def _generic_model(origin: Any, *arguments: Any) -> Any:
 
 
 def _import_library(module: str) -> None:
+    """Imports a module of the standard library, unless importing it has side effects. Raises LookupError."""
     if (
         module.partition(".")[0] not in ("antigravity", "idlelib", "this", "turtle", "turtledemo")
         and "__main__" not in module
@@ -350,6 +357,7 @@ def _token_parts(token: contextvars.Token[Any]) -> list[Any]:
 
 
 def _token(variable: contextvars.ContextVar[Any], context: contextvars.Context | None, *old: Any) -> Any:
+    """Rebuilds a token, which has no constructor, by repeating the calls of `set` that produce an equal token."""
     assign = functools.partial(contextvars.ContextVar.set, variable)
     if context is None:
         context = contextvars.Context()

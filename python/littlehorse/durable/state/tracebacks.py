@@ -20,12 +20,14 @@ ENTRIES_MAX = 50
 
 
 def _own_frame() -> FrameType:
-    frame = (sys._getframe() for _ in "-")  # that of a generator does not keep its callers alive
+    """Serves as a template: `_frame` copies the code of the generator expression in this function."""
+    frame = (sys._getframe() for _ in "-")  # a generator's frame does not keep its callers alive
     return next(frame)
 
 
 @functools.lru_cache(maxsize=4096)
 def _frame(file: str, name: str) -> FrameType:
+    """Returns a real frame whose code has this file and this function name."""
     generator = next(each for each in _own_frame.__code__.co_consts if hasattr(each, "co_code"))
     code = generator.replace(co_filename=file, co_name=name, co_qualname=name)
     frame: FrameType = next(FunctionType(code, {"sys": sys})(iter("-")))
@@ -35,6 +37,7 @@ def _frame(file: str, name: str) -> FrameType:
 def extended(entry: Entry, inner: TracebackType | None) -> TracebackType:
     """Returns a traceback with a further caller."""
     file, line, name = entry
+    # The instruction offset -1 makes Python show the given line, instead of looking it up in the frame's code.
     return TracebackType(inner, _frame(file, name), -1, line)
 
 

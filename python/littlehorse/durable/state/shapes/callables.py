@@ -1,4 +1,8 @@
-"""Describes how methods, other callables of the standard library, and annotations are stored."""
+"""Describes how methods, other callables of the standard library, and annotations are stored.
+
+Each `add` registers a `Shape` (`registry.py`): a tag, a function that returns the parts of an object, and a function
+that makes the object again from these parts. `format/rows.py` lists the parts for each tag.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ add(operator.attrgetter, Shape("attrgetter", arguments_of, operator.attrgetter))
 
 
 def _key_parts(key: object) -> list[object]:
+    """Returns the comparison function of a `cmp_to_key` object, and the item that it wraps, if any."""
     return [part for part in gc.get_referents(key) if part is not type(key)]
 
 
@@ -28,6 +33,7 @@ def _key(compare: Any, *item: object) -> object:
     return functools.cmp_to_key(compare)(*item) if item else functools.cmp_to_key(compare)
 
 
+# The class of `cmp_to_key` objects has no public name, so it is taken from a sample.
 add(type(_key(max)), Shape("sort-key", _key_parts, _key))
 
 
@@ -94,6 +100,7 @@ _ANNOTATIONS = (
     *(_FORMS[name][int, str] for name in ("Annotated", "Union")),
     _FORMS["Literal"][1],
 )
+"""Samples of annotations, from which their private classes are taken."""
 add(
     [*map(type, _ANNOTATIONS), type(typing.Iterable[int]), type(typing.Iterable)],
     Shape("annotation", _annotation_parts, _annotation),

@@ -1,4 +1,9 @@
-"""Describes how the values and containers of the standard library are stored."""
+"""Describes how the values and containers of the standard library are stored.
+
+Each class gets a `Shape` (`registry.py`): a tag, a function that returns the parts of an object, and functions that
+build it again. An immutable value is made from its parts at once. A mutable container is made empty and filled later,
+so that it can be part of a cycle. `format/rows.py` lists the parts for each tag.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +29,7 @@ from littlehorse.durable.state.shapes.registry import NotStorable, Shape, add, a
 
 
 def _leaf(classes: Any, tag: str, parts: Callable[[Any], list[Any]], make: Callable[..., Any]) -> None:
+    """Registers an immutable class whose values are small enough to be written in place, without a row."""
     add(classes, Shape(tag, parts, make), is_leaf=True)
 
 
@@ -72,6 +78,7 @@ add(re.Pattern, Shape("pattern", attributes("pattern", "flags"), re.compile))
 
 
 def _match(pattern: re.Pattern[Any], text: Any, start: int, end: int, spans: Any) -> re.Match[Any]:
+    """Rebuilds a match, which has no constructor, by repeating the search in each way that could have found it."""
     attempts = (
         pattern.match(text, spans[0][0], end),
         pattern.fullmatch(text, *spans[0]),
@@ -94,7 +101,8 @@ def _fill_set(value: Any, parts: list[Any]) -> None:
 
 def _fill_dict(value: Any, parts: list[Any]) -> None:
     keys = list(dict.keys(value))
-    if keys != parts[::2] or list(map(type, keys)) != list(map(type, parts[::2])):  # else its iterators stay valid
+    # A dict whose keys are unchanged is not cleared, so that its iterators stay valid.
+    if keys != parts[::2] or list(map(type, keys)) != list(map(type, parts[::2])):
         dict.clear(value)
     dict.update(value, pairs(parts))
 
@@ -132,6 +140,7 @@ def _fill_cell(cell: types.CellType, parts: list[Any]) -> None:
 
 
 def _fill_random(value: random.Random, parts: list[Any]) -> None:
+    # 3 is the version of the state format of `random.Random`.
     value.setstate((3, tuple(int(word, 16) for word in parts[0].split()), parts[1]))
 
 
@@ -156,6 +165,7 @@ def _fill_decimal_context(value: decimal.Context, parts: list[Any]) -> None:
 
 
 def _mutable(cls: Any, tag: str, parts: Any, fill: Any, is_hashing: bool = False) -> None:
+    """Registers a class whose objects are made empty and then filled. `is_hashing` says that `fill` hashes parts."""
     add(cls, Shape(tag, parts, cls, fill, 0, is_hashing))
 
 

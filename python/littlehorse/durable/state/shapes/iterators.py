@@ -1,4 +1,9 @@
-"""Describes how the iterators and views of the standard library are stored."""
+"""Describes how the iterators and views of the standard library are stored.
+
+A run may wait in the middle of an iteration, so an iterator is stored as its container and its position. Python has no
+public access to these, so they are read through `__reduce__` and the garbage collector. Each `add` registers a `Shape`
+(`registry.py`) with the functions that take an object apart and make it again.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,7 @@ def _dict_iterator_parts(value: Iterator[object]) -> list[object]:
     owner = _owner(value)
     left = operator.length_hint(value)
     try:
-        if not left:  # it is exhausted or invalid, and only the latter raises
+        if not left:  # either it is exhausted, or the dict's size has changed and `__reduce__` raises
             value.__reduce__()
     except RuntimeError:
         return [{}, view, step, -1]
@@ -37,7 +42,7 @@ def _dict_iterator_parts(value: Iterator[object]) -> list[object]:
 def _dict_iterator(owner: dict[object, object], view: str, step: int, consumed: int) -> Iterator[object]:
     items = _view(owner, view)
     iterator: Iterator[object] = iter(items) if step > 0 else reversed(items)
-    if consumed < 0:  # the size has changed, so `next` raises RuntimeError
+    if consumed < 0:  # changing the size again makes `next` raise RuntimeError, as the original would
         owner[None] = None
     collections.deque(itertools.islice(iterator, max(consumed, 0)), 0)
     return iterator
@@ -90,6 +95,7 @@ _SEQUENCES: Iterable[Iterable[object]] = (
     range(2**64),
     collections.deque(),
 )
+"""A sample for each class of iterator. Non-ASCII texts and huge ranges have iterator classes of their own."""
 _COPIED: Iterable[Iterable[object]] = (set(), collections.OrderedDict())
 """Containers whose iterators are stored as those of lists of their remaining items."""
 
@@ -103,6 +109,7 @@ def arguments_of(value: object) -> list[object]:
 
 
 def _strict_arguments(value: object) -> list[object]:
+    """Returns whether a `zip` or a `map` is strict, followed by its arguments."""
     return [value.__reduce__()[2:] == (True,), *arguments_of(value)]
 
 

@@ -1,7 +1,8 @@
 """Describes how the types of `values.registry` are stored: by the name of their encoding, and their simpler value.
 
-That value is made again whenever a run is compared with its rows. It is therefore stored as nested tuples, which are
-compared by their contents, and each of which begins with a tag.
+An encoding converts an object, such as one of a class given to `register_type`, to lists, dicts and scalars. That
+conversion is repeated whenever a run is compared with its rows, and each new list would count as a change. The value is
+therefore stored as nested tuples, which are compared by their contents. Each tuple begins with a tag.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ _CONTAINERS: dict[str, Any] = {"list": list, "tuple": tuple}
 
 
 def _flattened(value: Any) -> Any:
+    """Converts lists and dicts to tagged tuples. The tag "form" marks a value with a standard encoding."""
     cls = type(value)
     if cls in (list, dict) and is_plain_json(value):
         return "json", json.dumps(value, separators=(",", ":"))
@@ -30,6 +32,7 @@ def _flattened(value: Any) -> Any:
 
 
 def _restored(part: Any) -> Any:
+    """Reverses `_flattened`."""
     if type(part) is not tuple:
         return part
     tag, *contents = part

@@ -1,4 +1,4 @@
-"""Lists the stored encodings by class and by tag.
+"""Lists the shapes in which objects are stored, by class and by tag.
 
 A *shape* takes an object apart, and puts it together again. The row of `[1, other]` is the tag `list` followed by the
 two *parts*, where the heap replaces `other` by a reference to its row. To load it, `make` creates an empty list, and
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 
 class NotStorable(Exception):
-    """An object has no stored encoding. The text describes it, as in "a hashlib.sha256"."""
+    """An object cannot be stored. The message describes the object, as in "a hashlib.sha256"."""
 
 
 class Shape(NamedTuple):
@@ -36,11 +36,11 @@ class Shape(NamedTuple):
 BY_CLASS: dict[type, Shape] = {}
 BY_TAG: dict[str, Shape] = {}
 LEAVES: set[type] = set()
-"""Immutable classes whose parts are leaves, so that they need no row."""
+"""The small immutable classes, such as `date`, whose values are written in place and need no row."""
 
 
 def add(classes: type | list[type], shape: Shape, is_leaf: bool = False) -> None:
-    """Gives one class or a list of them an encoding."""
+    """Registers the shape of one class, or of a list of classes. `is_leaf` adds them to `LEAVES`."""
     BY_TAG[shape.tag] = shape
     for cls in classes if isinstance(classes, list) else [classes]:
         BY_CLASS[cls] = shape
