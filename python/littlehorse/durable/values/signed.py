@@ -45,7 +45,7 @@ def checked_rules(exclude: object, distinct: object) -> tuple[tuple[str, ...], s
         names.update(_checked_name(name, "A person in exclude") for name in given)
         if len(names) > EXCLUDED_MAX:
             raise ValueError(f"A form can exclude at most {EXCLUDED_MAX} people")
-    # The server cannot compose accents, so it gets both encodings.
+    # The server does not normalize Unicode, so it gets each name with both composed and decomposed accents.
     names.update([unicodedata.normalize("NFC", name) for name in names])
     names.update([unicodedata.normalize("NFD", name) for name in names])
     return tuple(sorted(names)), "" if distinct is None else _checked_name(distinct, "distinct")
@@ -56,4 +56,4 @@ def _checked_name(name: object, what: str) -> str:
         raise TypeError(f"{what} must be a name, not {type(name).__name__}")
     if not name.strip() or len(name) > NAME_CHARS_MAX:
         raise ValueError(f"{what} must be a name of 1 to {NAME_CHARS_MAX} characters")
-    return str.__str__(name)
+    return str.__str__(name)  # a plain str, even for a member of a string enum
