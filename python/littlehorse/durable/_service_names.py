@@ -2,6 +2,9 @@
 
     BANKS = [Bank("eu", EU_KEY), Bank("us", US_KEY)]
 
+A *service* is a global of the worker that holds frozen code (`services.py`). A worker copies the objects in it that
+lead to such code, and rows refer to the copies by the names from this module.
+
 A run that waits in the second bank must find that bank on the next worker, where the list may have another order, and
 the bank another key. So a member of a list is known by its code, and by the first text that tells it from the members
 with the same code: here `"us"`. If the next worker has no such member, the run waits for a worker that has.

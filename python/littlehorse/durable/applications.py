@@ -40,7 +40,7 @@ def application(name: str, *, shared_events: Iterable[str] = ()) -> None:
 
 
 def shares_event(name: str, event: str) -> bool:
-    """Returns whether an application has listed an event among its `shared_events`."""
+    """Returns whether the application `name` has listed an event among its `shared_events`."""
     return any(event in events and application_of(module) == name for module, events in _shared_events.items())
 
 

@@ -20,7 +20,7 @@ from littlehorse.text.forgotten_awaits import explanation, unawaited_calls
 from littlehorse.text.python_syntax import parse_module
 
 _Position = tuple[int | None, int | None]
-"""The line and the column at which an expression ends. Where the call of a method begins depends on the Python."""
+"""The line and the column at which a call ends. The start is not used, as it varies between versions of Python."""
 
 
 @functools.lru_cache(maxsize=64)
@@ -36,8 +36,9 @@ def _unawaited_in(source: str) -> dict[_Position, ast.expr]:
 @functools.lru_cache(maxsize=4096)
 def _unawaited_callee(code: CodeType, file: str, instruction: int) -> ast.expr | None:
     """Returns the callee of an instruction if that is a call which nothing awaits."""
+    # There is one position for every two bytes of code.
     _, line, _, column = next(islice(code.co_positions(), instruction // 2, None))
-    if "await " in linecache.getline(file, line or 0):  # which saves reading the file for the usual call
+    if "await " in linecache.getline(file, line or 0):  # the usual case, for which the file need not be parsed
         return None
     return _unawaited_in("".join(linecache.getlines(file))).get((line, column))
 
@@ -66,9 +67,10 @@ def require_await(definition: Any, caller: FrameType) -> None:
     callee = _unawaited_callee(code, code.co_filename, caller.f_lasti)
     if callee is None:
         return
-    # The frame may be calling something like `extend(map(task, items))` instead.
+    # The instruction may call the task only indirectly, as in `extend(map(task, items))`. So its callee is checked.
     called = _value_of(callee, ChainMap(dict(caller.f_locals), caller.f_globals))
-    is_task_or_workflow = type(called).__module__ == type(definition).__module__  # that module imports this one
+    # `isinstance` would need an import of `definitions.py`, which imports this module.
+    is_task_or_workflow = type(called).__module__ == type(definition).__module__
     if is_task_or_workflow:
         advice = f"Without `async def`, use asyncio.run({definition.__name__}(...))"
         text = explanation(definition.__name__)

@@ -1,4 +1,4 @@
-"""Records the results of the decorators, and lets them work with `inspect`, other decorators and mocks."""
+"""Records the declared tasks and workflows, and lets them work with `inspect`, other decorators and mocks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _declared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _numbers = itertools.count()
 
 called_as_function: ContextVar[Any] = ContextVar("called_as_function", default=None)
-"""The task that a worker is executing through the decorators above it."""
+"""The task whose plain function a worker is calling through further decorators, which are written above `@task`."""
 
 call_in_world: ContextVar[Callable[..., Awaitable[Any]] | None] = ContextVar("call_in_world", default=None)
 """The function that executes direct calls of tasks during an attempt in a test world. It gets the task first."""
@@ -29,7 +29,8 @@ def declare(definition: object) -> None:
     """Records a task or a workflow for as long as it exists."""
     _declared[next(_numbers)] = definition
     package = str(definition.__module__).partition(".")[0]
-    # `task(requests.get, name=...)` does not make that library a part of the program.
+    # A package counts as part of the program only if its own code declares the task. So
+    # `task(requests.get, name=...)` does not claim that library.
     if any(str(frame.f_globals.get("__name__")).partition(".")[0] == package for frame in _callers()):
         claim_package_of(definition)
 
@@ -60,7 +61,7 @@ class InstanceSignature(cached_property[Signature]):
 
 
 def _celery_method(method: str) -> cached_property[NoReturn]:
-    """Returns a missing attribute whose error shows how to start a job or a run (09/E-3250)."""
+    """Returns a stand-in for a method of Celery's tasks, whose AttributeError shows what to write (09/E-3250)."""
 
     def refuse(definition: object) -> NoReturn:
         name = getattr(definition, "__name__", "function")

@@ -193,7 +193,7 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         variant.options = replace(self.options, limits=(), schedules=())
         variant.declared_options = replace(self.declared_options, limits=(), schedules=())
         vars(variant).pop("implementation", None)
-        vars(variant.implementation)["definition"] = self  # which other processes can import
+        vars(variant.implementation)["definition"] = self  # pickled as the original, which has an import path
         return variant
 
     def uncovered_by_limits(self, name: str) -> str:
@@ -259,7 +259,11 @@ class TaskDefinition(_Definition, DeclaredTask, Generic[P, R]):
         return schemas | {"id": hashlib.sha256(json.dumps(schemas).encode()).hexdigest()[:16]} | self.masked_fields
 
     def _accepted_schemas(self) -> dict[str, Any]:
-        """Returns the schemas for a worker. A default of None allows None, and a setting may be None for a deployer."""
+        """Returns the schemas of the inputs that a worker accepts.
+
+        A parameter whose default comes from the environment also accepts None, because that default may have been None
+        in the deploying process.
+        """
         if not self.call_rules.worker_defaults:
             return self.schemas()
         parameters = [
@@ -290,6 +294,7 @@ class TaskMethod(TaskDefinition[P, R]):
     """
 
     def __init__(self, function: Callable[..., Any], options: TaskArguments, is_external: bool) -> None:
+        # Binding the method to a dummy removes `self` from its signature.
         super().__init__(MethodType(function, ...), options, is_external)
         self.method, self._arguments = function, options
 

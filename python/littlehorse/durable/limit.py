@@ -120,8 +120,10 @@ class Limit:
 
 
 def _as_list(subjects: object) -> list[Any]:
+    """Returns the tasks or workflows of an option as a list that is never empty: `[None]` if there are none."""
     return (list(subjects) or [None]) if isinstance(subjects, list | tuple) else [subjects]
 
 
 def _names(first: str, others: Sequence[str]) -> str | tuple[str, ...] | None:
+    """Reverses `_as_list` for a stored limit: returns None, one name, or a tuple of names."""
     return (first, *others) if first and others else first or None

@@ -62,7 +62,7 @@ def check_attempts(retries: int, timeout_seconds: int | None) -> None:
 
 
 class _Default(int):
-    """A number that the caller has not given."""
+    """A default value, which its identity tells apart from an equal number that a caller has given."""
 
 
 _MAXIMUM = _Default(600)
@@ -89,7 +89,8 @@ class Backoff:
         if self.maximum is _MAXIMUM:
             initial = self.initial.total_seconds() if isinstance(self.initial, timedelta) else self.initial
             vars(self)["maximum"] = max(int(_MAXIMUM), initial if isinstance(initial, int | float) else 0)
-        # Workflows store the attributes of instances, and workers of earlier releases know only the first three.
+        # Workflows store the attributes of instances, and workers of earlier releases know only the first three fields.
+        # So the later fields are removed if they have their defaults, which the class then supplies.
         if self.jitter == 0 and self.deadline is None:
             del vars(self)["jitter"], vars(self)["deadline"]
 
@@ -137,7 +138,7 @@ class TaskOptions:
     retention_seconds: int | None = None
     schedules: tuple[Schedule, ...] = ()
     call_rules: CallRules = PLAIN_CALLS
-    """Set only in the options of jobs, because a signature is read late."""
+    """Set only in the options of jobs. The decorator cannot know the rules, since annotations are resolved later."""
     failed_retention_seconds: int | None = None
 
     def __post_init__(self) -> None:
@@ -167,9 +168,11 @@ def task_overrides(
 ) -> dict[str, Any]:
     """Returns the options of a task's `with_options` as fields of a TASK node. Raises TypeError or ValueError."""
     seconds = optional_seconds(timeout, "timeout")
+    # The object is created only to validate the options.
     TaskOptions(0 if retries is None else retries, DEFAULT_BACKOFF if backoff is None else backoff, seconds)
     policy: Any = backoff and backoff.to_message()
-    if backoff and not extension_of(policy).ByteSize():  # the form that stored code and rows have
+    # Without a jitter or a deadline, the policy stays the plain dict that existing bundles and rows have.
+    if backoff and not extension_of(policy).ByteSize():
         policy = {field.name: value for field, value in policy.ListFields()}
     fields = {"retries": retries, "timeout_seconds": seconds, "exponential_backoff": policy}
     return {name: value for name, value in fields.items() if value is not None}
@@ -212,5 +215,5 @@ def own_limits(limits: Limit | Iterable[Limit], kind: Literal["task", "workflow"
         if limit.task is not None or limit.workflow is not None:
             raise ValueError(f"The limit {limit.name} applies to {name}: remove its task= or workflow=")
         found.append(replace(limit, task=name) if kind == "task" else replace(limit, workflow=name))
-        found[-1].to_message()
+        found[-1].to_message()  # validates the limit
     return tuple(found)

@@ -2,8 +2,9 @@
 
     @retry(stop=stop_after_attempt(3))      {"stop": stop_after_attempt(3), "reraise": False, ...}
 
-`library/decorators` executes policies. Stored versions import this module by its path, and it asks `integrations/`,
-which can follow a library's releases without changing a digest. The keys of a policy are stored and keep their meaning.
+A run cannot store the library's own wrapper, so `library/decorators` replaces it, and executes the policy. Stored
+versions import this module by its path. What depends on a library's release is left to `integrations/`, which is not
+frozen and can therefore change without changing a digest. The keys of a policy are stored and keep their meaning.
 """
 
 from __future__ import annotations
@@ -104,7 +105,7 @@ def is_retry_factory(value: object) -> bool:
 
 
 def is_retry_decorator(value: object) -> TypeGuard[FunctionType]:
-    """Returns whether a value is the result of such a function."""
+    """Returns whether a value is a retrying decorator, as a function in `RETRY_FACTORIES` returns it."""
     if type(value) is not FunctionType or is_retry_factory(value):
         return False
     return value.__qualname__.partition(".")[0] in RETRY_FACTORIES.get(package_of(value), ())
@@ -147,7 +148,7 @@ def policy_of_decorator(decorator: Callable[..., object]) -> Policy:
     """Returns the policy that a decorator gives a coroutine function. Raises TypeError if it is not supported."""
 
     async def native() -> None:
-        """Stands for the function, because libraries take a lowered one for a plain function."""
+        """A native coroutine function to decorate. Libraries would take a lowered function for a plain one."""
 
     policy = policy_of_wrapper(decorator(native))
     if policy is None:
@@ -188,9 +189,12 @@ def _storable_option(value: object) -> object:
 
 @functools.cache
 def _function_named(name: str) -> Callable[..., object]:
-    """Returns one of the functions that integrations offer. A version has imported its libraries. Raises KeyError."""
+    """Returns the function that an integration offers under a name. Raises KeyError.
+
+    Only imported libraries are searched, because loading a version imports the libraries that it uses.
+    """
     for package in RETRY_FACTORIES:
-        with contextlib.suppress(UnsupportedLibrary):  # the workflow may use another one
+        with contextlib.suppress(UnsupportedLibrary):  # the workflow may use another library
             if package in sys.modules and name in (functions := load_library(package).functions):
                 return functions[name]
     raise KeyError(f"this worker has no supported version of the library with {name}")

@@ -62,7 +62,7 @@ class Schedule:
 
 
 def own_schedules(given: Schedule | Iterable[Schedule]) -> tuple[Schedule, ...]:
-    """Returns the schedules of a decorator. Raises TypeError."""
+    """Returns the option `schedules` of a decorator as a tuple. Raises TypeError for anything but schedules."""
     schedules = tuple(given) if isinstance(given, Iterable) else (given,)
     if not all(isinstance(schedule, Schedule) for schedule in schedules):
         raise TypeError(f'schedules is {given!r}: write, for example, Schedule("nightly", "0 3 * * *")')

@@ -3,9 +3,11 @@
     bank = RealBank(KEY) if IS_LIVE else FakeBank()     # a run waits inside `bank.pay()`
     pay = partial(charge, key=KEY)
 
-Such a global is a *service*. It is a setting, so it must be the worker's, but a run can await only frozen code. The
-version therefore stores the code alone. A worker copies those objects of its own service that lead to this code, and
-puts the frozen classes, functions and tasks in place of the originals. All other members remain the worker's objects.
+Such a global is a *service*. It depends on the environment, so it must be the worker's object, but a run can await only
+frozen code. The version therefore stores the code alone.
+
+A worker copies those objects of its own service that lead to this code, and puts the frozen classes, functions and
+tasks in place of the originals. All other members remain the worker's objects.
 """
 
 from __future__ import annotations
@@ -41,6 +43,7 @@ def name_of_code(code: object) -> str | None:
         name = f"{stable_module_name(code.__module__)}.{code.__qualname__}"
         if getattr(sys.modules.get(code.__module__), code.__qualname__, None) is code:
             return name
+        # The module has no such global, or a decorator has replaced it. The suffix tells the function from its wrapper.
         return None if code.__closure__ or "<" in name else f"{name} as defined"
     definition = cast(AnyDefinition, code)
     return f"{definition!r} {sorted(definition.overrides.items())}"

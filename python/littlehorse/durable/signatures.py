@@ -1,4 +1,11 @@
-"""Reads the parameters of decorated functions: which of them are inputs, and by which annotations values are passed."""
+"""Reads the parameters of decorated functions: which of them are inputs, and by which annotations values are passed.
+
+An *input* is a parameter that the TaskDef or the WfSpec declares, so that the server stores and shows its value. In
+`charge(order: Order, *tags, db: Connection = DB)`, only `order` is an input: `tags` travel in the argument binding, and
+a connection cannot be passed at all.
+
+The *path* of a masked field is the list of keys that lead to it. The empty path `[]` stands for the whole value.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +36,8 @@ from littlehorse.worker.task_definition import (
 )
 
 FindDefaults = Callable[[Callable[..., object], list[Parameter]], tuple[str, ...]]
-"""Returns the parameters whose defaults are left to workers."""
+"""A function that names the parameters whose defaults may differ between machines, as in `key=os.environ["KEY"]`.
+Callers do not send such a default: the worker that executes the call fills in its own."""
 
 
 class Inputs(NamedTuple):
@@ -39,7 +47,8 @@ class Inputs(NamedTuple):
     """The parameters that are inputs or a WorkerContext, with the annotations by which they are passed."""
     rules: CallRules
     leading: int
-    """The number of these parameters that come before any other, so that a worker can pass them by position."""
+    """How many of the function's first parameters are in `signature`, before one is left out or is keyword-only. A
+    worker can pass that many arguments by position."""
 
 
 def parameter_names(function: Callable[..., Any]) -> list[str]:
@@ -48,7 +57,7 @@ def parameter_names(function: Callable[..., Any]) -> list[str]:
 
 
 def unknown_parameters(function: Callable[..., Any], names: Collection[str]) -> list[str]:
-    """Returns the names under which no signature of a function takes an argument."""
+    """Returns the `names` that are parameters neither of a function nor of its outermost decorator's wrapper."""
     declared = written_signature(function).parameters
     if any(parameter.kind is Parameter.VAR_KEYWORD for parameter in declared.values()):
         return []
@@ -70,6 +79,10 @@ def lenient_signature(function: Callable[..., Any]) -> Signature:
 
 
 def _resolved_or_any(function: Callable[..., Any], namespace: Mapping[str, object], annotation: Any) -> Any:
+    """Evaluates an annotation that is or contains a string. If that fails, `Any` takes the place of its type.
+
+    The metadata of `Annotated` is kept if possible. Raises ValueError if an LHType, which may be a mask, would be lost.
+    """
     if not isinstance(annotation, str) and (not _has_text(annotation) or is_passable(annotation)):
         return annotation
     for candidate in (annotation, _with_any_type(annotation)):
@@ -84,6 +97,7 @@ def _resolved_or_any(function: Callable[..., Any], namespace: Mapping[str, objec
 
 
 def _has_text(annotation: object) -> bool:
+    """Returns whether an annotation has a part that is still a string, as `list["Order"]` has."""
     return isinstance(annotation, str | ForwardRef) or any(map(_has_text, get_args(annotation)))
 
 
@@ -124,7 +138,8 @@ def as_passed(parameter: Parameter, masked: Collection[str], searchable: Collect
         metadata = getattr(annotation, "__metadata__", ())
         annotation = Annotated[(AnyArgument, *metadata)] if metadata else AnyArgument
     paths = masked_paths(annotation, parameter.name, masked)
-    # A definition shows a default, and a search would reveal a field by trial and error.
+    # Masking single fields is not enough in two cases: the TaskDef or WfSpec shows a default to every reader, and
+    # searching for guessed values would reveal a searchable field.
     fields = [".".join([parameter.name, *path, ""]) for path in paths]
     is_searched = any(field.startswith(f"{name}.") or name.startswith(field) for field in fields for name in searchable)
     has_default = parameter.default is not None and parameter.default is not Parameter.empty
@@ -134,7 +149,10 @@ def as_passed(parameter: Parameter, masked: Collection[str], searchable: Collect
 
 
 def masked_fields(signature: Signature, masked: Collection[str]) -> dict[str, list[Path]]:
-    """Returns the paths that the server masks, by the names of the inputs and "return" (03/E-3110)."""
+    """Returns the paths of the fields that the server masks, by the names of the inputs and "return" (03/E-3110).
+
+    A value that is masked as a whole is left out, because it needs no paths.
+    """
     parameters = signature.parameters.values()
     found = {input_name(each): masked_paths(each.annotation, each.name, masked) for each in parameters}
     found["return"] = masked_paths(signature.return_annotation, "return", masked)
@@ -144,7 +162,7 @@ def masked_fields(signature: Signature, masked: Collection[str]) -> dict[str, li
 def inputs_of(
     function: Callable[..., Any], signature: Signature, has_masks: bool, find_defaults: FindDefaults
 ) -> Inputs:
-    """Selects the inputs of a function that a Python worker calls. Any other argument travels in the binding."""
+    """Selects the inputs of a function that a Python worker calls. Other arguments travel in the argument binding."""
     has_wrapper = is_wrapped(function)
 
     def is_input(parameter: Parameter) -> bool:
@@ -166,6 +184,7 @@ def inputs_of(
         needs_binding=True,
         is_wrapped=has_wrapper,
         is_masked=has_masks or any(map(_has_mask, parameters)),
+        # If a decorator shifts the positional arguments, a position does not tell which input an argument belongs to.
         positions=min(leading, len(given)) if _begins_with(function, [*signature.parameters]) else 0,
     )
     result = signature.return_annotation
@@ -178,14 +197,17 @@ def _has_mask(parameter: Parameter) -> bool:
 
 
 def _begins_with(function: Callable[..., Any], names: list[str]) -> bool:
-    """Returns False if a decorator takes other positional arguments than the function."""
+    """Returns whether `names` begins with the positional parameters of the function's outermost decorator.
+
+    `names` are the function's own parameters. The result is also False if a decorator is known to change positions.
+    """
     outer = outermost_signature(function).parameters.values()
     positional = [parameter.name for parameter in outer if parameter.kind <= Parameter.POSITIONAL_OR_KEYWORD]
     return positional == names[: len(positional)] and not changes_positions(function)
 
 
 def inner_parameters(code: CodeType) -> set[str]:
-    """Returns the parameters of the functions inside a function, such as its handlers."""
+    """Returns the parameter names of all functions nested in a function, such as the event handlers of a workflow."""
     names: set[str] = set()
     for inner in (constant for constant in code.co_consts if isinstance(constant, CodeType)):
         names.update(inner.co_varnames[: inner.co_argcount], inner_parameters(inner))

@@ -28,7 +28,7 @@ _NAMES_MAX = 5
 """Number of the tasks that a warning names."""
 
 _defaults: dict[str, TaskDefaults] = {}
-"""By the modules that have set them, the latest last."""
+"""The defaults by the modules that have set them, in the order of the calls."""
 _defined_tasks: dict[str, str] = {}
 """The modules of the tasks that were defined, by the names of their functions."""
 
@@ -54,6 +54,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
     if unknown := sorted(options.keys() - TaskDefaults.__annotations__.keys()):
         known = ", ".join(TaskDefaults.__annotations__)
         raise TypeError(f"set_task_defaults has no option {', '.join(unknown)}: it has {known}")
+    # These calls only validate the options.
     task_overrides(retries=options.get("retries"), backoff=options.get("backoff"), timeout=options.get("timeout"))
     final_error_test(options.get("no_retry", ()))
     optional_seconds(options.get("retention"), "retention")
@@ -71,6 +72,7 @@ def set_task_defaults(**options: Unpack[TaskDefaults]) -> None:
 
 
 def _defaults_in(application: str) -> TaskDefaults:
+    """Returns the latest defaults of an application, or else the latest that were set outside any application."""
     by_application = {application_of(module): options for module, options in _defaults.items()}
     return by_application.get(application, by_application.get("", TaskDefaults()))
 
@@ -78,6 +80,7 @@ def _defaults_in(application: str) -> TaskDefaults:
 def defaults_for(function: Callable[..., object]) -> TaskDefaults:
     """Returns the default options for a task that is being defined."""
     module = str(getattr(function, "__module__", ""))
+    # The function may come from a library, so the module that is applying the decorator decides.
     if not application_of(module):
         module = running_module()
     _defined_tasks[function_name(function)] = module

@@ -23,6 +23,7 @@ def changes_positions(function: Callable[..., object]) -> bool:
 
 
 def _passes_others(layer: Callable[..., object]) -> bool:
+    """Returns whether a wrapper passes on other positional arguments than it receives, or reassigns one of them."""
     wrapper = getattr(layer, "__func__", layer)
     statement = statement_of(wrapper) if isinstance(wrapper, FunctionType) else None
     if statement is None or not isinstance(wrapper, FunctionType):
@@ -41,6 +42,7 @@ def _passes_others(layer: Callable[..., object]) -> bool:
 
 
 def _names_of_wrapped(wrapper: FunctionType) -> set[str]:
+    """Returns the names under which a wrapper's closure holds the function that it wraps."""
     names = set()
     for name, cell in zip(wrapper.__code__.co_freevars, wrapper.__closure__ or (), strict=True):
         with contextlib.suppress(ValueError):  # the cell is still empty
