@@ -3,6 +3,8 @@
 The boundaries differ in what is known about the receiver. A task reads its argument by an annotation that the sender
 knows, so the sender can verify the value. The receiver of an event may read it by any annotation, so the type notes are
 only hints. A task in another language cannot read type notes at all.
+
+*Type notes* travel beside the JSON of a value and say what the JSON loses, such as that a text was a Decimal.
 """
 
 from __future__ import annotations

@@ -51,6 +51,7 @@ def is_library_module(module: str, file: str | None) -> bool:
     if file is None or package in _served_packages:
         return False
     distribution = installed_with(package, file)
+    # A package that was installed together with a package of the program belongs to the program too.
     return _served_packages.isdisjoint(distribution) and (bool(distribution) or is_in_library_folder(file))
 
 
@@ -260,6 +261,7 @@ def _dataclass_fields(cls: type) -> Iterator[Field]:
 
 def _attrs_fields(cls: type) -> Iterator[Field]:
     for field in getattr(cls, "__attrs_attrs__", ()):
+        # `attrs.Factory` and the sentinel for a missing default are recognised without importing attrs.
         has_factory = hasattr(field.default, "takes_self")
         yield Field(
             name=field.name,

@@ -98,6 +98,7 @@ def new_exception(cls: type, group: Group | None = None) -> BaseException:
     if not issubclass(cls, BaseException):
         raise ValueError(f"{cls.__name__} is no exception")
     base: type = cls
+    # The `__new__` of the nearest built-in base class allocates the exception without running any other code.
     while vars(builtins).get(base.__name__) is not base:
         base = base.__base__ or BaseException
     assert issubclass(base, BaseException)
@@ -109,7 +110,8 @@ def set_attributes(error: BaseException, attributes: Mapping[str, object]) -> No
     """Sets the attributes of an exception without running a property."""
     for name, value in attributes.items():
         if name == "args" or name in LINKS or type(getattr(type(error), name, None)) is MemberDescriptorType:
-            with contextlib.suppress(AttributeError, TypeError):  # a group has its members, and a number may be masked
+            # The members of a group are read-only, and a numeric slot refuses the text that has masked its number.
+            with contextlib.suppress(AttributeError, TypeError):
                 object.__setattr__(error, name, (value,) if name == "args" and type(value) is not tuple else value)
         else:
             vars(error)[name] = value

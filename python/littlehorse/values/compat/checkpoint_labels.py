@@ -48,9 +48,11 @@ def _annotation_of(shape: Any) -> object:
     `shape` is MODULE:NAME for a class, or a list with the name of a container and the shapes of its parts.
     """
     if isinstance(shape, list):
+        # Each part lists the members of a union. An empty list is Any, and "..." is the ellipsis of `tuple[int, ...]`.
         parts = (... if it == "..." else reduce(or_, map(_annotation_of, it)) if it else Any for it in shape[1:])
         return _CONTAINERS[shape[0]][tuple(parts)]
     module, _, name = shape.partition(":")
+    # The empty shape stands for None.
     return reduce(getattr, name.split("."), sys.modules[module]) if shape else type(None)
 
 
@@ -77,5 +79,6 @@ def restore_by_label(label: dict[str, Any], value: VariableValue, annotation: ob
             advice = "Annotate its function" if "type" in label else "Import its class"
             raise TypeError(f"A checkpoint has returned a {shape}, which this worker lacks. {advice}") from error
     restored = from_typed_value(value, annotation)
-    is_converted = annotation is not Any and label.get("as") in ("Decimal", "UUID", "date")  # annotated since then
+    # If the function has got an annotation since, reading by that annotation has already converted the text.
+    is_converted = annotation is not Any and label.get("as") in ("Decimal", "UUID", "date")
     return restored if is_converted and not isinstance(restored, str) else _RESTORERS[label.get("as", "")](restored)

@@ -148,7 +148,8 @@ def _is_conversion(found: Difference, members: Sequence[object]) -> bool:
     if is_record(before):
         return has_same_origin(before, after) and not _names(members, before)
     if isinstance(before, Enum):
-        if any(getattr(step.owner, "model_config", {}).get("use_enum_values") for step in path):  # a default
+        # Such a model keeps a default as a member, but reads it back as the member's value.
+        if any(getattr(step.owner, "model_config", {}).get("use_enum_values") for step in path):
             return bool(before.value == after)
         return not (_is_any(members) or _names(members, before) or isinstance(after, Enum)) and before.value == after
     if isinstance(before, int) and type(after) in (int, float, Decimal):

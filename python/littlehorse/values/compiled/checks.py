@@ -14,6 +14,9 @@ For a model, Pydantic's core schema says what is declared. If the model has vali
 let Pydantic read the JSON back, and require that it writes the same text again.
 
 Throughout this module, `name` is the variable of the generated code that holds the value to check.
+
+The *general code* is `passing/sending.py`, which can write any value. A *note* is the JSON text that says which fields
+of the models in a part were not set (`unset_fields.py`).
 """
 
 from __future__ import annotations
@@ -224,6 +227,7 @@ class Checks:
         """
         source = self._source
         is_round_trip = not self._computed_fields.are_written(cls)
+        # JSON with computed fields has more keys than the model declares, so the model may refuse to read it back.
         self._has_rules = not is_round_trip
         note = self._schema(cls.__pydantic_core_schema__, name)
         must_read_back = self._has_rules and self._reads_back
@@ -316,6 +320,7 @@ class Checks:
         if not self._enter_record(cls, name):
             return None
         fields = record_fields(cls).values()
+        # An attribute that is no field would be lost in JSON. An instance with only slots can have no such attribute.
         if cls.__dictoffset__:
             source.require(f"len({name}.__dict__) == {len(fields)}")
         notes = {}
@@ -349,7 +354,7 @@ class Checks:
         if kind == "definitions":
             self._definitions |= {definition["ref"]: definition for definition in schema["definitions"]}
         if kind in _VALIDATOR_SCHEMAS and self._resolved(schema["schema"])["type"] == "enum":
-            # `use_enum_values` leaves the value of a member.
+            # With `use_enum_values`, the field holds the member's text or number, which JSON keeps as it is.
             return self._source.nested(f"if type({name}) not in (str, int)", check_inner)
         if kind in ("default", "model-field", "definitions", *_VALIDATOR_SCHEMAS):
             return check_inner()
@@ -374,7 +379,8 @@ class Checks:
         if kind == "dict" and key_kind == "any":
             return self._entries(name, self._text, check_of("values_schema"))
         if kind == "dict" and key_kind in ("str", "int", "uuid", "date", "enum"):
-            self._has_rules |= key_kind == "enum"  # it may not find a number in the text of a key
+            # JSON turns keys into text, in which Pydantic may not recognise a numbered member. So it must read back.
+            self._has_rules |= key_kind == "enum"
             return self._entries(name, check_of("keys_schema"), check_of("values_schema"))
         self._source.give_up()
         return None

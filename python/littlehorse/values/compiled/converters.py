@@ -1,4 +1,9 @@
-"""Prepares the writers and readers of an annotation for each kind of boundary that its values cross."""
+"""Prepares the writers and readers of an annotation for each kind of boundary that its values cross.
+
+A *usual* value has exactly the declared class in each of its parts, and is handled by quick, specialised code. Any
+other value goes to the general code in `passing/sending.py`, which adds and applies *type notes*: data beside the JSON
+that says what the JSON loses.
+"""
 
 from __future__ import annotations
 
@@ -212,7 +217,8 @@ class Converter:
         has_float = float in codec.classes()
 
         def read_plain(message: VariableValue) -> Any:
-            is_whole = has_float and message.HasField("int")  # the result of a child keeps its class
+            # A child run may return an `int` where `float` is declared. As in plain Python, it stays an `int`.
+            is_whole = has_float and message.HasField("int")
             return message.int if is_whole else codec.read(message)
 
         def read(message: VariableValue) -> Any:
@@ -234,7 +240,8 @@ def converter_for(annotation: object) -> Converter:
         hash(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
         return Converter(annotation)
-    return _cached_converter(annotation, "" if type(annotation) is type else repr(annotation))  # unions have an order
+    # `A | B` equals `B | A`, but the order of the members matters for reading. So the text is a part of the cache key.
+    return _cached_converter(annotation, "" if type(annotation) is type else repr(annotation))
 
 
 def _no_encoder(value: object) -> Any:
@@ -248,6 +255,7 @@ def _shown_list_writer(item_class: type) -> Writer:
 
 
 def _show_list(value: list[Any]) -> bytes | None:
+    """Serializes a list without an annotation. The first item's class is a guess, which the writer verifies."""
     item_class: type = type(value[0]) if value else NoneType
     return _shown_list_writer(item_class)(value)
 

@@ -115,6 +115,7 @@ def with_passed_arguments(
             return value
         converter = converter_for(parameter.annotation)
         write = converter.argument_writer(f"the parameter {parameter.name} of {name}")
+        # The decorator may convert the argument, so an argument that does not fit is passed without the annotation.
         if is_wrapped and parameter is not _ANY_PARAMETER and not _fits(write, value):
             return passed(value, None)
         read = converter.read_input if rows_of_task is None else partial(rows_of_task.read, converter.read)

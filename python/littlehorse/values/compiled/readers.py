@@ -1,4 +1,9 @@
-"""Prepares the functions that read the usual values of an annotation."""
+"""Prepares the functions that read the usual values of an annotation.
+
+A *usual* value is stored in the field of the VariableValue that its annotation suggests, and has no type notes except
+those on unset fields (`unset_fields.py`). The notes travel in a protobuf field that the contract does not define, so
+they are found among a message's unknown fields. Any other value goes to the general reader, `read_unusual`.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +53,7 @@ It is false for every usual value, and is quicker than a function that is writte
 
 def _parser_of(plain: Any) -> _Parser | None:
     if plain is Any:
+        # Without a declared type, only text takes the quick path.
         return _SINGLE_PARSERS[str]
     if isinstance(plain, type) and plain in _SINGLE_PARSERS:
         return _SINGLE_PARSERS[plain]
@@ -64,7 +70,7 @@ def _parser_of(plain: Any) -> _Parser | None:
 
 
 def prepare_reader(annotation: object, read_unusual: Reader, applies_notes: bool = True) -> Reader:
-    """Returns a reader that gives all unusual and all wrong values to the general one."""
+    """Returns a reader that gives all unusual and all wrong values to `read_unusual`."""
     plain = unwrapped(annotation)
     unknown_fields_of = UnknownFieldSet if applies_notes else _no_fields
     if parser := _parser_of(plain):

@@ -76,6 +76,7 @@ def items_note(source: Source, notes: str) -> str:
 
     `notes` is the variable with the list of the items' notes.
     """
+    # `distinct` maps each distinct note to its index. `each` lists these notes, and `at` has the index for each item.
     distinct = source.assign(f"dict(zip(dict.fromkeys({notes}), map(str, {source.constant(itertools.count)}())))")
     note = source.assign("''")
     with source.block(f"if len({distinct}) > 1"):
@@ -96,6 +97,7 @@ def apply_unset(value: Any, notes: bytes) -> Any:
 
     For notes that it cannot apply, it raises one of several built-in errors. The caller then uses the general code.
     """
+    # The first byte of the notes is their `Kind`, so the JSON begins at index 1.
     whole, end = (_parse_short if len(notes) <= _CACHED_BYTES_MAX else _parse)(notes.decode("ascii"), 1)
     pending = [(value, whole)]
     for part, note in pending:

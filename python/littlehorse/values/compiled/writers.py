@@ -13,6 +13,9 @@ For the annotation `str`, that function is roughly:
 
 The generated code never reports an error. It leaves the value to the general writer, which either handles the value or
 explains what is wrong with it.
+
+A *usual* value has exactly the declared class in each of its parts (`checks.py`). The general writer is in
+`passing/sending.py`. The only type notes that the generated code writes are those on unset fields of models.
 """
 
 from __future__ import annotations
@@ -179,11 +182,13 @@ class _Statements:
             span = source.assign(f"{name} - {source.constant(datetime.fromtimestamp(0, UTC))}")
             fields = f"{{'seconds': {span}.days * 86400 + {span}.seconds, 'nanos': {span}.microseconds * 1000}}"
             return f"{message}(utc_timestamp={fields}).SerializeToString()"
+        # Only a dataclass remains to be written here. Any other class is left to the general writer.
         source.require(f"hasattr({name}, '__dataclass_fields__')")
         return self._json(wire.JSON_OBJ, name)
 
     def _choice(self, choices: list[Any], name: str) -> str:
         """Looks up the bytes of a member of an enum or a Literal."""
+        # Members of an enum are looked up by `id`, because their hash is a slow Python function.
         key = id if isinstance(choices[0], Enum) else lambda choice: choice
         simple = [choice for choice in choices if type(getattr(choice, "value", choice)) in (str, int, bool)]
         written = {key(choice): to_typed_value(choice, TypeDefinition()).SerializeToString() for choice in simple}

@@ -260,6 +260,7 @@ class ChoiceCodec(TypeCodec):
 
     def __init__(self, name: str, members: list[tuple[Any, Any]], parse: Callable[[Any], Any] | None = None) -> None:
         self._name = name
+        # The key includes the type, because `True == 1` in Python.
         self.members = {(type(data), data): value for data, value in members}
         self._parse = parse
         self.definition = TypeDefinition(primitive_type=_type_of(name, [data for data, _value in members]))

@@ -208,6 +208,7 @@ class CodecBuilder:
         except UnsupportedAnnotation:
             return ANYTHING
         finally:
+            # Forgetting the unions in this field keeps `build` from checking them for ambiguity.
             del self._unions[count:]
 
 
@@ -251,7 +252,8 @@ def _record(kind: type) -> RecordCodec:
     computed = [field.name for field in fields if not field.parameter]
     parameters = inspect.signature(kind).parameters.values()
     needed = frozenset(each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC)
-    if has_validator := is_validated(kind):  # its signature has the aliases
+    # The signature of a Pydantic dataclass has aliases in place of names, so its fields are consulted instead.
+    if has_validator := is_validated(kind):
         needed = frozenset(
             name for name, it in validated_fields(kind).items() if it.is_required and name in init_fields
         )
@@ -260,7 +262,7 @@ def _record(kind: type) -> RecordCodec:
             f"Type {kind} not supported: its constructor needs {sorted(unknown)}, which is not a field"
         )
 
-    # Many programs omit the fields that are null.
+    # Many programs omit the fields that are null, so a required field that allows None gets None if it is missing.
     nulls = {name: None for name, hint in hints_of(kind).items() if name in needed and _is_optional(hint)}
 
     def make(values: dict[str, Any]) -> Any:

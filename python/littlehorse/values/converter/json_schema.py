@@ -28,10 +28,10 @@ PATTERNS = {
 needs a zone."""
 
 ALIASES = "x-aliases"
-"""The keyword for the other places of a field in data of other programs: a list of paths, of which the first counts."""
+"""The keyword for the other places of a field in data of other programs: paths, of which the first present is read."""
 
 AS_SENT = "x-as-sent"
-"""Marks a schema whose values are stored as they come, because their readers differ."""
+"""Marks a schema whose values the server does not normalise, because several different annotations may read them."""
 BOUNDS = "x-bounds"
 """The keyword for the bounds of a decimal: those of numbers, as texts, and `maxDigits` and `decimalPlaces`."""
 FIELDS = "x-fields"

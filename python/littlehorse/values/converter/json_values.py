@@ -39,6 +39,7 @@ class UnsupportedJson(ValueError):
 
 def require_supported(text: str) -> None:
     """Raises UnsupportedJson if the JSON text contains NaN, an infinity, a lone surrogate or an int beyond 64 bits."""
+    # With all digits replaced by zeros, one search finds any run of 19 digits, which a number beyond 64 bits has.
     has_long_number = _LONG_NUMBER in text.encode(errors="replace").translate(_DIGITS_AS_ZEROS)
     if has_long_number or "\\ud" in text or "NaN" in text or "Infinity" in text:  # most texts have none of them
         for path, what in _unsupported_parts(json.loads(text), ()):

@@ -108,6 +108,7 @@ class StructCodec(RecordCodec):
 
     def __init__(self, kind: type, make: Callable[[dict[str, Any]], Any]) -> None:
         super().__init__(kind, make)
+        # The version -1 asks the server for the latest version of the StructDef.
         self.definition = TypeDefinition(struct_def_id=StructDefId(name=get_struct_def_name(kind), version=-1))
 
     def read(self, value: VariableValue) -> Any:

@@ -80,6 +80,7 @@ def unwrapped(annotation: object) -> Any:
         elif isinstance(plain, TypeVar):
             plain = plain.__bound__ or Any
         elif type(plain).__module__ == FAKE_DATES_MODULE:
+            # A test that fakes the time has replaced `date` or `datetime` by a subclass. The real class is its base.
             plain = plain.__bases__[0]
         if plain is annotation:
             break

@@ -177,7 +177,8 @@ def value_reader(annotation: Any, codec: TypeCodec | None = None) -> Callable[[V
         def read_plain(value: VariableValue) -> Any:
             if value.HasField(field):
                 return getattr(value, field)
-            is_widened = plain is int and value.HasField("double") and value.double.is_integer()  # 02/E-1312
+            # A deployment may have widened the type of an input from INT to DOUBLE (02/E-1312).
+            is_widened = plain is int and value.HasField("double") and value.double.is_integer()
             return int(value.double) if is_widened else extract_value(value)
 
         return read_plain

@@ -4,6 +4,8 @@
 `@task` have nothing but the JSON. It refuses `Decimal | str`, for example. `full_codec_for` accepts that union too,
 because a note can name the member, and it also accepts registered types and plain classes. An annotation that both
 functions accept has the same representation in both.
+
+*Type notes* travel beside the JSON of a value and say what the JSON loses (`format.py`).
 """
 
 from __future__ import annotations
@@ -167,6 +169,7 @@ class _Builder(CodecBuilder):
 
     def build(self, annotation: object) -> TypeCodec:
         codec = self.codec(annotation)
+        # A union with one member stores its values as `{"value": ...}`, which gives them a type in the contract.
         is_wrapped = not codec.stands_alone and codec is not ANYTHING and not isinstance(codec, UnionCodec)
         return UnionCodec([codec]) if is_wrapped else codec
 
@@ -189,6 +192,7 @@ class _Builder(CodecBuilder):
             return UnionCodec([ANYTHING])
         if (
             plain is None
+            # The built-in function `any` is a common slip for `Any`.
             or plain is any
             or isinstance(plain, (str, typing.ForwardRef))
             or plain is typing.LiteralString
@@ -270,6 +274,7 @@ class _Builder(CodecBuilder):
     def _encoding(self, encoding: TypeEncoding, arguments: tuple[object, ...]) -> TypeCodec:
         simpler = encoding.data_annotation
         if encoding.cls is collections.Counter and arguments:
+            # `Counter[K]` is stored as `dict[K, int]`.
             arguments = (*arguments, int)
         is_container = encoding.cls.__module__ == "collections" and bool(arguments)
         return EncodingCodec(encoding, self.codec(GenericAlias(simpler, arguments) if is_container else simpler))
@@ -300,6 +305,7 @@ class _Builder(CodecBuilder):
             try:
                 return super()._class(plain, kind, arguments)
             except UnsupportedAnnotation as error:
+                # An error with a path concerns one of the fields, so the other way of construction below cannot help.
                 if error.path:
                     raise
         # Its constructor needs more than its fields, or it belongs to attrs.
@@ -402,6 +408,7 @@ def full_codec_for(annotation: object) -> TypeCodec:
         hash(annotation)
     except TypeError:  # the metadata of Annotated is not hashable
         return _Builder().build(annotation)
+    # `A | B` equals `B | A`, but the order of the members matters for reading. So the text is a part of the cache key.
     return _cached_codec(annotation, "" if isinstance(annotation, type) else repr(annotation))
 
 

@@ -74,7 +74,7 @@ def find_class(name: str, annotated: Sequence[type]) -> type:
     found = preferred[0] if preferred else loaded_class(name) or _written.get(name)
     last = name.rpartition(".")[2]
     for base in map(origin_of, filter(_may_be_named, annotated)):
-        # `dataclass` with slots leaves an earlier class of the same name behind.
+        # `dataclass` with slots leaves an earlier class of the same name behind, so the last subclass is the right one.
         same_named = [cls for cls in _family(base) if cls.__name__ == last and class_name(cls) == name]
         if same_named and found not in same_named:
             found = same_named[-1]

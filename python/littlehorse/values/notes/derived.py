@@ -48,6 +48,7 @@ def schema_annotation(annotation: Any, default: object) -> Any:
         schema = TypeAdapter(annotation).json_schema(mode="serialization")
     except PydanticUserError:
         return default
+    # A model whose serializer has no return annotation has a schema without a type. It is assumed to write an object.
     return dict if schema.keys() <= {"title", "description"} and default is dict else _class_of_schema(schema)
 
 
@@ -89,6 +90,7 @@ def _subclass_encoding(cls: Any) -> TypeEncoding | None:
 
 
 def _exact(base: Any) -> Any:
+    """Returns the function that converts an instance of a subclass to `base`, bypassing an overridden `__str__`."""
     return base if base in (tuple, frozenset) else lambda value: base.__getnewargs__(value)[0]
 
 
@@ -131,4 +133,5 @@ def derived_encoding_named(name: str) -> TypeEncoding | None:
     encodings = [
         encoding for encoding in list(_derived.values()) if encoding.name == name and not name.startswith("pydantic.")
     ]
+    # The program's own class is preferred to a frozen copy of it.
     return min(encodings, key=lambda encoding: is_frozen(encoding.cls), default=None)

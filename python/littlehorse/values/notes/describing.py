@@ -173,6 +173,7 @@ class Describer:
                 embedded = inner._embedded(table)
         except Unpassable as error:
             raise UnpassableRow(f"a column of a related row cannot be passed: {error}") from None
+        # A ticket only lets a task report what it has saved (`passing/saved_rows.py`). The value is right without it.
         self._depends(Kind.OPTIONAL if all(entry.keys() == {"ticket"} for entry in table) else Kind.REQUIRED)
         self._depends(inner.kind)
         return {**note, "rows": embedded}
@@ -396,6 +397,7 @@ class Describer:
         name = self._container_type(
             value, type(value) if is_row else cls, part, (list, tuple, set, frozenset, abc.MutableSequence)
         )
+        # The items of a set arrive in any order, so each is looked up by equality instead of by its position.
         if name is None and isinstance(part.current, (set, frozenset)):
             arrived = {item: item for item in part.current}
             codec = part.items(1)[0].codec
@@ -473,6 +475,7 @@ class Describer:
         if part.data is MISSING and not is_read:
             raise _NotInJson
         whole = part.as_record(cls)
+        # A record is raw if its class has not read the JSON. The receiver then sets its fields one by one.
         is_raw = origin_of(type(whole.current)) is not origin_of(cls)
         if is_raw or not (is_read or is_hint):
             self._depends()

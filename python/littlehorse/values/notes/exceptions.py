@@ -45,6 +45,7 @@ def _is_data(value: Any, depth: int = 0) -> bool:
         parts = records.fields_of(value).values()
     else:
         encoding = encoding_of(cls)
+        # The name of a library's encoding has a dot. Of these, only HTTP responses pass, which leave credentials out.
         is_standard = encoding is not None and "." not in encoding.name and not encoding.is_later_addition
         return encoding is not None and encoding.is_passed and (is_standard or encoding.name.endswith(".Response"))
     return depth < _DEPTH_MAX and all(_is_data(part, depth + 1) for part in parts)

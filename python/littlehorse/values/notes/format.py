@@ -24,6 +24,8 @@ defaults it has filled in. A *note* is the name of a type, or an object with som
 | `hints` | around a whole note: the sender did not know the annotation, which therefore takes precedence |
 
 An *embedded* value is `[data]` or `[data, note]`.
+
+The field that carries the notes is not in the contract, so Python's protobuf classes keep it as an unknown field.
 """
 
 from __future__ import annotations
@@ -80,6 +82,7 @@ def compact(note: object) -> str:
 def with_notes(message: VariableValue, notes: bytes) -> VariableValue:
     """Adds notes to a message that has none, and returns it."""
     if notes:
+        # Protobuf encodes the length for the field `bytes`. That field's one-byte tag is then replaced by `TAG`.
         length_and_notes = VariableValue(bytes=notes).SerializeToString()[1:]
         message.MergeFromString(TAG + length_and_notes)
     return message

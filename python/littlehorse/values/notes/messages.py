@@ -180,6 +180,7 @@ class JsonWriter:
         except Exception as error:  # an ORM cannot load a column
             raise Unpassable(f"this {cls.__qualname__} cannot be read: {error}") from error
         if is_pydantic_model(cls) and not self._shows_secrets:
+            # Pydantic writes computed fields only without `round_trip`. If that fails, the model is tried without them.
             for is_round_trip in (False, True) if self._computed_fields.are_written(cls) else (True,):
                 try:
                     dumped = record.model_dump(
@@ -204,6 +205,7 @@ class JsonWriter:
         """
         kind = definition.WhichOneof("defined_type")
         is_text = kind == "primitive_type" and definition.primitive_type == VariableType.STR
+        # Bytes and times have their own types in the contract, so they are encoded only where text is declared.
         while not (isinstance(value, (bytes, datetime)) and not is_text) and (encoding := passed_encoding(type(value))):
             value = self._simpler(encoding, value)
         if kind == "inline_array_def" and isinstance(value, ITEMS):
@@ -212,6 +214,7 @@ class JsonWriter:
                 array=Array(items=[self._part(item, at, definition.inline_array_def.array_type) for at, item in items])
             )
         if kind == "inline_map_def" and isinstance(value, abc.Mapping):
+            # This call only refuses keys that look the same in JSON.
             self._entries(dict.fromkeys(value), 0)
             return VariableValue(map=Map(entries=[self._entry(key, item, definition) for key, item in value.items()]))
         if isinstance(value, datetime):

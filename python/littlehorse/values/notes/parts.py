@@ -2,6 +2,8 @@
 
 A note only says how a part differs from what the receiver reads without it. So both sides must agree on what that is,
 down to the member of a union that reads each part. `describing.py` and `restoring.py` therefore both use `Part`.
+
+A *note* is the data beside a value's JSON that says what the JSON loses (`format.py`).
 """
 
 from __future__ import annotations
@@ -81,6 +83,7 @@ class Part(NamedTuple):
         """Maps the text of each key in a JSON object to the key as it was read, and to the part for its value."""
         member = self._member((DictCodec, ObjectCodec))
         read = self.current if isinstance(self.current, dict) else {}
+        # Keys that were converted, for example to numbers, can be matched with their texts only by position.
         has_texts = all(type(key) is str for key in read) and read.keys() >= self.data.keys()
         keys = list(self.data) if has_texts else _positions(list(read), len(self.data))
         found = {}

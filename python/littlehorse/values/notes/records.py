@@ -75,6 +75,7 @@ def computes_fields(model: Any) -> list[Any]:
         if isinstance(part, abc.Mapping):
             if part.get("type") == "model" and getattr(part.get("cls"), "model_computed_fields", None):
                 found.append(part["cls"])
+            # The walk skips a schema's default and metadata, which are user data. A dict without `type` lists fields.
             pending += (
                 inner for key, inner in part.items() if key not in ("default", "metadata") or "type" not in part
             )

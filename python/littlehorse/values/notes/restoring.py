@@ -121,6 +121,7 @@ class _Restorer:
 
     def restore_whole(self, note: Any, part: Part) -> object:
         """Returns a whole value. If its note has a table of ORM rows, the rows are linked as that table says."""
+        # A row that has already arrived in an earlier argument of the same call must remain one object.
         if isinstance(note, dict) and "rows" in note and received_tickets.get():
             self._rows = earlier_rows(self._table(note))
         value = self.restore(note, part)
@@ -225,7 +226,8 @@ class _Restorer:
             return target
         if self._rules.prefers_annotation and not _is_misread(cls, part.current):
             return None
-        if part.current is not part.data:  # otherwise the record around it is checked
+        # Unread data is a field of a record that is filled field by field, and that record is validated as a whole.
+        if part.current is not part.data:
             self._require_unchecked(part, cls)
         return target
 

@@ -4,6 +4,9 @@ The JSON of a value has only the columns of the rows that the value itself conta
 unsaved changes, and relationships with further rows. These are stored in one table in the note of the whole value, and
 the note of each row has its number in that table. Relationships name rows by these numbers, so they may form cycles,
 and a row that occurs twice arrives as one object.
+
+While the arguments of a call are written, each row also gets a *ticket*: a number that is the same in all arguments,
+and by which the task later reports that it has saved the row.
 """
 
 from __future__ import annotations

@@ -29,6 +29,7 @@ def has_secret_notes(message: VariableValue) -> bool:
 
 def has_replaced_fields(message: VariableValue) -> bool:
     """Returns whether the server has replaced some fields of a value by stars before giving it to this client."""
+    # The server marks such a value by replacing its notes with an empty list of masked paths.
     return notes_of(message) == encode_notes(Kind.OPTIONAL, {MASKED: []})
 
 
@@ -79,6 +80,7 @@ def parts_at(data: object, path: Sequence[str]) -> Iterator[object]:
 
 def with_stars(data: object, paths: Sequence[Path]) -> object:
     """Returns JSON data with STARS at some paths."""
+    # The empty path stands for this whole part.
     if [] in paths:
         return STARS
     if isinstance(data, list) and paths:

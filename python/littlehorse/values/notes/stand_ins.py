@@ -82,7 +82,8 @@ class StandIn:
 
     def __getattr__(self, name: str) -> object:
         is_unknown = {_OBJECT, _WITHHELD, "__getattr__"}.isdisjoint(self._lh_original.refused)
-        if is_unknown or name.startswith("_"):  # libraries ask for these
+        # Libraries probe for private and special names with `hasattr`, so these must raise AttributeError.
+        if is_unknown or name.startswith("_"):
             raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
         self._lh_refuse(f".{name}")
 
@@ -218,6 +219,7 @@ def _public_data(value: Any, depth: int) -> object:
     if depth > _OBJECT_DEPTH_MAX or (cls is str and "://" in value and not is_public_url(value)):
         raise _StaysBehind
     encoding = encoding_of(cls)
+    # A standard type that is stored as text, such as a Decimal, is data. The name of a library's encoding has a dot.
     is_single = (
         encoding is not None and encoding.is_passed and encoding.data_annotation is str and "." not in encoding.name
     )

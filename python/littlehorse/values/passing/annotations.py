@@ -155,6 +155,7 @@ def fields_of(cls: Any) -> dict[str, Type]:
 
 
 def _model_field(annotation: object) -> Type:
+    # The JSON of such a field depends on a serializer or on the model's options, so only the model can read it.
     if any(mark in repr(annotation) for mark in ("Serializer", "bytes", "timedelta")):
         return ANY
     try:

@@ -38,6 +38,7 @@ def received(value: object, annotation: object) -> Any:
 
 
 def _received(value: object, codec: TypeCodec, is_native: bool) -> object:
+    """Converts one part. `is_native` is false inside JSON, where a number is not converted to its declared type."""
     if codec.definition.HasField("primitive_type"):
         is_native = is_native and codec.definition.primitive_type not in (VariableType.JSON_OBJ, VariableType.JSON_ARR)
     part = partial(_received, is_native=is_native)

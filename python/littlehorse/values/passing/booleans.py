@@ -41,7 +41,7 @@ def _codec(annotation: object) -> TypeCodec:
 
 
 def _with_numbers(value: object, codec: TypeCodec | None) -> object:
-    """Returns a value with those booleans replaced; the same object if it has none.
+    """Returns a value in which booleans declared as numbers are integers; the same object if it has none.
 
     The fields of a dataclass are judged by the dataclass's own annotations instead of by `codec`.
     """

@@ -41,6 +41,7 @@ _CONVERTING = ("BeforeValidator", "PlainValidator", "SkipValidation", "WrapValid
 The conditions beside such a validator are not checked, because they apply to what the validator returns.
 """
 _BOUNDS = ("ge", "gt", "le", "lt", "multiple_of", "min_length", "max_length", "pattern", "max_digits", "decimal_places")
+# The first item of the tuple in which `storable_bounds` stores bounds as plain data.
 _STORED = "littlehorse bounds"
 
 
@@ -136,6 +137,7 @@ class _Conditions:
 
 def _is_condition(metadata: object) -> bool:
     cls = type(metadata)
+    # `union_mode` only says how to choose a member of a union, and refuses no value.
     if cls.__name__ == "_PydanticGeneralMetadata" and vars(metadata).keys() == {"union_mode"}:
         return False
     return cls.__module__ == "annotated_types" or cls.__name__ in _OF_PYDANTIC
@@ -150,7 +152,7 @@ def _adapter_of_row(plain: object, conditions: list[object]) -> Any:
 
     row: Any = types.GenericAlias(tuple, typing.Annotated[(plain, *conditions)])
     adapter = TypeAdapter[Any](row, config={"arbitrary_types_allowed": True})
-    # The annotation may have names that only its own module knows.
+    # The annotation may have names that only its own module knows. The conditions are then checked without it.
     return adapter if adapter.pydantic_complete else _adapter_of_row(Any, conditions)
 
 
@@ -159,6 +161,7 @@ def _accept(value: object) -> None:
 
 
 def _class_of(annotation: object) -> Any:
+    """Returns what `isinstance` needs to recognise a member of a union; an empty tuple, if nothing can match."""
     plain = unwrapped(annotation)
     cls = dict if is_typeddict(plain) else get_origin(plain) or plain
     return (int, float) if cls is float else cls if isinstance(cls, type) and cls is not Any else ()
@@ -185,6 +188,7 @@ def _check_part(check: Check, value: object, name: object) -> None:
 
 
 def _check_items(checks: list[Check], value: object) -> None:
+    """Checks the parts of a container. `checks` has one check for its items, or two for a dict's keys and values."""
     if isinstance(value, Collection) and not isinstance(value, (str, bytes)):
         for position, item in enumerate(value):
             _check_part(checks[0], item, position)

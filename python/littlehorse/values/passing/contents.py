@@ -107,6 +107,7 @@ def _allows_none(annotation: object, expected: Type) -> bool:
 def _require_type(value: Any, expected: Type, place: str) -> None:
     """Raises ValueError for a part of another class than its annotation, which the converter does not check."""
     kind, parts = expected.kind, expected.args
+    # As for type checkers, a `float` may be an `int`, and an `int` may be a `bool`.
     allowed: Any = (bool, int, float)[: NUMBERS.index(kind) + 1] if kind in NUMBERS else class_of(expected)
     if value is None or allowed is None:
         return
@@ -115,6 +116,7 @@ def _require_type(value: Any, expected: Type, place: str) -> None:
     for name, field in known_fields(expected.cls).items() if dataclasses.is_dataclass(value) else ():
         _require_type(getattr(value, name), field, f"{expected.cls.__qualname__}.{name}")
     for at, item in enumerate(value.values() if kind is Kind.DICT else value) if parts else ():
+        # A tuple of fixed length has a type for each position. Otherwise the last type is that of the items or values.
         _require_type(item, parts[min(at, len(parts) - 1) if kind is Kind.ROW else -1], f"an item of {place}")
 
 

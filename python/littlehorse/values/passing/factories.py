@@ -36,6 +36,7 @@ def _complete(stored: VariableValue, value: object) -> bool:
             setattr(stored, case, json_text(data))
         return is_changed
     parts = [*stored.array.items, *(entry.value for entry in stored.map.entries)]
+    # `sum` visits every part, whereas `any` would stop at the first part that was changed.
     return sum(map(_complete, parts, _items(value))) > 0
 
 

@@ -39,8 +39,10 @@ def masked_paths(annotation: object, name: str, masked: Iterable[str]) -> list[P
         if not found:
             raise ValueError(f"masked names {field}, but {name} has no such field")
         paths += found
+    # The empty path masks the whole value, which makes all other paths redundant.
     if [] in paths:
         return [[]]
+    # The value of a union may be stored inside `{"value": ...}`, so each path is also masked below that key.
     return [*paths, *([WRAPPER, *path] for path in paths if is_wrapped(codec))]
 
 
@@ -52,6 +54,7 @@ def _secret_paths(codec: TypeCodec, enclosing: tuple[TypeCodec, ...]) -> Iterato
     if not _has_secrets(codec):
         return
     inner = (*enclosing, codec)
+    # A class that contains itself has secrets at paths of any length, so this whole part is masked.
     if codec in enclosing:
         yield []
     elif isinstance(codec, (ListCodec, TupleCodec, UnionCodec)):

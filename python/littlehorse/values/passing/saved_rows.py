@@ -117,6 +117,7 @@ class SentRows:
 
 def _without_values(updates: Updates) -> Updates:
     """Returns the updates without any values of columns or relationships. The rows concerned then count as stale."""
+    # A negative ticket stands for a row that the caller has not sent. An empty entry marks a row as stale.
     bare = {ticket: entry for ticket, entry in updates.items() if ticket >= 0}
     return {ticket: {} if entry.keys() & {"columns", "related"} else entry for ticket, entry in bare.items()}
 
@@ -143,6 +144,7 @@ def _read_receipt(receipt: list[Any]) -> tuple[Keys, Updates]:
 
 def without_placeholder(result: VariableValue) -> VariableValue:
     """Returns the result of a task for display: NULL if it only carries the receipt for None."""
+    # The first byte of the notes is their `Kind`, so the note begins at index 1.
     return VariableValue() if notes_of(result).startswith(_PLACEHOLDER_NOTE_START, 1) else result
 
 

@@ -4,6 +4,8 @@ A value must arrive as it was sent, or be refused while its sender can still rep
 the JSON, finds the notes, and then acts as the receiver: it applies the notes, and compares the result with the
 original. The `send_` functions serve the boundaries at which the receiver's annotation is unknown, or at which there
 are no notes.
+
+*Type notes* travel beside the JSON of a value and say what the JSON loses, such as that a text was a Decimal.
 """
 
 from __future__ import annotations
@@ -122,6 +124,7 @@ class Sender:
             return self._writer.message(value, _NO_TYPE) if is_native else json_message(self._writer.data(value))
         message = self._writer.message(value, self._definition)
         if self._definition != _NO_TYPE and any(_mismatches(value, message, self._definition)):
+            # The value may only need a conversion to its annotation, such as from `int` to `float`.
             value = received(value, self._annotation)
             message = self._writer.message(value, self._definition)
             for mismatch in _mismatches(value, message, self._definition):

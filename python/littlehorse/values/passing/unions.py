@@ -24,6 +24,7 @@ from littlehorse.values.converter.reflection import field_annotations, members_o
 
 def has_generated_init(cls: Any) -> bool:
     """Returns whether `dataclass` has written the `__init__` of a class."""
+    # `dataclass` compiles the method from a string, so its code has no real file.
     return getattr(getattr(cls.__init__, "__code__", None), "co_filename", "") == "<string>"
 
 

@@ -183,6 +183,7 @@ class _Writer:
     def _data(self, error: BaseException, sent: Collection[str]) -> dict[str, Any]:
         own, received = _public(state_of(error)), vars(error).get(RECEIVED)
         skipped = {*sent, *(vars(type(error)) if received else ())}
+        # `args` is left out if it is only the text, which the report has anyway.
         is_text = list(map(type, error.args)) == [str] and error.args[0] == text_of(error) != ""
         attributes: dict[str, Any] = {} if is_text else {"args": error.args}
         if isinstance(error, BaseExceptionGroup):
@@ -230,6 +231,7 @@ class _Writer:
 
     def _spend(self, data: object) -> Any:
         """Subtracts the size of some data from the remaining bytes, and returns the data. Raises _TooLarge."""
+        # The four further bytes allow for the brackets and separators around the data.
         self._remaining -= len(json.dumps(data)) + 4
         if self._remaining < 0:
             raise _TooLarge

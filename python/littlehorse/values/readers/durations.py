@@ -41,6 +41,7 @@ def interval_ms(text: str) -> int | None:
     """
     word, _, duration = text.strip().partition(" ")
     try:
+        # The cap keeps an absurdly long interval within a field of 64 bits.
         return min(read_seconds(duration) * 1000, 1 << 62) if word.lower() == "every" else None
     except ValueError as error:
         raise ValueError(f"{text[:100]!r} is not an interval such as 'every 15m'") from error

@@ -67,6 +67,7 @@ def _content(text: str) -> object:
 
 def _float(text: str) -> WrittenFloat:
     number = WrittenFloat(text)
+    # A number such as 1e-999 also becomes the float 0.0. Only the digits tell it from a real zero.
     is_zero = not text.lower().partition("e")[0].strip("-0.")
     if math.isinf(number) or not (number or is_zero):
         raise ValueError(f"the number {quoted(text)} is too {'large' if number else 'small'}")

@@ -73,6 +73,7 @@ def _without_marks(digits: str, mark: str, expected: str) -> str:
     fraction = _FRACTION.fullmatch(digits)
     if fraction is not None and fraction[2] == mark:
         return digits.replace(mark, ".")
+    # In "1,500", the separator may group digits or begin a fraction. In "0,500", it can only begin a fraction.
     if groups is not None and fraction is not None and not digits.startswith("0"):
         whole = fraction[1] + fraction[3]
         other = fraction[1] if not (mark or fraction[3].strip("0")) else f"{fraction[1]}{mark or '.'}{fraction[3]}"

@@ -25,6 +25,7 @@ from littlehorse.values.readers.json_text import WrittenFloat, read_json, write_
 _JSON_TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
 _WRAPPER_START = re.compile(rf'\s*\{{\s*"{WRAPPER}"')
 _PYTHON_CONSTANTS = {"True": True, "False": False, "None": None}
+# The JSON types that each type of a form's field can hold. As in Python, an int includes bool, and a float both.
 _FIELD_TYPES = {
     VariableType.BOOL: {"boolean"},
     VariableType.INT: {"boolean", "integer"},
@@ -120,16 +121,20 @@ def unambiguous_input(value: VariableValue, name: str, inputs: Schema) -> Variab
 
 
 def sent_value(content: Any, schema: Schema, root: Schema) -> VariableValue:
-    """Returns JSON as a value of its own type. Raises ValueMismatch if the contract has none."""
+    """Returns JSON data as the VariableValue of its own type, such as INT for a whole number.
+
+    Raises ValueMismatch if the contract cannot store the data: a whole number beyond 64 bits, or a lone surrogate.
+    """
     if content is None:
         return VariableValue()
     if schema.get(WRAPPED):
         content = {WRAPPER: content}
     elif type(content) in (int, WrittenFloat):
         members = [each for each in members_of(schema, root) if each.get("type") != "null"]
-        # An INT or a DOUBLE cannot hold all their digits.
+        # A number that is declared as a decimal is sent as text, because an INT or a DOUBLE could lose digits.
         if all(each.get("format") == "decimal" for each in members):
             content = write_json(content)
+        # From 2**53 on, a DOUBLE cannot hold every whole number, but an INT can.
         elif isinstance(content, WrittenFloat) and 2**53 <= abs(content) <= 2**63 and content.exact % 1 == 0:
             content = int(content.exact)
     if isinstance(content, float) and not math.isfinite(content):
@@ -151,6 +156,7 @@ def _supported_json(content: object) -> str:
 def means_null(text: str, schema: Schema, root: Schema) -> bool:
     """Returns whether a person has typed `null` where that is allowed, and cannot be meant as text (03/E-1554)."""
     members = members_of(schema, root)
+    # The word "null" is a valid text if there is no format, and also valid base64, which is the format "byte".
     may_be_text = any(
         text in each.get("enum", ()) or (each.get("type") == "string" and each.get("format", "byte") == "byte")
         for each in members
@@ -188,6 +194,7 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     members = [each for each in members if each.get("type") != "null"]
     if any(each.get(UNCHECKED) for each in (*schemas, *members)) or any("type" not in each for each in members):
         return content
+    # A larger number would overflow a float.
     if type(content) is int and abs(content) < 1e308 and {each["type"] for each in members} == {"number"}:
         return float(content)
     is_decimal = {each.get("format") for each in members} == {"decimal"}
@@ -202,7 +209,8 @@ def screened(content: Any, schemas: Sequence[Schema], root: Schema, drops_unknow
     for name, item in content.items() if kind == "object" else enumerate(content):
         parts = [part for each in containers for part in parts_at(each, name)]
         if not parts and drops_unknown and any(_is_misspelled(str(name), each, content) for each in containers):
-            parts = [{}]  # the server refuses it (03/E-1242)
+            # A probable typo is kept, with a schema that allows anything, so that the server refuses it (03/E-1242).
+            parts = [{}]
         if not (parts or drops_unknown):
             known = ", ".join(dict.fromkeys(it for each in containers for it in each["properties"])) or "none"
             raise ValueMismatch(f"has no field {str(name)[:100]!r}; it has: {known}")
@@ -227,6 +235,7 @@ def parts_at(container: Schema, name: str | int) -> list[Schema]:
     if name in container["properties"]:
         return [container["properties"][name]]
     fields = container["properties"].values()
+    # If an alias is a longer path, the name holds a container around the field, which may be anything.
     found = [each if len(path) == 1 else {} for each in fields for path in each.get(ALIASES, ()) if path[0] == name]
     return found or ([{}] if container.get("additionalProperties") == {} else [])
 
@@ -246,6 +255,8 @@ def answer_value(content: object, schema: Schema, root: Schema) -> VariableValue
         return VariableValue(str=_supported_json(content))
     if kind == VariableType.INT and isinstance(content, WrittenFloat) and content.exact == int(content.exact):
         content = int(content.exact)
+    # A float for a STR field is meant as a decimal. Parsing its text gives a WrittenFloat, which `sent_value` turns
+    # into text if the schema declares a decimal.
     is_decimal = type(content) is float and kind == VariableType.STR
     if kind == VariableType.DOUBLE and type(content) is int and abs(content) < 1e308:
         content = float(content)

@@ -96,5 +96,6 @@ def storable_scope(manager: Any) -> Any:
     if (make := _scopes.get((package, getattr(function, "__name__", "")))) is None:
         return manager
     scope = make(*manager.args, **manager.kwds)
+    # `manager.__enter__` calls `next(manager.gen)`, which now enters the replacement and returns its result.
     manager.gen = map(type(scope).__enter__, [scope])
     return scope

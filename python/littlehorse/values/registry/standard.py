@@ -156,6 +156,7 @@ def _pattern_flags(pattern: re.Pattern[str]) -> int | None:
 
 
 def _pattern(text: str, flags: int = 0) -> re.Pattern[str]:
+    # The flags may come from any client, and `re.DEBUG` would print to the worker's output.
     return re.compile(text, flags & ~re.DEBUG)
 
 
@@ -189,6 +190,7 @@ def _text_buffer(text: str, position: int = 0) -> io.IOBase:
 
 
 def _named_only_fields(value: Any) -> dict[str, Any]:
+    """Returns the fields of a native tuple that have a name but no index, such as `tm_zone` of a `struct_time`."""
     return dict(value.__reduce__()[1][1])
 
 

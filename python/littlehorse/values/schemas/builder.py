@@ -1,4 +1,8 @@
-"""Builds the schema of an annotation. A type whose stored form is not known accepts any value."""
+"""Builds the schema of an annotation. A type whose stored form is not known accepts any value.
+
+A *setting* is a default that the program takes from its environment instead of its source. It may be secret or differ
+between workers, so no schema contains it.
+"""
 
 from __future__ import annotations
 
@@ -129,6 +133,7 @@ class SchemaBuilder:
             return _with_members(_choices([it.value if isinstance(it, Enum) else it for it in arguments]), named)
         if is_union(annotation):
             members = [self.schema(each) for each in arguments]
+            # The empty schema accepts any value, and so does a union that has it as a member.
             return {} if {} in members else {"anyOf": members}
         if container := container_of(annotation) or (self._config and _container_in_model(annotation)):
             return self._container(container)
@@ -223,6 +228,8 @@ class SchemaBuilder:
     def _definition(self, cls: type, hints: dict[str, object]) -> Schema:
         if is_validated(cls):
             outer = self._config
+            # The key "title" keeps the dict from being empty, because an empty `_config` means that no model encloses a
+            # field.
             self._config = {"title": "", **getattr(cls, "model_config", getattr(cls, "__pydantic_config__", {}))}
             try:
                 return self._model(cls)
@@ -277,7 +284,8 @@ class SchemaBuilder:
         has_own_encoding = getattr(cls, "__pydantic_custom_init__", False) or any(
             it.info.mode != "after" for it in whole
         )
-        # Pydantic would read such a field under its alias again, after the server has renamed it.
+        # One field's alias may be another field's name. If the server renamed such keys, Pydantic would rename them
+        # a second time, so the model is marked as unchecked.
         has_swap = any(
             path[0] in properties.keys() - {name} for name, it in properties.items() for path in it.get(ALIASES, ())
         )

@@ -225,6 +225,7 @@ def _exceeded_in_format(ours: Schema, theirs: Schema, format: str) -> Iterator[s
         else:
             limit = _MOMENTS[format](bound)
             own = ((name, _MOMENTS[format](it)) for name, it in ours.items() if name.lower().endswith(side))
+            # The writer needs a narrower bound, or an equal bound that is exclusive if the reader's bound is.
             is_kept = any(
                 (name != side or keyword == side) if it == limit else (it > limit) == (side == "minimum")
                 for name, it in own
@@ -245,7 +246,7 @@ def _exceeded(writer: Schema, reader: Schema) -> Iterator[str]:
     yield from (it for it in uppers if ours.get(it, math.inf) > theirs.get(it, math.inf))
     yield from (it for it in ("pattern", "uniqueItems") if it in theirs and ours.get(it) != theirs[it])
     yield from _exceeded_in_format(ours.get(FORMAT_BOUNDS, {}), theirs.get(FORMAT_BOUNDS, {}), reader.get("format", ""))
-    if theirs.get(STRIPPED) and not ours.get(STRIPPED):  # the writer's spaces may be what meets these
+    if theirs.get(STRIPPED) and not ours.get(STRIPPED):  # a text may meet these bounds only with its spaces
         yield from (it for it in ("minLength", "pattern") if theirs.get(it))
     if "multipleOf" in theirs:
         step = ours.get("multipleOf", 1 if writer["type"] == "integer" else None)
@@ -304,6 +305,8 @@ class Comparison:
         ours, theirs = ([it for it in each if "properties" in it] for each in (members, accepted))
         titles, unclaimed = {it.get("title") for it in ours}, list(theirs)
         for member in ours if len(ours) > 1 or len(theirs) > 1 else ():
+            # `takers` are the reader's records that could accept the member, and `own` is the right choice among them.
+            # The distance (0, 0) means that two records have the same fields.
             takers = [(distance, it) for it in theirs if (distance := self._distance(member, it))]
             own = [each for each in takers if each[1].get("title") == member.get("title")]
             if all(it.get("title") != member.get("title") for it in theirs):
@@ -312,7 +315,9 @@ class Comparison:
                 unclaimed = [it for it in unclaimed if ((0, 0), it) not in own]
             best = min((distance for distance, _ in own), default=(math.inf, 0))
             for distance, other in (each for each in takers if each not in own):
-                is_close = distance <= best or (LAX in other and distance[0] == best[0])  # Pydantic counts known ones
+                # Only models have the keyword LAX. Pydantic ranks them by the fields that they know, and ignores
+                # missing fields.
+                is_close = distance <= best or (LAX in other and distance[0] == best[0])
                 if is_close and not (best == (0, 0) and other.get("title") in titles):
                     yield _misread(
                         f"may be {member.get('title')} in <writer>, which <reader> would take for {other.get('title')}"
@@ -337,6 +342,7 @@ class Comparison:
         if _is_any(member):
             return {}, [_unaccepted("any value", Kind.UNTYPED)]
         for other in accepted:
+            # JSON texts are compared because `True == 1` in Python. The default `[]` equals no constant.
             if "const" in member and json.dumps(other.get("const", [])) == json.dumps(member["const"]):
                 return other, []
         ours = _as_range(member)

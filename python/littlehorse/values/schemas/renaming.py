@@ -16,7 +16,10 @@ from littlehorse.values.schemas.comparison import Comparison, item_of, members_o
 
 
 class Renaming(Comparison):
-    """Renames the fields in values of the writer. With `keeps_aliases`, the reader's aliases are not renamed."""
+    """Renames the fields in values of the writer.
+
+    With `keeps_aliases`, a field keeps the writer's name if the reader accepts that name as an alias.
+    """
 
     def __init__(self, writer: Schema, reader: Schema, keeps_aliases: bool = False) -> None:
         super().__init__(writer, reader)
@@ -52,6 +55,7 @@ class Renaming(Comparison):
             return [self.renamed(it, item_of(ours, at), item_of(theirs, at)) for at, it in enumerate(data)]
         pairs = paired_fields(ours, theirs)
         unknown = (ours.get("properties", {}).keys() & data.keys()) - pairs.keys() if "properties" in theirs else ()
+        # `...` equals no JSON value, so a field without a default always counts as dropped.
         self.dropped.update(name for name in unknown if data[name] != _field(ours, name).get("default", ...))
         renamed = {}
         for name in map(str, data):
@@ -76,6 +80,7 @@ def _field(schema: Schema, name: str) -> Schema:
 def _distance(data: object, member: Schema) -> tuple[int, int]:
     """Returns the numbers of the tags and of the field names in which data differs from an alternative."""
     if not isinstance(data, dict) or "properties" not in member:
+        # A dict ranks behind a record with exactly these fields (0), but before a record with other fields (2 or more).
         return 0, 1
     fields = member["properties"]
     tags = sum(data[name] not in it["enum"] for name, it in fields.items() if "enum" in it and name in data)
