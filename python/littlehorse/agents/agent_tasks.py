@@ -1,4 +1,8 @@
-"""Executes the tasks of a durable agent: a pass through its loop, and the report of a failure."""
+"""Executes the tasks of a durable agent: a pass through its loop, and the report of a failure.
+
+A *pass* is one execution of the agent's loop from its start. It replays the *steps*, such as model requests and tool
+calls, that the journal has recorded (`journal.py`), and executes new steps until the agent ends, fails or must wait.
+"""
 
 from __future__ import annotations
 
@@ -87,10 +91,11 @@ class AgentTasks:
     async def report_failure(self, failure: dict[str, Any], context: WorkerContext) -> None:
         """Fails like the exception of `failure_of`, but succeeds after a rescue, so that the loop continues.
 
-        The task of the loop cannot fail in its place, because the server retries it, as after a crash.
+        The agent's own task cannot fail in its place, because the server would retry that task, as after a crash.
         """
         if not await replaced_tasks(context, context.node_run_id.position - 1):
-            await context.execute_and_checkpoint(lambda _: "[]")  # no entries; the task after a rescue finds it
+            # This checkpoint has no entries. It only lets the task after a rescue see that the failure was reported.
+            await context.execute_and_checkpoint(lambda _: "[]")
             raise RuntimeError from RemoteTraceback(failure["traceback"], bytes.fromhex(failure["details"]))
 
 
@@ -176,20 +181,21 @@ class LoopPass(ABC):
             raise ConversationTooLarge("with the history and the output, it", self._history_size + size)
 
     def _fits(self, size: int) -> bool:
-        """The server stores the inputs of a task together with its result."""
+        """Returns whether a result of this size can be stored. The server stores it together with the history."""
         return self._history_size + size <= STORED_VALUE_MAX_BYTES - _STATE_BYTES_MAX
 
 
 def _without_masked(conversation: dict[str, Any], context: WorkerContext) -> dict[str, Any]:
     """Removes the masked inputs from the messages of a conversation, which every reader of the run sees."""
     masked = MaskedTexts(context._scheduled_task.variables)
+    # `texts` may also be None, which calls for masking, so only the empty list means that nothing is masked.
     if masked.texts == []:
         return conversation
     return {key: _mask_contents(part, masked) if key == "messages" else part for key, part in conversation.items()}
 
 
 def _mask_contents(part: object, masked: MaskedTexts) -> object:
-    """Leaves roles, ids and times as they are, so that the library can still read the messages."""
+    """Masks the contents of messages, but not their roles, ids and times, which the library must still read."""
     if isinstance(part, list):
         return [masked.mask(item) if isinstance(item, str) else _mask_contents(item, masked) for item in part]
     if isinstance(part, dict):

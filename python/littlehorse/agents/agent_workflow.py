@@ -106,7 +106,8 @@ class AgentWorkflow:
         deps = thread.add_variable("deps", self.deps_type, default_value=default)
         conversation = thread.declare_json_obj("conversation", {})
         history = thread.declare_json_obj("_history", {})
-        wrapped_deps = thread.declare_json_obj("_deps", {})  # a TaskDef cannot follow a change of their type
+        # The dependencies travel inside an object, so that a change of their type does not change the TaskDef.
+        wrapped_deps = thread.declare_json_obj("_deps", {})
         state = thread.declare_json_obj("_state", {"is_done": False, "tasks": []})
         decisions = thread.declare_json_arr("_decisions", [])
         delay = thread.declare_int("_delay", 0)

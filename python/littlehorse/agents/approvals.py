@@ -21,17 +21,21 @@ class FormAnswers(TypedDict, total=False):
 
 
 class Review(TypedDict):
-    """What the workflow needs for a user task. It returns the review with `decision`, and without `text`."""
+    """What the workflow needs for a user task. It returns the review with `decision`, and without `text`.
+
+    `turn` is the number of the model request that has asked for the call, or 0 if `id` is unique in the whole run.
+    """
 
     turn: int
     id: str
     text: str
     tool: NotRequired[str]
-    """A question has none."""
+    """The name of the tool. The review of a question has no tool."""
     digest: NotRequired[str]
+    """A hash of the call, so that an approval counts only for the arguments that the approver has seen."""
     decision: NotRequired[FormAnswers]
     edited_turn: NotRequired[int]
-    """Replaces `turn` after an edit."""
+    """Replaces `turn` after the approver has changed arguments, so that a worker that would ignore the change fails."""
 
 
 @dataclass(frozen=True)

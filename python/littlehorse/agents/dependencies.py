@@ -1,4 +1,7 @@
-"""Converts the input `deps` of a run to the dependencies of its agent."""
+"""Converts the input `deps` of a run to the dependencies of its agent.
+
+The *dependencies* are the object that the tools of an agent share, such as a customer's id or a connection.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ class Dependencies:
     def __init__(self, deps_type: Any, function: Callable[[Any], Any] | None) -> None:
         self.variable_type = VariableType.JSON_OBJ
         self.are_own = function is None
-        """Whether each run has its own objects."""
+        """Whether each run has its own objects. A function may return objects that several runs share."""
         self.annotation: Any = dict[str, Any]
         """The type that callers give."""
         if function is not None or deps_type is NoneType:
@@ -69,7 +72,11 @@ class Dependencies:
 
 
 def _validate(adapter: TypeAdapter[Any], value: Any) -> Any:
-    """Clients and workflows write fields by their names, and strict models accept text as dates in JSON only."""
+    """Creates the dependencies from their JSON data with Pydantic. Raises ValidationError or InvalidDeps.
+
+    The data is validated as JSON text, because strict models accept text as dates only in JSON. Names count as well as
+    aliases, because clients and workflows write fields by their names.
+    """
     text = json.dumps(value)
     deps = adapter.validate_json(text, by_alias=True, by_name=True)
     if _ASTERISKS in text and _has_lost_secret(deps, set()):

@@ -41,6 +41,7 @@ NEVER_RETRIED = (ConversationTooLarge, InvalidDeps, Diverged, Unsupported, Promp
 
 async def after_crash(journal: Journal, options: AgentOptions) -> None:
     """Counts a failed attempt for each tool that was called, but has no outcome. The run fails if it has no retry."""
+    # In the key of a tool call, the third part is the name of the tool.
     if tools := {key: key.split("/")[2] for key in sorted(journal.begun)}:
         error = TimeoutError(
             f"The worker has stopped responding during a call of {', '.join(sorted(set(tools.values())))}, which may "
@@ -58,7 +59,11 @@ def failure_of(error: BaseException) -> dict[str, str]:
 async def repeat(
     journal: Journal, failed: Mapping[str, StepOptions], others: list[str], error: Exception, *, is_final: bool
 ) -> int:
-    """Forgets steps, and counts an attempt of the failed ones. Returns the delay in ms, or records the failure."""
+    """Forgets steps, so that the next pass through the loop executes them again. Returns the delay in ms.
+
+    Each step in `failed` uses up an attempt, and the steps in `others` do not. If the error `is_final`, or a step has
+    no retry left, the failure of the run is recorded, and the result is 0.
+    """
     attempts = {key: journal.failed_attempts[key] for key in others}
     attempts |= {key: journal.failed_attempts[key] + 1 for key in failed}
     entries: list[Entry] = [{"forget": key, "attempt": attempt} for key, attempt in attempts.items()]

@@ -8,6 +8,9 @@ A checkpoint is a JSON array of entries, as text, so that the server changes no 
 * `{"failure": {...}}`: the run fails. Only a rescue continues it.
 
 An entry that is stored twice has the same effect, so a checkpoint whose response was lost is sent again (04/TW-66).
+
+A *step* is a model request, a tool call or another operation whose outcome must not be computed twice. Its *record* is
+that outcome as JSON.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ _RUN_SUFFIX_LENGTH = 17
 """A hyphen and the digest of the run, in the guid of a task."""
 
 _PROMPT = json.dumps("\0prompt")
-"""Stands for a masked prompt in checkpoints, which every reader of the run sees."""
+"""Replaces a masked prompt in checkpoints, because every reader of the run can see them."""
 
 
 class TaskCheckpoints(TypedDict):
@@ -99,6 +102,7 @@ class Journal:
             if self.failure:  # the workflow has reported it, so this run was rescued
                 self.failure = {}
                 self.failed_attempts.clear()
+        # A task's guid begins with THREAD-POSITION. Replaced tasks can only come after the last finished task.
         position = int(finished[-1]["task"].split("-")[1]) + 1 if finished else 1
         for task in await replaced_tasks(self._context, position):
             await self._read(task)
@@ -127,6 +131,7 @@ class Journal:
         async with self._writing:
             notes, self._notes = self._notes, []
             text = json.dumps([*notes, *entries], ensure_ascii=False, separators=(",", ":"))
+            # UTF-8 cannot encode a lone surrogate, but JSON can escape it.
             if sendable(text) != text:
                 text = json.dumps([*notes, *entries], separators=(",", ":"))
             stored = text.replace(self._prompt, _PROMPT) if self.is_prompt_masked else text
@@ -204,7 +209,8 @@ async def replaced_tasks(context: WorkerContext, first_position: int) -> list[Ta
     """Returns the tasks with checkpoints from a position of the thread up to this task, the oldest first.
 
     A rescue enters the same node again, with a new task. A worker may have no right to list tasks, so their guids are
-    derived from its own: thread, position, a digest of the run, and after a restore that of the copy (04/TW-76).
+    derived from the guid of this task. A guid has the thread, the position and a digest of the run. After a restore
+    from a backup, it has a further suffix, so both spellings are tried (04/TW-76).
     """
     node = context.node_run_id
     suffix = context.task_run_id.task_guid.removeprefix(f"{node.thread_run_number}-{node.position}")

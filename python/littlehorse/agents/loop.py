@@ -2,6 +2,11 @@
 
 A step is found by its content, so parallel branches may reach their steps in any order. Its key is
 `SCOPE/KIND/NAME/DIGEST/OCCURRENCE`, followed by the number of times that the loop itself has already tried it.
+
+The loop starts over after each crash, approval or retry. Each such execution is a *pass*, in which recorded steps
+return their recorded outcomes. A *scope* is a part of the agent that is replayed as a whole: the entire loop, or one
+execution of a graph's node. The *content* is the key up to the digest of the step's arguments, and the *occurrence*
+counts the steps with equal content.
 """
 
 from __future__ import annotations
@@ -159,6 +164,7 @@ class Loop:
 
         def read(answers: FormAnswers) -> Result:
             decision = read_decision(answers, shown)
+            # The approver has seen JSON. An argument that was not changed keeps its original Python value.
             unchanged = {key: arguments[key] for key, value in shown.items() if decision.arguments[key] is value}
             return convert(replace(decision, arguments={**decision.arguments, **unchanged}))
 
@@ -169,6 +175,7 @@ class Loop:
 
     def _take_edit(self, name: str, arguments: Mapping[str, object], id: str) -> Mapping[str, object] | None:
         """Returns the arguments of a call that an approver has changed and approved, without asking anybody."""
+        # The id tells calls apart, so this approval is the first occurrence of its content.
         key = f"{self._content('approval', name, [id, arguments])}/1"
         try:
             decision = read_decision(self._answers.get(key, {}), arguments)
@@ -218,6 +225,7 @@ class Loop:
                     others.append(raised.step.key)
         if not failed and not is_final and self._last_response is not None:
             others.append(self._last_response)  # an unusable response would fail every rescue
+        # If no step has failed, the loop's own code has. It then gets the retries of a tool.
         return await repeat(journal, failed or {_WHOLE_LOOP: self._options.tool}, others, error, is_final=is_final)
 
     def _content(self, kind: str, name: str, identity: object) -> str:
@@ -260,7 +268,8 @@ class Loop:
             self._failed.setdefault(content, []).append(occurrence)
             raise
         needless_try = self._tries[occurrence] + 1
-        while f"{occurrence}/{needless_try}" in self._steps.journal.called:  # an earlier pass has failed more often
+        # An earlier pass may have needed more tries. They count as visited, or the replay would seem to have diverged.
+        while f"{occurrence}/{needless_try}" in self._steps.journal.called:
             self._supervisor.visit(f"{occurrence}/{needless_try}")
             needless_try += 1
         return result

@@ -84,7 +84,8 @@ def _snapshot(target: Any) -> dict[str, Any]:
             continue
         try:
             snapshot[key] = encode_state(value)
-        except _UNRECORDABLE:  # the JSON form of an object may omit the attribute that has none
+        # An attribute of the object cannot be recorded, but the object's own JSON may leave that attribute out.
+        except _UNRECORDABLE:
             with suppress(*_UNRECORDABLE):  # a resource, such as a connection, is no state of the run
                 snapshot[key] = encode(value)
     return snapshot

@@ -51,6 +51,7 @@ class StepContext(WorkerContext):
 
     async def execute_and_checkpoint(self, callable: Callable[[CheckpointContext], Any], key: Key | None = None) -> Any:
         """Returns the result of `callable`, which is executed at most once over all attempts of this tool call."""
+        # Only the checkpoints without a key are numbered.
         self._checkpoints += key is None
         key = f"{self._identity}/checkpoint/{self._checkpoints if key is None else f'={key}'}"
         if (record := self._steps.journal.records.get(key)) is not None:

@@ -1,4 +1,7 @@
-"""Executes the steps of one pass through the loop of an agent, or returns their recorded outcomes."""
+"""Executes the steps of one pass through the loop of an agent, or returns their recorded outcomes.
+
+The loop of an agent starts over after each crash, approval or retry. Each such execution is a *pass*.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ class Step:
     options: StepOptions
     is_tool: bool = False
     identity: str = ""
-    """What the steps share with which a library tries the same call again; by default the key."""
+    """The same for all steps in which a library tries one call again. If it is empty, the key serves instead."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +46,7 @@ class StepError:
 
 
 class Suspended(Exception):
-    """The loop must wait: for these approvals, or without any for another worker."""
+    """The loop must wait for these approvals. Without any, the worker is stopping, and another worker continues."""
 
     def __init__(self, approvals: list[Review]) -> None:
         self.approvals = approvals
@@ -90,7 +93,8 @@ class Steps:
         if self._interruption is None:
             return task.result()
         if not task.cancelled():
-            task.exception()  # whatever a hook has made of the cancellation
+            # A hook may have turned the cancellation into an exception. Retrieving it keeps asyncio from logging it.
+            task.exception()
         raise self._interruption
 
     async def interrupt(self, reason: BaseException) -> NoReturn:
@@ -99,7 +103,10 @@ class Steps:
         raise asyncio.CancelledError
 
     async def finish_despite_interruption(self, call: Coroutine[Any, Any, Result]) -> Result:
-        """Awaits a function in a thread. It cannot be stopped, so without a record of its result it runs twice."""
+        """Awaits a call that runs in a thread, even if the pass is interrupted meanwhile.
+
+        A thread cannot be stopped. If its result were not recorded, the next pass would repeat the call.
+        """
         task = asyncio.create_task(call)
         try:
             return await asyncio.shield(task)
@@ -182,7 +189,7 @@ class Steps:
             self._loop.cancel()
 
     async def _before_step(self) -> None:
-        """Ends the loop between two steps if the worker stops, so that it need not interrupt one."""
+        """Ends the loop between two steps if the worker is stopping, so that no running step has to be interrupted."""
         if self._interruption is not None:
             raise asyncio.CancelledError
         if self.context._attempt.is_draining and self._has_executed and not self._running:
@@ -208,7 +215,10 @@ class Steps:
             await self.write(f"{step.title} was interrupted", restart)
 
     async def _on_error(self, step: Step, error: BaseException) -> None:
-        """Waits for the other steps. The library would cancel them, and a retry would then repeat their effects."""
+        """Notes the error of a step, and waits for the other running steps.
+
+        If the library got the error at once, it would cancel these steps, and a retry would repeat their effects.
+        """
         if not (isinstance(error, self.deferrals) or self.is_restart(error)):
             self.errors.append(StepError(step, error, asyncio.current_task()))
         while isinstance(error, Exception) and not isinstance(error, self.deferrals) and self._running:

@@ -1,4 +1,9 @@
-"""Ends a pass through a loop that cannot continue: it waits for people, has left its recorded path, or hangs."""
+"""Ends a pass through a loop that cannot continue: it waits for people, has left its recorded path, or hangs.
+
+A *pass* is one execution of an agent's loop from its start, in which recorded steps are replayed. Steps may run in
+parallel asyncio tasks, the *branches*. A pass may end only when no branch runs a step, so a timer starts whenever the
+last running step ends. The *scope* of a step is the part of the agent that is replayed as a whole (`loop.py`).
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ REPLAY_SECONDS = 10.0
 """How long a new step waits for a parallel branch to reach its next recorded step. A replay takes milliseconds."""
 
 GATHER_SECONDS = 0.02
-"""How long a form waits for those of parallel branches. A later form opens once these have been answered."""
+"""How long the pass waits for the forms of parallel branches. A later form opens after the first are answered."""
 
 
 class Supervisor:
@@ -69,7 +74,7 @@ class Supervisor:
             yield
 
     async def wait_for_person(self, review: Review) -> None:
-        """Blocks until the pass is cancelled. A library would hand an exception to its model."""
+        """Blocks until the pass is cancelled. It raises nothing, because a library would hand that to its model."""
         with self._branch() as task:
             self._reviews[task] = review
             self.restart_timer()
