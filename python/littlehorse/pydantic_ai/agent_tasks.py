@@ -1,4 +1,8 @@
-"""Runs the loop of Pydantic AI in the task of a durable agent."""
+"""Runs the loop of Pydantic AI in the task of a durable agent.
+
+A *pass* is one execution of the loop from its start, in which recorded model requests and tool calls are replayed. A
+*turn* is one request to the model with the tool calls of its response.
+"""
 
 from __future__ import annotations
 

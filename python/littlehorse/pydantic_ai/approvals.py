@@ -12,7 +12,10 @@ from littlehorse.agents.approvals import Review, approval_notes, latest_reviews,
 
 
 def approval_request(turn: int, call: ToolCallPart, remark: str) -> Review:
-    """Returns what the workflow needs for a user task. Some models use the same ids of calls in each turn."""
+    """Returns what the workflow needs for the user task that approves a call.
+
+    `turn` numbers the requests to the model. It is needed because some models reuse the ids of calls in each turn.
+    """
     return {
         "turn": turn,
         "id": call.tool_call_id,

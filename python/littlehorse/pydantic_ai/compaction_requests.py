@@ -1,4 +1,8 @@
-"""Converts the pending request of `ctx.request_compaction` to JSON and back. Older versions of Pydantic AI lack it."""
+"""Converts the pending request of `ctx.request_compaction` to JSON and back. Older versions of Pydantic AI lack it.
+
+A *compaction* shortens the conversation by summarising it. A tool may request it, so a replay of that tool must repeat
+the request. A *capability* is a plug-in of a Pydantic AI agent.
+"""
 
 from __future__ import annotations
 

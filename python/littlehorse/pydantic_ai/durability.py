@@ -3,6 +3,9 @@
 The base class of Pydantic AI contributes durable operations and workspaces. Its wrappers of toolsets and models are
 made for engines that execute them in another process: they need ids and registered models, skip custom toolsets and
 refuse `ctx.enqueue`. Here everything runs in one process, so the wrappers in `recorded_calls` replace them.
+
+A *step* is an operation whose outcome is recorded, and is replayed in later *passes* through the agent's loop. A *turn*
+is one request to the model with the tool calls of its response. A *capability* is a plug-in of Pydantic AI.
 """
 
 from __future__ import annotations
@@ -61,7 +64,7 @@ class Operations(JournalCallableOperationBackend[None]):
     ) -> object:
         """Returns the result of an operation as JSON."""
         name = name.removeprefix(self._prefix)
-        # Hooks of parallel tool calls can reach the same operation in any order.
+        # Hooks of parallel tool calls can reach the same operation in any order, so the key includes the call's id.
         call = next((each.tool_call_id for each in cache_key if isinstance(each, RunContext)), None)
         step = self._steps.next(f"operation/{name}/{call or ''}", name, self._options.model)
         if step.key in self._steps.journal.records:
@@ -164,13 +167,14 @@ class Durability(BaseDurabilityCapability[Any]):
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
-        """Returns the decisions of approvers, or suspends the loop until there are all."""
+        """Returns the decisions of approvers, or suspends the loop until every call has a decision."""
         results, missing = DeferredToolResults(), []
         for call in requests.approvals:
             try:
                 decision, remark = self._decisions.on(self._steps.turn, call), ""
             except InvalidAnswer as problem:
                 decision, remark = None, refusal_text(problem)
+            # A turn that has already ended must not open a form. A call without a decision is denied there.
             if decision is None and not self._steps.is_past:
                 missing.append(approval_request(self._steps.turn, call, remark))
             results.approvals[call.tool_call_id] = ToolDenied() if decision is None else decision

@@ -18,7 +18,7 @@ DECISIONS_OF_THE_LOOP = (UsageLimitExceeded, UnexpectedModelBehavior, UserError,
 async def after_error(steps: TurnSteps, error: Exception, options: AgentOptions) -> int:
     """Forgets the steps that have failed, so that a retry or a rescue executes them again.
 
-    Returns the delay before the retry in milliseconds. If there is none, sets the failure of the journal.
+    Returns the delay before the retry in milliseconds. If no retry follows, records the failure in the journal.
     """
     causes = list(causes_of(error))
     unhandled = [each for each in steps.errors if _is_unhandled(each, causes)]
@@ -39,7 +39,11 @@ async def after_error(steps: TurnSteps, error: Exception, options: AgentOptions)
 
 
 def _is_unhandled(raised: StepError, causes: list[BaseException]) -> bool:
-    """Each tool call has its own asyncio task. If several fail at once, the loop raises only one exception."""
+    """Returns whether the error of a step has escaped from the agent, whose exception has these `causes`.
+
+    If several tools fail at once, the loop raises only one of their exceptions. So a tool is judged by how its own
+    asyncio task has ended.
+    """
     task = raised.receiver
     if raised.step.is_tool and not isinstance(raised.error, TurnSteps.answers) and task is not None and task.done():
         return task.cancelled() or task.exception() is not None
@@ -47,7 +51,7 @@ def _is_unhandled(raised: StepError, causes: list[BaseException]) -> bool:
 
 
 def _is_attempt(raised: StepError, journal: Journal) -> bool:
-    """A cancelled tool may have had its effect, so it is repeated only if it has a retry."""
+    """Returns whether an error uses up an attempt. A cancelled tool does, because it may have had its effect."""
     return isinstance(raised.error, Exception) or "tool" in journal.records.get(raised.step.key, {})
 
 

@@ -1,4 +1,8 @@
-"""Wraps the model and the tools of an agent, so that each request and each call is a step."""
+"""Wraps the model and the tools of an agent, so that each request and each call is a step.
+
+A *step* is an operation whose outcome is recorded, so that it is replayed when the agent's loop starts over. A *turn*
+is one request to the model with the tool calls of its response.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,7 @@ def encode_result(result: Any, function: str) -> Any:
 
 
 class LimitedStream:
-    """A response with a deadline. It applies to each event, since another asyncio task may read the next one."""
+    """A response with a deadline. It is applied separately to each event, since any asyncio task may read the next."""
 
     def __init__(self, stream: StreamedResponse, step: Step, deadline: float) -> None:
         vars(self).update(_stream=stream, _step=step, _deadline=deadline)
@@ -211,6 +215,7 @@ class RecordedToolset(WrapperToolset[Any]):
             return decode(await self.steps.replay(step))
         # A new release may offer a tool, or drop its approval, after the call was refused.
         decision = self.decisions.of(self.steps.turn, ctx.tool_call_id)
+        # A tool whose toolset is `self` is a stand-in from `get_tools`, which has no function to call.
         if isinstance(decision, ToolDenied) or self.steps.is_past or tool.toolset is self:
             raise ToolFailed(decision.message if isinstance(decision, ToolDenied) else "The tool was not called.")
         if not ctx.tool_call_approved and self.decisions.has_edit(self.steps.turn, ctx.tool_call_id):

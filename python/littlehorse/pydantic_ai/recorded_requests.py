@@ -1,4 +1,8 @@
-"""Keeps the requests of past turns as the model has read them, whatever code has changed since."""
+"""Keeps the requests of past turns as the model has read them, whatever code has changed since.
+
+A *turn* is one request to the model with the tool calls of its response. When the agent's loop starts over, Pydantic AI
+builds all earlier requests again, with the code and the tools of the current release.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,10 @@ class RecordedRequests:
         self._request, self._first_parts = request, list(request.parts)
 
     def before_sending(self, *, is_replayed: bool) -> None:
-        """Handles the notices that were added since. If a release has other tools, the next new request gets one."""
+        """Records the notices that were added since `begin_turn`, or restores the recorded notices in a replay.
+
+        So if a release has other tools, the model learns that in the next new request, and not in a past request.
+        """
         if self._timestamp:
             # Pydantic AI has just dated the request. With that time, each replay would change every past message.
             self._request.timestamp = datetime.fromisoformat(self._timestamp)
@@ -63,7 +70,7 @@ def _as_read(parts: Sequence[Any]) -> Any:
 
 
 def _recorded_parts(live: ModelRequest, record: dict[str, Any]) -> list[Any]:
-    """Returns the recorded parts. Equal live ones are preferred, because their content is not reduced to JSON."""
+    """Returns the recorded parts. An equal part of `live` is preferred, since it is not reduced to JSON."""
     parts: list[Any] = list(JSON_CODEC.load(ModelRequest, record).parts)
     part: Any
     for index, part in enumerate(live.parts[: len(parts)]):

@@ -87,7 +87,8 @@ class RunChanges:
         """Yields the context for a tool, and afterwards adds its changes to `record`."""
         assert ctx.pending_messages is not None
         usage, queue = copy(ctx.usage), QueueRecorder(ctx.pending_messages)
-        own = replace(ctx, usage=copy(usage), pending_messages=queue)  # parallel calls must not count for this one
+        # The tool gets its own usage, so that parallel calls are not counted as its changes.
+        own = replace(ctx, usage=copy(usage), pending_messages=queue)
         if (registry := vars(ctx).get("_in_flight")) is not None:  # older versions of Pydantic AI have none
             vars(own)["_in_flight"] = InFlightGuard(registry)
         with self.observing(own, record):

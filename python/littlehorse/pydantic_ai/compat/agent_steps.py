@@ -1,4 +1,4 @@
-"""Executes the tasks of a durable agent: a request to the model, and a tool call."""
+"""Executes the tasks of agents that earlier releases have deployed: one for each model request and each tool call."""
 
 from __future__ import annotations
 

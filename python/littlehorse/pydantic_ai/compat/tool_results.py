@@ -41,7 +41,7 @@ class ToolCall(TypedDict, total=False):
     """Whether the tool may run: false after an approver has refused it."""
 
     is_declared: bool
-    """Whether the tool was declared with `requires_approval`. Others can request an approval while they run."""
+    """Whether the tool was declared with `requires_approval`. Other tools can request approval as they run."""
 
     retries: int
     """Number of directly preceding calls of this tool that asked the model to try again."""
