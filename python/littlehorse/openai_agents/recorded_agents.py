@@ -1,4 +1,8 @@
-"""Copies agents of the OpenAI Agents SDK, so that their models, tools, guardrails and handoffs are steps."""
+"""Copies agents of the OpenAI Agents SDK, so that their models, tools, guardrails and handoffs are steps.
+
+A *step* is an operation whose outcome is recorded, so that it is replayed in each later *pass* through the agent's
+loop. A *turn* is one request to the model with the tool calls of its response.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +127,8 @@ class RecordedAgents:
             self._begin_turn(last.response.output)
             yield last
 
-        if self._loop._is_in_step:  # an agent that serves as a tool
+        # This agent serves as a tool. The record of that tool call covers its requests.
+        if self._loop._is_in_step:
             return model
         own = copy(model)
         vars(own).update(get_response=get_response, stream_response=stream_response)
@@ -142,7 +147,7 @@ class RecordedAgents:
         if last is None:
             raise ConnectionAbortedError("The stream of the model has ended without a complete response")
         last.response.output = last.response.output or items
-        # Providers repeat these parts of the request in each response.
+        # Providers repeat these parts of the request in each response. They are dropped to keep the record small.
         last.response.tools = []
         last.response.instructions = None
         return last
