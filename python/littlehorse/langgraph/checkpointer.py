@@ -1,4 +1,8 @@
-"""Stores the checkpoints of LangGraph in the journal, so that a graph resumes after its last finished nodes."""
+"""Stores the checkpoints of LangGraph in the journal, so that a graph resumes after its last finished nodes.
+
+The *journal* has the records of an agent's run (`agents/journal.py`). Checkpoint and node have LangGraph's meanings
+here: the state of a graph between two rounds, and one function of a graph.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         self._writes = defaultdict[str, dict[tuple[str, int], tuple[str, object]]](dict)
         self._interrupts: dict[str, set[str]] = {}
         self.used_answers: set[str] = set()
-        """Interrupts after which their node has reached another. LangGraph would give that one the same answer."""
+        """The interrupts whose node has since reached a later interrupt, which must not get the same answer."""
         for key, record in loop._steps.journal.records.items():
             if key.startswith(_PREFIX):
                 self._index(record)
@@ -69,7 +73,8 @@ class JournalCheckpointer(BaseCheckpointSaver[int]):
         """Stores the outcome of a node. A failed node keeps its interrupt, and gets the answer again."""
         has_failed = any(channel == ERROR for channel, _ in writes)
         if not has_failed:
-            self._loop._last_response = None  # the node has used it, and a person may see it
+            # The node has used the latest response, and a person may see it. So a later error must not discard it.
+            self._loop._last_response = None
         kept = [(channel, value) for channel, value in writes if not (has_failed and channel == RESUME)]
         record = {
             "id": config["configurable"]["checkpoint_id"],

@@ -100,6 +100,7 @@ class DurableGraph(DurableLoop):
     async def _continue(self, loop: GraphLoop, graph: Graph, start: object, config: RunnableConfig) -> object:
         """Returns the output at the end of the graph, or at its next interrupts."""
         output = None
+        # The empty object is the default of the input `deps`, and means that the graph has no context.
         context = loop.deps if loop.deps != {} else None
         events: Any = graph.astream(
             start, config, context=context, stream_mode=self._modes, subgraphs=True, durability="sync"

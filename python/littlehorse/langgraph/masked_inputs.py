@@ -23,6 +23,7 @@ class MaskedInputs:
             value = json.loads(each.value.json_obj) if each.value.json_obj else each.value.str
             self._texts.update(_texts_by_path(value, name))
         masked = MaskedTexts(inputs).texts
+        # If the masked texts are not known (None), every text of the inputs is hidden.
         hidden = {text for text in (self._texts.values() if masked is None else masked) if len(text) >= _LENGTH_MIN}
         self._paths = {text: path for path, text in self._texts.items() if text in hidden}
         longest_first = sorted(self._paths, key=len, reverse=True)

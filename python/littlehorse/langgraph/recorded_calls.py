@@ -2,6 +2,9 @@
 
 A compiled graph does not show which models and tools its nodes use. Four public methods of LangChain are therefore
 wrapped for the whole process. Outside a durable graph, they only call the original methods.
+
+A *step* is an operation whose outcome is recorded, so that it is replayed when its node runs again. Node has
+LangGraph's meaning here: one function of a graph.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ _SERDE = JsonPlusSerializer()
 
 
 class GraphLoop(Loop):
-    """A loop in which each execution of a node is a scope, since only unfinished nodes run again."""
+    """A loop that replays the steps of each execution of a node separately, since only unfinished nodes run again."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -136,7 +139,7 @@ async def _tool_call(
     arguments = {"input": tool_input}
     if isinstance(tool_input, dict):  # LangGraph injects further arguments, such as the state
         arguments = {name: tool_input[name] for name in tool.args if name in tool_input}
-    # A release may have dropped the approval while it was open.
+    # A release may have dropped the approval while its form was open. A call that was refused or edited must not run.
     if {is_approved for *decided, is_approved in loop.decided_calls if decided == [tool.name, arguments]} == {False}:
         await loop._steps.interrupt(Diverged(f"it calls {tool.name} with arguments that an approver has not accepted"))
     return await loop.tool(tool.name, arguments, call, str(options.get("tool_call_id") or ""))

@@ -30,6 +30,7 @@ class StoredValues:
 
     def encode(self, value: object, serde: SerializerProtocol) -> object:
         """Returns the JSON of a value. Raises TypeError if LangGraph cannot serialize it."""
+        # Inside a list, every value becomes MessagePack. LangGraph has other formats for None and for bytes.
         return self._from_bytes(serde.dumps_typed([value])[1])
 
     def decode(self, encoded: object, serde: SerializerProtocol) -> Any:
