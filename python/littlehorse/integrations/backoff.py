@@ -1,4 +1,7 @@
-"""Reads the policies of backoff."""
+"""Reads the policies of backoff.
+
+A *policy* is the options of a decorator as data that a run can store (`durable/policies.py`).
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ def _wrapper_policy(closure: Mapping[str, Any]) -> Policy | None:
     policy = {name: _backoff_option(value) for name, value in closure.items() if name != "target"}
     for event in ("on_success", "on_backoff", "on_giveup"):
         handlers = list(map(_backoff_option, closure[event]))
-        # A decorator adds its log handler again whenever it is applied, also by `policy_of_decorator`.
+        # A decorator adds its log handler whenever it is applied, also by `policy_of_decorator`. Only one is kept.
         logs = [handler for handler in handlers if isinstance(handler, LibraryFunction)]
         policy[event] = logs[:1] + handlers[len(logs) :]
     return policy

@@ -17,6 +17,7 @@ _RULE_FIELDS = ("freq", "dtstart", "interval", "wkst", "count", "until")
 
 def _zone_name(zone: Any) -> str:
     name: str = zone._filename.rpartition("zoneinfo/")[2]
+    # For the empty name, `gettz` returns the local zone of the receiving machine.
     if name == "/etc/localtime":
         return ""
     if not _ZONE_NAME.fullmatch(name):

@@ -1,4 +1,8 @@
-"""Has the encodings that httpx and its fork httpx2 share."""
+"""Has the encodings that httpx and its fork httpx2 share.
+
+A header or a part of a URL that may be a credential is not passed with a response. It *stays behind* in the task, and
+the receiver's copy raises an error if code reads it (`values/notes/responses.py`).
+"""
 
 from __future__ import annotations
 

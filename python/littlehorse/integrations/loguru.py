@@ -21,7 +21,7 @@ _ROOT: Any = loguru.logger
 
 
 class _Contextualized:
-    """`logger.contextualize`."""
+    """Replaces the context manager `logger.contextualize`, whose generator no run can store."""
 
     def __init__(self, logger: object, /, **values: Any) -> None:
         self.values = values

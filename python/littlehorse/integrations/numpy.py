@@ -14,6 +14,7 @@ _ARRAY_BYTES_MAX = 256 << 20
 
 
 def _items(value: Any) -> Any:
+    # The kind "M" is a date or time, which is written as text, and "m" is a duration, which is written as a number.
     if value.dtype.names:
         raise ValueError("an array with named fields has no JSON")
     return value.astype(str).tolist() if value.dtype.kind == "M" else _numbers(value).tolist()
@@ -41,6 +42,7 @@ def _array(items: Any, details: list[Any] | None = None) -> Any:
 
 
 def _scalar(item: Any, dtype: str | None = None) -> Any:
+    # Indexing an array without dimensions by `()` returns its scalar.
     return _array(item, None if dtype is None else [dtype, []])[()]
 
 

@@ -1,6 +1,8 @@
 """Registers the spans, tracers and the context of OpenTelemetry.
 
 A loaded span has its ids, start, attributes and events, and the worker that ends it exports it.
+
+A span is *loaded* when a worker rebuilds it from the state of a run, after an `await` inside that span.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ _ARGUMENTS = ("name", "context", "kind", "attributes", "links", "start_time", *_
 
 
 class _UsedSpan:
-    """`use_span`."""
+    """Replaces the context manager `use_span`, whose generator no run can store."""
 
     def __init__(
         self, span: Any, end_on_exit: bool = False, record_exception: bool = True, set_status_on_exception: bool = True
@@ -40,6 +42,7 @@ class _UsedSpan:
 
     def __exit__(self, cls: Any, error: BaseException | None, traceback: Any) -> None:
         try:
+            # The real context manager is entered and left at once, so that it records the exception and ends the span.
             manager = trace.use_span(self.span, *self.options)
             manager.__enter__()
             manager.__exit__(cls, error, traceback)

@@ -27,6 +27,7 @@ def _plain_time(value: time) -> time:
 
 
 def _plain_timedelta(value: timedelta) -> timedelta:
+    # The method of the base class returns a plain timedelta, whereas `+` would return a Duration.
     return timedelta.__add__(timedelta(0), value)
 
 
@@ -36,6 +37,7 @@ def _calendar_part(duration: pendulum.Duration) -> list[int] | None:
 
 def _duration(span: timedelta, calendar_part: list[int] | None = None) -> pendulum.Duration:
     years, months = calendar_part or (0, 0)
+    # pendulum counts a year as 365 days and a month as 30, and adds them to the days again.
     days = span.days - 365 * years - 30 * months
     return pendulum.Duration(days, span.seconds, span.microseconds, years=years, months=months)
 

@@ -1,4 +1,8 @@
-"""Registers the responses of requests, and the parts of them that a run may hold."""
+"""Registers the responses of requests, and the parts of them that a run may hold.
+
+A header that may be a credential is not passed with a response. It *stays behind* in the task, and the receiver's copy
+raises an error if code reads it (`values/notes/responses.py`).
+"""
 
 from __future__ import annotations
 
@@ -47,6 +51,7 @@ def _headers(data: dict[str, str]) -> CaseInsensitiveDict[str]:
 
 
 def _own_data(response: requests.Response) -> dict[str, Any]:
+    # requests keeps False here while the body has not been read.
     content = vars(response)["_content"]  # the property would download a stream in the worker's event loop
     parts = ResponseParts(
         response.status_code,

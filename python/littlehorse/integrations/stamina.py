@@ -1,4 +1,7 @@
-"""Reads the policies of stamina, and applies the worker's configuration and hooks to them."""
+"""Reads the policies of stamina, and applies the worker's configuration and hooks to them.
+
+A *policy* is the options of a decorator or a retry loop as data that a run can store (`durable/policies.py`).
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ def _stamina_wait(function: LibraryFunction, state: object) -> object:
 
 
 def _stamina_hooks(function: LibraryFunction, state: Any) -> None:
-    """Calls the worker's hooks. A context manager that one returns is left at once, since it cannot be stored."""
+    """Calls the worker's hooks. A context manager from a hook is left at once, since no run can store it."""
     details = RetryDetails(
         name=function.options["name"] if state.fn is None else source_name(state.fn),
         args=state.args,

@@ -15,7 +15,7 @@ _PREFIX = variables.STRUCTLOG_KEY_PREFIX
 
 
 class _Binding:
-    """`bound_contextvars`."""
+    """Replaces the context manager `bound_contextvars`, whose generator no run can store."""
 
     def __init__(self, /, **values: Any) -> None:
         self.values = values
@@ -55,6 +55,7 @@ def _key_of(variable: ContextVar[Any]) -> str | None:
 
 def _variable_of(key: str) -> ContextVar[Any]:
     known: dict[str, ContextVar[Any]] = variables._CONTEXT_VARS
+    # structlog marks an unbound variable with Ellipsis.
     return known.setdefault(_PREFIX + key, ContextVar(_PREFIX + key, default=Ellipsis))
 
 

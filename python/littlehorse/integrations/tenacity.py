@@ -1,4 +1,8 @@
-"""Reads the policies of tenacity, and registers the outcome of an attempt, which has a lock."""
+"""Reads the policies of tenacity, and registers the outcome of an attempt, which has a lock.
+
+A *policy* is the options of a decorator or a retry loop as data that a run can store (`durable/policies.py`). A
+*strategy* is one of tenacity's objects in these options, such as `stop_after_attempt(3)`.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ _SYNONYMS = {"initial": "multiplier", "multiplier": "initial"}
 
 
 def storable_option(value: Any) -> object:
-    """Replaces what has a closure of tenacity. Its other strategies are plain instances."""
+    """Returns an option as a run can store it. A strategy of tenacity that holds a closure is replaced by its name."""
     if package_of(value) != "tenacity":
         return value
     name = value.__qualname__.partition(".")[0] if type(value) is FunctionType else type(value).__name__

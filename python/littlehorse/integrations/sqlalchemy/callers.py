@@ -1,4 +1,8 @@
-"""Gives the rows of a caller what a task has reported about its copies (03/E-2215)."""
+"""Gives the rows of a caller what a task has reported about its copies (03/E-2215).
+
+A *row* is an instance of a mapped class, and its *ticket* is its number among the rows in the arguments of one call. An
+attribute is *stale* if the database may have another value by now (`state.py`).
+"""
 
 from __future__ import annotations
 
@@ -15,9 +19,10 @@ _log = Log("workflow")
 
 
 def apply_report(sent: SentChanges, saved: Keys, updates: dict[int, Entry], is_complete: bool) -> set[str]:
-    """See `Orm`. What the caller has changed since the call stays unsaved.
+    """Applies the report of a task to the caller's rows, and returns the names of the columns that have come back.
 
-    Unless the report `is_complete`, any row that it does not describe may have been committed, and becomes stale.
+    What the caller has changed since the call stays unsaved. Unless the report `is_complete`, any row that it does not
+    describe may have been committed, and becomes stale.
     """
     rows = {}
     for ticket, (row, was_new, values) in enumerate(sent):
@@ -47,7 +52,10 @@ def apply_report(sent: SentChanges, saved: Keys, updates: dict[int, Entry], is_c
 
 
 def hand_over(rows: Iterable[object]) -> None:
-    """See `Orm`. A changed column now counts as saved, and the next session checks that."""
+    """Records that another run has got copies of some rows, and will not report whether it saves them.
+
+    A changed column now counts as saved. The next session checks that against the database.
+    """
     for row in rows:
         marks = state.marks_of(row)
         unsaved = state.unsaved_attributes(row)
@@ -86,6 +94,10 @@ def _update(row: object, entry: Entry, linker: RowLinker, sent: dict[str, object
 
 
 def _mark_columns(row: object, sent: dict[str, Any], keys: dict[str, Any]) -> None:
+    """Marks the columns that were `sent` as saved, and sets the `keys` that the database has generated.
+
+    A column that the caller has changed again since the call stays unsaved.
+    """
     previous = state.previous_values(row)
     columns = state.loaded_columns(row)
     for name in columns.keys() & sent.keys():
@@ -102,6 +114,7 @@ def _mark_columns(row: object, sent: dict[str, Any], keys: dict[str, Any]) -> No
 
 
 def _mark_relationships(row: object, sent: dict[str, Any]) -> None:
+    """Marks the relationships that were `sent` as saved, unless the caller has changed them since the call."""
     previous = state.previous_values(row)
     related = state.loaded_relationships(row)
     for name in related.keys() & sent.keys():

@@ -1,4 +1,9 @@
-"""Finds what a task has committed or rolled back in the rows of its arguments, and which values it has left stale."""
+"""Finds what a task has committed or rolled back in the rows of its arguments, and which values it has left stale.
+
+A *row* is an instance of a mapped class, and its *ticket* is its number among the rows in the arguments of one call. A
+value is *stale* if the database may have another value by now (`state.py`). The recorder listens to the events of every
+session that gets one of the rows, and `callers.py` applies its report.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +24,11 @@ from littlehorse.values.registry.hooks import Keys
 _log = Log("workflow")
 
 _recorders: weakref.WeakValueDictionary[int, Recorder] = weakref.WeakValueDictionary()
-"""By the ids of their rows."""
+"""The recorder of each row that a task has received, by the row's `id`."""
 
 
 class _Followed:
-    """One row. A row that the task has linked to the received ones has a negative number."""
+    """What is known about one row. `number` is its ticket, or negative if the task has linked it to a received row."""
 
     def __init__(self, number: int, row: object) -> None:
         self.number = number

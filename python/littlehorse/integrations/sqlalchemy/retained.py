@@ -1,4 +1,7 @@
-"""Says what the state of a run has of a row, and of the collection in a relationship."""
+"""Says what the state of a run has of a row, and of the collection in a relationship.
+
+A *row* is an instance of a mapped class. `state.py` explains what is known about it besides its values.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ _OWNERLESS: dict[str | None, type] = {None: InstrumentedList, "set": Instrumente
 
 
 def retained_attributes(row: object) -> dict[str, object]:
-    """See `Orm`."""
+    """Returns what a run stores of a row: its loaded attributes, and its history under the special names above."""
     fields = state.loaded_columns(row) | state.loaded_relationships(row) | _reconstructed(row)
     previous = state.previous_values(row)
     fields[_IDENTITY] = state.identity_of(row)
@@ -53,7 +56,7 @@ def _is_data(value: object) -> bool:
 
 
 def fill_retained(row: object, fields: dict[str, Any]) -> None:
-    """See `Orm`."""
+    """Reverses `retained_attributes`."""
     identity = fields.pop(_IDENTITY, None)
     state.expire(row, fields.pop(_UNLOADED, ()))
     marks = state.marks_of(row)
@@ -70,12 +73,15 @@ def fill_retained(row: object, fields: dict[str, Any]) -> None:
 
 
 def is_collection_class(cls: type) -> bool:
-    """See `Orm`."""
+    """Returns whether a class is that of the collections in relationships."""
     return issubclass(cls, (list, set, dict)) and hasattr(cls, "_sa_adapter")
 
 
 def collection_parts(collection: Any) -> list[object]:
-    """See `Orm`. A new row has not kept the default collection that it has returned, until that gets a member."""
+    """Returns the three arguments of `blank_collection`, followed by the members.
+
+    The third argument marks a default collection: a new row returns it, but keeps it only once it gets a member.
+    """
     members = list(collection.items() if isinstance(collection, dict) else collection)
     adapter = collection._sa_adapter
     row = None if adapter is None or adapter.invalidated else adapter.owner_state.obj()
@@ -86,7 +92,7 @@ def collection_parts(collection: Any) -> list[object]:
 
 
 def blank_collection(row: object, name: str | None, is_default: bool) -> object:
-    """See `Orm`. Raises LookupError for another attribute."""
+    """Returns an empty collection for a relationship. Raises LookupError if `name` is no relationship."""
     if row is None or name is None:
         return _OWNERLESS[name]()
     attribute = state.relationships_of(row)[name].class_attribute.impl
@@ -98,7 +104,7 @@ def blank_collection(row: object, name: str | None, is_default: bool) -> object:
 
 
 def fill_collection(collection: object, members: Sequence[object]) -> None:
-    """See `Orm`."""
+    """Sets the members without reporting a change to SQLAlchemy."""
     base: Any = next(base for base in (list, set, dict) if isinstance(collection, base))
     base.clear(collection)
     base.__init__(collection, members)

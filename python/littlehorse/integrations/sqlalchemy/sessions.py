@@ -5,6 +5,8 @@
 
 A number or a container that was changed *before* that may have been computed from a stale value. It is written only if
 the database still has that value. Rows that have never been passed are not affected.
+
+A *row* is an instance of a mapped class, and a value is *stale* if the database may have another value by now.
 """
 
 from __future__ import annotations
@@ -85,6 +87,7 @@ def _expect_last_seen(row: object) -> None:
 def _is_stored(seen: Any, stored: Any) -> bool:
     """Compares a value with that of the database, which may have rounded it, or dropped its time zone."""
     if type(stored) is Decimal and type(seen) in _NUMBERS and stored.is_finite():
+        # Rounding changes a value by at most half a unit of the last stored digit.
         return abs(Decimal(seen) - stored) * 2 <= Decimal(1).scaleb(int(stored.as_tuple().exponent))
     if type(stored) is float and type(seen) in _NUMBERS:
         return math.isclose(seen, stored, rel_tol=_SINGLE_PRECISION)
@@ -149,6 +152,7 @@ def _on_attach(session: Session, row: object) -> None:
 
 def _expire(session: Session, row: object, names: set[str]) -> None:
     """Expires attributes. The rows in expired relationships still enter the session, because they may have changes."""
+    # `session.add` below calls this function again. The function itself is the key that marks such a nested call.
     is_outermost = _expire not in session.info
     related = _cascade(row, "save-update") if is_outermost else []
     session.expire(row, names)

@@ -1,4 +1,8 @@
-"""Writes and applies the entry of each row in the table of a value (`values/notes/rows.py`)."""
+"""Writes and applies the entry of each row in the table of a value (`values/notes/rows.py`).
+
+A *row* is an instance of a mapped class. Its *entry* has what the row's JSON lacks: its identity, its unsaved changes
+and its relationships.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from littlehorse.values.notes.classes import find_class, name_of_class
 from littlehorse.values.notes.rows import UnpassableRow, received_tickets, sent_tickets
 
 Link = int | list[int] | None
-"""The value of a relationship."""
+"""The value of a relationship: the number of a row in the table, a list of such numbers, or None."""
 
 
 class Entry(TypedDict, total=False):
@@ -38,7 +42,7 @@ class Entry(TypedDict, total=False):
     unloaded: list[str]
     """The columns without a value. A model of Pydantic would give them their defaults."""
     given: list[str]
-    """Those of them that count as set in that model."""
+    """The unloaded columns that count as set in such a model."""
     ticket: int
     """Its number among the rows in all arguments of a task."""
     model: str
@@ -129,7 +133,7 @@ class RowLinker:
         self._pending = [] if are_complete else [number for number, row in rows.items() if not state.has_marks(row)]
 
     def link(self) -> None:
-        """Applies the entries of those rows, and of all that they lead to."""
+        """Applies the entries of the pending rows, and of all rows that they lead to."""
         for number in self._pending:  # it grows
             self._apply(self._table[number], self._rows[number])
         for number in self._pending:
