@@ -41,6 +41,7 @@ def forget_everything(address: str) -> None:
             _delete(channel, "CorrelatedEvent", _search(channel, "CorrelatedEvent", external_event_def_id=event))
         for kind in _DEFINITIONS:
             _delete(channel, kind, _search(channel, kind))
+        # A transfer without an application removes the record of the owner.
         for kind, name in Owners(calls_on(channel, _CALL_SECONDS)).by_definition:
             admin.call("TransferDefinition", Ownership(kind=kind, name=name), _CALL_SECONDS)
 

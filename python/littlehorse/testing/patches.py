@@ -107,6 +107,7 @@ def variables_of_program() -> Iterator[dict[str, Any]]:
     modules_of_tasks = {task.__module__ for task in declared()}
     for module_name, module in sys.modules.copy().items():
         variables = vars(module) if type(module) is type(sys) else {}
+        # A module without a file, such as a built-in module, counts as a part of the standard library.
         is_library = str(variables.get("__file__") or libraries[0]).startswith(libraries)
         if not module_name.startswith("littlehorse.") and (not is_library or module_name in modules_of_tasks):
             yield variables

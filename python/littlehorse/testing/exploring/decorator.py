@@ -64,6 +64,7 @@ def explore(
         @functools.wraps(test)
         def explored(*args: object, world: World | None = None, **kwargs: object) -> None:
             def run(world_of_scenario: World) -> None:
+                # Other fixtures may hold the fixture `world`, so that object must act as the world of each scenario.
                 with contextlib.nullcontext() if world is None else world._standing_for(world_of_scenario):
                     test(*args, world=world or world_of_scenario, **kwargs)
 

@@ -10,6 +10,9 @@ both orders.
 A cancelled task may stop before its effect, stop after it, or finish. None of these counts as a fault, because the
 cancellation was already one. To keep the number of scenarios small, tasks that are cancelled together behave alike, and
 each task that behaves differently counts as a fault.
+
+An *item* is a timer, an attempt of a task, or an event that the test has planned. A *turn* is a moment at which the
+director decides what happens next, and a *move* is one such decision (`scenario.py`).
 """
 
 from __future__ import annotations
@@ -93,6 +96,7 @@ class ScenarioDirector(Director):
 
     def _move_clock(self, until_ms: int) -> bool:
         """See `Director`. It also stops at a loop that would wait for a lost event for ever (`loops.py`)."""
+        # `NEVER_MS - 1` is the default of `play`, with which the test waits without a time limit.
         if self.rounds.has_lost_event and until_ms == NEVER_MS - 1 and not self._expected():
             remaining = [item for item in self.engine.agenda.items if item.due_ms <= until_ms]
             if self.rounds.have_reached(ROUNDS_MAX, remaining):

@@ -1,4 +1,7 @@
-"""Defines the moves and the name of a scenario, and prints a scenario with the source line of each move."""
+"""Defines the moves and the name of a scenario, and prints a scenario with the source line of each move.
+
+A *turn* is a moment at which something can happen in several ways, and each of these ways is a *move* (`faults.py`).
+"""
 
 from __future__ import annotations
 
@@ -87,6 +90,7 @@ def choices_in(name: str) -> Choices:
     if name == USUAL:
         return {}
     choices = {}
+    # A name that is no text is replaced by an empty part, which gets the same error as any other invalid name.
     for part in name.split("-") if isinstance(name, str) else [""]:
         match = re.fullmatch(r"([0-9]{1,9})\.([0-9]{1,9})", part)
         if match is None:

@@ -7,6 +7,8 @@ passes by after that turn is queued as a further scenario.
 Two scenarios are *equivalent* from the turn at which they reach the same *situation*: the same attempts in the same
 order, the same outcomes in each workflow, and the same open work. The second scenario is then given up. For example, a
 task that fails before its effect and is rescued leads back to the scenario in which it has not failed.
+
+A *turn* is a moment at which something can happen in several ways, and each of these ways is a *move* (`faults.py`).
 """
 
 from __future__ import annotations
@@ -109,6 +111,7 @@ class Scenario:
 
     def run(self, test: Callable[[World], object]) -> None:
         """Executes the test, and raises what it raises."""
+        # Each scenario gets the same random numbers, so that it can repeat the steps of an earlier scenario.
         random.seed(0)
         test(World(self.director))
         if self._turn < self._last_choice:

@@ -1,4 +1,7 @@
-"""Lists what will happen in a world, in the order in which it usually does."""
+"""Lists what will happen in a world, in the order in which it usually does.
+
+A *world* runs the workflows of a test in memory, with a clock of its own (`world.py`).
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Rank(enum.IntEnum):
-    """Orders the items that are due at the same time."""
+    """Orders the items that are due at the same time. Only the faults of `explore` use FIRST and LAST."""
 
     TIMER = 0
     FIRST = 1

@@ -35,7 +35,8 @@ def _omissions(workflow: AnyWorkflow, thread: ThreadSpec) -> dict[str, VariableV
         variable = declared[input_name(parameter)]
         if variable.HasField("default_value"):
             values[variable.name] = variable.default_value
-        elif workflow.application and type(parameter.default) in (bool, int, float, str):  # 03/E-1404, 04/E-4265
+        # The server also knows the simple defaults of a workflow that an application owns (03/E-1404, 04/E-4265).
+        elif workflow.application and type(parameter.default) in (bool, int, float, str):
             values[variable.name] = default_value(parameter.default, parameter.annotation, variable.type_def)
     return values
 
@@ -65,7 +66,8 @@ class Version:
         """The names of the tasks, workflows, events and forms that the workflow uses."""
         self._source = compiled.source
         names = {name for namespace in self.program.facts["namespaces"] for name in namespace["names"]}
-        names |= {name.rpartition("__")[2] for name in names}  # the attributes of modules
+        # Frozen code spells `module.NAME` as `module__NAME`.
+        names |= {name.rpartition("__")[2] for name in names}
         self._globals = [
             (variables, name, variables[name])
             for variables in variables_of_program()

@@ -9,6 +9,8 @@ only one thing happens at a time. `Director.play` repeats the first of these ste
 
 Tasks therefore take no time, and the clock moves only when all runs wait. `Director` always takes the usual course. Its
 subclass in `exploring/faults.py` overrides `take_turn` to inject faults.
+
+A *world* runs the workflows of a test in memory (`world.py`).
 """
 
 from __future__ import annotations
@@ -303,10 +305,12 @@ class Director:
         """
         given = attempt.call.node.task
         declared = attempt.run.version.nodes[attempt.call.step.node_name].task
+        # A negative number means that the call has not set its retries, so those of the WfSpec's node apply.
         if attempt.earlier_attempts >= (given if given.retries >= 0 else declared).retries:
             return None
         policy = (given if given.HasField("exponential_backoff") else declared).exponential_backoff
         if policy.base_interval_ms and not delay_ms:
+            # Logarithms are compared because the power would overflow after many attempts.
             is_capped = attempt.earlier_attempts * math.log(policy.multiplier) > math.log(policy.max_delay_ms)
             factor = math.inf if is_capped else policy.multiplier**attempt.earlier_attempts
             delay_ms = int(min(policy.base_interval_ms * factor, policy.max_delay_ms))
@@ -321,6 +325,6 @@ class Director:
         self.engine.agenda.move(attempt, retry_ms, Rank.TASK)
 
 
-@functools.lru_cache(maxsize=1024)  # each scenario has the same ones
+@functools.lru_cache(maxsize=1024)  # each scenario has the same ids
 def _task_run_id(run_id: str, guid: str) -> bytes:
     return TaskRunId(wf_run_id=run_id_of(run_id), task_guid=guid).SerializeToString()

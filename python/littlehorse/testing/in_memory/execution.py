@@ -41,7 +41,7 @@ from littlehorse.worker.task_definition import known_task, put_task_def_request,
 T = TypeVar("T")
 
 _KNOWN_INPUTS_MAX = 256
-"""Number of the calls whose inputs are kept, since most scenarios make the same ones."""
+"""Number of the calls whose inputs are kept, since most scenarios make the same calls."""
 
 
 @dataclass

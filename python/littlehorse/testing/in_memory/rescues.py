@@ -23,6 +23,7 @@ def can_rescue(run: ServedRun) -> bool:
     """Returns whether a run has failed, and has done nothing since then that a rescue would have to undo."""
     if run.status != "ERROR" or run.failure is None:
         children = [run.children.get(number) for number in run.blocked_operations]
+        # A blocked operation without a child run, such as a task, can always be retried.
         return run.status == "RUNNING" and any(child is None or can_rescue(child) for child in children)
     if not _can_continue_children(run):
         run.savepoint = None
@@ -80,6 +81,7 @@ def _return_to_savepoint(engine: Engine, run: ServedRun) -> None:
     for outcome in undone:
         if _is_retried(run, outcome, failure, retries_caught):
             run.retry(outcome.operation)
+            # With rivals, the order of outcomes matters, so the retried tasks must take the place of their failures.
             if failure.has_rivals and outcome.kind == outcome.FAILED and run.calls[outcome.operation].kind == TASK:
                 if not run.retried_first:
                     run.retried_place = len(run.inbox)

@@ -79,6 +79,7 @@ class KnownResults:
     def __init__(self, program: Program) -> None:
         self._has_timers = any(node["kind"] in (SLEEP, DEADLINE) for node in program.facts["nodes"].values())
         self._results: dict[tuple[bytes, int | None], ActivationResult] = {}
+        # The empty id stands for the state of a run before its first activation.
         self._states: dict[bytes, Rows] = {b"": {}}
         self._bytes = 0
 
