@@ -189,6 +189,7 @@ class Callees:
         self._binding.problems += [Problem(f"task {task.name}", text, _ADVICE) for text in texts]
         recorded = {"id": FOR_ALL_WORKERS, **expected}
         if "application" in deployed and not is_loose:
+            # The caller follows the task's owner in each of these options that its own declaration does not set.
             recorded["owner_options"] = sorted(
                 _OWNER_OPTIONS.difference(task.given_options if task.is_external else ())
             )

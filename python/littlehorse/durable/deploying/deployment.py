@@ -88,6 +88,7 @@ class Deployment:
         for definition in listed:
             if isinstance(definition, WorkflowDefinition):
                 self._add_workflow(definition, {})
+        # Listed tasks replace those that the workflows call, except that an application's declaration replaces nothing.
         listed_tasks: dict[str, AnyTask] = {}
         for definition in listed:
             if isinstance(definition, TaskDefinition):
@@ -313,6 +314,7 @@ class Deployment:
 
     def _register_functions(self, config: LHConfig, plan: Plan, replaced: Collection[str]) -> None:
         """Registers the tasks and workflows for which no higher release is in force."""
+        # This is read before the registration, because signing may create a key that only this machine has.
         had_key = bool(Trust.of(config, "").report().key_ids) if self._workflows else True
         call = calls_on(config.channel(), CALL_SECONDS)
         for task in self.tasks.values():
@@ -367,6 +369,7 @@ def _add_task(tasks: dict[str, AnyTask], task: AnyTask) -> None:
     known = tasks.setdefault(task.name, task)
     if known.application == task.application or not (known.is_external or task.is_external):
         _require_same(known, task)
+    # A TaskMethod is a method without its object, so the same task with an object replaces it.
     may_have_object = isinstance(known, TaskMethod)
     if (known.is_external or may_have_object) and not task.is_external:
         tasks[task.name] = task

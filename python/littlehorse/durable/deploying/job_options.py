@@ -1,5 +1,7 @@
 """Stores the options of a task for the jobs that are started without its function, as by a schedule (09/E-1637).
 
+A *job* is a call of a task from outside any workflow.
+
 A client that has imported a task reads its retries and timeout from the decorator. A schedule or a call by name cannot
 do that, so the options are also stored on the server, in the workflow `task-NAME` (see `job_workflow.py`).
 """

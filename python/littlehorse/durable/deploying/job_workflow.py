@@ -11,6 +11,9 @@ workflow therefore has one branch for each combination of options that its jobs 
 A job with new options registers a new version, which keeps all earlier branches. So the latest version serves all
 callers. A run that is started without options, as by a schedule, takes the branch with the options of the task's
 decorator, and never the branch of another caller.
+
+In this module, a *branch* is a case of that `if`, and not an asyncio task. The *call rules* of a task say whether its
+calls need an argument binding, which travels in the input BINDING_INPUT.
 """
 
 from __future__ import annotations
@@ -397,6 +400,7 @@ def _branches_of(thread: ThreadSpec) -> list[_Branch]:
     names.sort(key=lambda name: (len(name), name))
     branches = []
     for task in (thread.nodes[name].task for name in names):
+        # The task's inputs are the first variables of the thread. A literal in place of such a variable is a None.
         inputs = zip(thread.variable_defs, task.variables, strict=False)
         nulls = tuple(variable.var_def.name for variable, input in inputs if input.HasField("literal_value"))
         backoff = Backoff.from_message(task.exponential_backoff) if task.retries else DEFAULT_BACKOFF

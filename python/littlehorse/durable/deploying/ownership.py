@@ -1,4 +1,9 @@
-"""Claims the definitions of a deployment for their applications, and deletes those that have left the code."""
+"""Claims the definitions of a deployment for their applications, and deletes those that have left the code.
+
+To *claim* a definition is to record an application as its owner, which has nothing to do with the claim of a task. The
+first *companion* of a definition is generated for it, such as the workflow `task-NAME` for the jobs of a task. A *job*
+is a call of a task from outside any workflow.
+"""
 
 from __future__ import annotations
 

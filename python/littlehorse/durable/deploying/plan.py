@@ -1,4 +1,9 @@
-"""Works out and applies what a deployment changes besides its functions: owners, schedules, limits and bindings."""
+"""Works out and applies what a deployment changes besides its functions: owners, schedules, limits and bindings.
+
+A *binding* records which schemas and versions a workflow expects of the functions of other programs (`callees.py`). A
+*release* is the number of a deployment, which keeps an older deployment from replacing a newer (`releases.py`). To
+*claim* a name is to record an application as its owner, and to *prune* is to delete what has left the code.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +69,8 @@ class Plan:
         for definition in self._deployment.definitions:
             yield Ownership(kind=kind_of(definition), name=definition.name, application=definition.application)
         for workflow in self._deployment.registrations:
-            for name in (name for name in workflow.compiled.steps if origin_of("task", name) is None):  # of an agent
+            # The tasks of an agent need an owner of their own. A generated task follows the owner of its workflow.
+            for name in (name for name in workflow.compiled.steps if origin_of("task", name) is None):
                 yield Ownership(kind="task", name=name, application=workflow.definition.application)
         source = self._deployment.source
         for kind, name in source.built:
@@ -190,6 +196,8 @@ class Plan:
 
     def bind(self, workflow: Registration) -> None:
         """Binds a workflow to the functions of other applications, including those that were just registered."""
+        # Children are registered before their parents. So a child that is not registered yet is this workflow itself or
+        # an ancestor, and cannot be bound.
         later = self._deployment.registrations[self._deployment.registrations.index(workflow) :]
         ancestors = [child for child in workflow.compiled.children if child.name in {other.name for other in later}]
         workflow.binding = Callees(

@@ -70,6 +70,7 @@ class Registration(Workflow):
         self.form_versions: dict[str, int] = {}
         """The version of each UserTaskDef that the workflow uses, by name."""
         self.binding = Binding()
+        """The schemas and major versions that the workflow expects of other programs (`callees.py`)."""
         self.keeps_callers = False
         """Whether the check has found that all callers can read the new result despite its added or renamed fields.
 
@@ -105,6 +106,7 @@ class Registration(Workflow):
         tasks = schemas["tasks"]
         tasks |= {name: dict(expected) for name, expected in self.binding.tasks.items()}
         for name, needed in self.raised.items():
+            # The suffix makes the server pass these schemas to every worker, so that each checks its exceptions.
             tasks[name] |= {"raised": needed, "id": tasks[name]["id"] + FOR_ALL_WORKERS}
         if self.exceptions:
             schemas["exceptions"] = self.exceptions

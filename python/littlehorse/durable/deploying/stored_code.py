@@ -7,6 +7,9 @@ of their keys, and compares it with the signatures of each version.
 
 A *stray worker* is a worker that lacks the key of its application's other workers. The server stores its report
 separately.
+
+The *code key* is the key in LHC_CODE_KEY. A signature that `adopts_runs` is an operator's statement that the stored
+states of a version's runs may be trusted, although no worker with that key has signed them.
 """
 
 from __future__ import annotations
@@ -103,6 +106,7 @@ class ExpectedWorkers:
         return reports
 
     def _accepts_own_key(self, workers: WorkerTrust) -> bool:
+        # The first key is the key with which this process signs.
         return any(key_id in workers.key_ids for key_id in self._trust.report().key_ids[:1])
 
     @property
@@ -137,6 +141,7 @@ class ExpectedWorkers:
         # An earlier release has made the signature without a key id, and with a key that this process lacks.
         if signer is None and not signature.key_id:
             return any(key_id not in own_ids for key_id in self._workers.key_ids)
+        # This process has the named key, and the signature does not match it, so the signature is invalid.
         if signer is None and signature.key_id in own_ids:
             return False
         return (signer or signature.key_id) in self._workers.key_ids

@@ -89,8 +89,8 @@ def function_id(stored: Mapping[str, Any]) -> str:
 def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
     """Adds to a task's schemas the input schemas of earlier deployments that had fields which are gone now.
 
-    A job may still arrive with such a field. The earlier schemas let a worker decline that job instead of dropping the
-    field (04/E-1405).
+    A job, which is a call of the task from outside any workflow, may still arrive with such a field. The earlier
+    schemas let a worker decline that job instead of dropping the field (04/E-1405).
     """
     deployed = filter(None, (stored.get("inputs"), *stored.get("earlier", ())))
     earlier = [inputs for inputs in deployed if _has_further_fields(inputs, schemas["inputs"])]
@@ -100,6 +100,7 @@ def _with_earlier(schemas: dict[str, Any], stored: Mapping[str, Any]) -> dict[st
 
 
 def _has_further_fields(old: Schema, new: Schema) -> bool:
+    # A path with one part is a whole parameter, and not a field.
     return any(found.kind is Kind.DROPPED and len(found.path) > 1 for found in differences(old, new))
 
 

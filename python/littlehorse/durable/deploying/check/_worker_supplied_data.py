@@ -9,6 +9,8 @@ A deployment therefore records digests of the statements that define such data, 
 statements use. A later deployment reports a breaking change if a recorded digest is missing from its own source. Each
 entry of a table has its own digest, so that a release can still add a plan or a setting. The digests cover only the
 source, and never the values in the environment.
+
+The *words* of a workflow are the names that occur in its frozen code. They approximate which fields a run may read.
 """
 
 from __future__ import annotations
@@ -116,6 +118,7 @@ def _parts_of(variable: Global, origins: Origins, words: Set[str]) -> Iterator[_
             case ast.FunctionDef(body=body):
                 # A function that defines workflows is frozen together with those workflows.
                 if not any(isinstance(node, ast.AsyncFunctionDef) for node in walk(statement)):
+                    # The slice skips a docstring, whose edit changes nothing for a run.
                     for node in body[ast.get_docstring(statement) is not None :]:
                         yield from _split(node, "", words)
             case ast.AsyncFunctionDef() | ast.Import() | ast.ImportFrom():

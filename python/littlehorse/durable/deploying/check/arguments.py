@@ -25,6 +25,8 @@ def may_pass(bundle: Bundle, task: str, parameter: str, position: int) -> bool:
         entry: json.dumps([unit.get("rows"), unit.get("attributes"), bundle.data.get(entry)])
         for entry, unit in units.items()
     }
+    # The holders are the units whose stored data contains the task. If another unit refers to a holder, the task may be
+    # called under a name that this search does not see.
     holders = {entry for entry, rows in stored.items() if json.dumps(task) in rows and '"rt:Definition"' in rows}
     is_nested = any(f'"{holder}"' in rows for holder in holders for rows in stored.values())
     if not holders or is_nested:

@@ -63,6 +63,7 @@ def defaulted_fields(expected: Mapping[str, Schemas], new: Mapping[str, Schemas]
     for name, schemas in expected.items():
         if name in new:
             found = differences(schemas["inputs"], new[name]["inputs"])
+            # A path with one part is a parameter. Only the fields inside an argument can come from another function.
             defaulted |= defaulted_in([difference for difference in found if len(difference.path) > 1], name)
     return defaulted
 
@@ -173,6 +174,7 @@ def passed_on_problems(name: str, expected: Schemas, stored: Schemas, defaulted:
 
 def newly_validated(old: Schema, new: Schema) -> list[str]:
     """Returns the names of the models that have gained their first validator. No schema shows what it refuses."""
+    # A model is marked with OWN_DEFAULTS exactly if it has validators.
     plain = {name for name, model in old.get("$defs", {}).items() if not model.get(OWN_DEFAULTS)}
     return [model["title"] for name, model in new.get("$defs", {}).items() if model.get(OWN_DEFAULTS) and name in plain]
 
@@ -250,7 +252,8 @@ def _content_texts(old: Schema, new: Schema, defaulted: Defaulted) -> Iterator[s
     A type that only gets wider is no problem. The server checks a content against the version of its run, so the sender
     of a new kind of value gets an error, and the run is unaffected.
     """
-    sent = _without_aliases(new)  # no sender knows the version of a run
+    # A sender does not know the version of a run, so it cannot use a former name for the run's sake.
+    sent = _without_aliases(new)
     found = differences(sent, old)
     is_wider = all(difference.kind in _ADAPTED for difference in differences(old, sent))
     breaking: list[Difference] = []
@@ -309,6 +312,7 @@ def renewed_child_problems(
     for node in version.nodes:
         name = node.run_child_wf.wf_spec_name
         majors = {child.spec.id.major_version for child in renewing if child.workflow == name}
+        # The major version -1 stands for the latest version.
         may_renew = majors and node.run_child_wf.major_version in (-1, *majors)
         expected = version.schemas.get("children", {}).get(name)
         if may_renew and expected and new.get(name) and DETACHED not in _marks(node):

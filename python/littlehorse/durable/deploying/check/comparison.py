@@ -6,7 +6,8 @@ two kinds of versions. The frozen code of an *own* version is executed by the wo
 only calls this program's functions, or exchanges events with it.
 
 Many methods collect *defaulted* fields: new fields that an old version does not send. `boundaries.py` explains why they
-matter.
+matter. A version has the key `id` in the schemas of each task whose workers must compare these schemas with their own.
+A *resumable* version has frozen code, unlike the WfSpecs of earlier releases.
 """
 
 from __future__ import annotations
@@ -354,6 +355,7 @@ class DeploymentCheck:
             yield from self._removals.problems(version, expected if version.schemas else version.queues)
             return
         yield from boundaries.content_problems(version.schemas, self._workflows.get(version.workflow, {}), defaulted)
+        # A version without schemas shows only its task queues. The SDK itself serves the computing tasks.
         needed = internal if version.schemas else [queue for queue in version.queues if COMPUTING_TASK not in queue]
         for name in sorted(name for name in set(needed) - self._served if not self._is_foreign("task", name)):
             advice = "Keep its function, and deploy it with the program"
@@ -407,6 +409,7 @@ class DeploymentCheck:
 
         The signs are that the program has a new workflow, and that the version's workflow has left its module.
         """
+        # `_latest` has None for a workflow that the server does not know yet.
         has_new_workflow = not all(map(self._latest.get, self._workflows))
         if not (has_new_workflow and is_resumable(version.spec) and needs_worker(version.spec)):
             return
@@ -502,6 +505,7 @@ class DeploymentCheck:
         deployed = self._stored.schemas.get(name) or new
         declared = boundaries.with_input_names(expected, self._stored.task_defs.get(name, TaskDef()))
         relied_on = boundaries.as_relied_on(declared, deployed)
+        # A worker renames the fields of a result only if it gets the caller's schemas, and these declare the fields.
         renames = "id" in expected and relied_on["result"] is declared["result"]
         known = set(boundaries.task_problems(name, relied_on, deployed, {}, renames_result=renames))
         for problem in boundaries.task_problems(name, relied_on, new, defaulted, is_kept, renames):

@@ -23,6 +23,7 @@ class WaitGraph:
         self._call = call
         self._requests = requests
         self._children: dict[str, list[str]] = {}
+        # For each shared limit at which runs wait for a permit, the names of the workflows that share it.
         self._pools = {
             limit.name: [name for _, name in subjects_of(limit)]
             for limit in limits

@@ -207,6 +207,7 @@ class _Proof:
             return self.holds(given[path[0]], path[1:])
         if original is not None:
             return self.holds(original, path)
+        # The constructor was not given this field, so it has its default. Nothing is known about that default's parts.
         return len(path) == 1
 
     def is_confined(self, other_fields: set[str], readable: str | None) -> bool:

@@ -78,6 +78,7 @@ def former_names(caught: Caught, raised: Raised) -> dict[str, list[str]]:
         for names in classes:
             words = set(map(without_module, names))
             module = names[0].rpartition(".")[0]
+            # A word is a class name without its module. Both sides mean the same class if they share any word.
             for word in (words | own_words) - {without_module(catcher)} if words & own_words else ():
                 found.setdefault(f"{module}.{word}", set()).add(catcher)
     return {name: sorted(found[name]) for name in sorted(found)}

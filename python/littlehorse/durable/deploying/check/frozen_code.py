@@ -1,4 +1,8 @@
-"""Finds whether the workers of a deployment would trust the stored code of a version, and have what it needs."""
+"""Finds whether the workers of a deployment would trust the stored code of a version, and have what it needs.
+
+A worker executes code other than its own only if it *trusts* that code, usually because it is signed with the worker's
+code key (`stored_code.py`). A *resumable* version has frozen code, unlike the WfSpecs of earlier releases.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ class CodeCheck:
         self._names = names
         self._workers: dict[str, ExpectedWorkers] = {}
         self._last_read: dict[Version, Bundle | None] = {}
-        """The bundle that was read last. One is enough, because the versions are checked one after another."""
+        """The bundle that was read last. That suffices, because the versions are checked one after another."""
 
     def _bundle(self, version: Version) -> Bundle | None:
         """Returns the stored code of a version, if it has any. Raises grpc.RpcError and ValueError."""

@@ -68,6 +68,7 @@ def words_in(data: object) -> set[str]:
         if isinstance(part, str):
             texts.add(part)
         elif isinstance(part, dict):
+            # The name of a parameter or a keyword, and an attribute that is only assigned, are never read by that name.
             if "arg" in part:
                 part = part | {"arg": None}
             if "attr" in part and "ctx" in part:  # a stored tree has no `ctx` for a read
@@ -143,7 +144,8 @@ def _worker_supplied_units(bundle: Bundle) -> list[WorkerSuppliedUnit]:
 def record_worker_supplied(bundle: Bundle, package: str) -> None:
     """Records the parameters of the worker-supplied functions and classes that a workflow may call.
 
-    It also records the attributes that the workflow may read from its services.
+    It also records the attributes that the workflow may read from its *services*: the worker-supplied objects whose
+    methods it awaits (`durable/services.py`).
     """
     project = Project(package)
     parameters = {}
@@ -221,6 +223,7 @@ def _namespaces(module: str) -> list[dict[str, object]]:
 
 def has_left_module(workflow: str, bundle: Bundle) -> bool:
     """Returns whether the module of a version's function is imported, but no longer has a workflow of that name."""
+    # The first unit of a bundle is its workflow function.
     function = bundle.code["units"][0]
     assert "namespace" in function
     namespaces = _namespaces(bundle.code["namespaces"][function["namespace"]]["module"])

@@ -52,5 +52,6 @@ def remaining_calls(version: Version, bundle: Bundle) -> set[str] | None:
 def _node_names(site: versions.Site, bundle: Bundle) -> set[str]:
     """Returns the nodes of the operation that an await calls directly."""
     nodes = bundle.code["nodes"]
+    # An await with several call sites, such as that of a `gather`, has no direct call, and gives the empty set.
     own = [name for name in site.nodes if nodes[name]["place"] == nodes[site.nodes[0]]["place"]]
     return {*own, *(nodes[name]["awaited"] for name in own)} if len(own) == len(site.nodes) else set()

@@ -1,4 +1,7 @@
-"""Finds the tasks and workflows that have left the code of an application, and are still needed (02/E-4207)."""
+"""Finds the tasks and workflows that have left the code of an application, and are still needed (02/E-4207).
+
+To *prune* is to delete such definitions from the server, as `lh deploy --prune` does.
+"""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ def check_receivers(new: list[Receiver], specs: Iterable[WfSpec], owners: Owners
         earlier = [it.schema for it in stored if (it.event, it.workflow) == (own.event, own.workflow)]
         others = [it for it in (*stored, *new) if it.event == own.event and it.application != own.application]
         if others and not shares_event(own.application, own.event):
-            # The application that came first must stay deployable.
+            # A workflow that already receives the event only gets a note, because its application must stay deployable.
             (findings.notes if earlier else findings.conflicts).append(_collision_text(own, others[0]))
         if own.schema not in earlier:
             problems = dict.fromkeys(problem for other in others for problem in _disagreements(own, other))

@@ -60,6 +60,7 @@ class TaskDefCheck:
         """Warns if a task has the name of another function, which a workflow outside the deployment calls."""
         path = function_path(task)
         stored_path = self.schemas[task.name].get("function", path)
+        # If an application owns the task, the check of owners already reports a second use of its name.
         if stored_path == path or "application" in self.schemas[task.name]:
             return
         callers = self._call("SearchWfSpec", SearchWfSpecRequest(task_def_name=task.name)).results

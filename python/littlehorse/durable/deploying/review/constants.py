@@ -1,4 +1,8 @@
-"""Writes the rows of a stored constant much as Python would, without building its objects."""
+"""Writes the rows of a stored constant much as Python would, without building its objects.
+
+A constant is stored as a list of rows, one for each object. A row is a list that begins with a tag, such as `["list",
+1, 2]`. `[N]` refers to the row with the number N, counted from 1, and row 1 is a list with the value.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,8 @@ example, if a loop begins in block n, its `else` is block n + 1, and the code af
 The numbers only say where to look, because the blocks may not come from our compiler. A jump is removed only if the
 rebuilt statements lead to the same block, and each block must be used exactly once. So the result always does what the
 blocks do. If the blocks have any other shape, UnknownShape is raised, and the reviewer sees the blocks themselves.
+
+In lowered code, `_f_` is the frame, `_v_` is the result of the last await, and `_rt_` is the package `machine/`.
 """
 
 from __future__ import annotations
@@ -63,6 +65,7 @@ def nested_statements(dispatch: Body) -> Body:
     `dispatch` is the body of the lowered step function: the `if _f_.pc ...` statements that contain the blocks.
     """
     blocks: dict[int, Body] = {}
+    # At the outermost level, any block number is possible.
     _collect_blocks(dispatch, range(1 << 30), blocks)
     body = _Nesting(blocks).from_block(0, _Surroundings())
     # No code may be left over, because a stored state could resume at a block that no jump leads to. The only exception
@@ -116,6 +119,7 @@ class _Nesting:
         self._blocks = blocks
         nodes = own_nodes(*(node for block in blocks.values() for node in block))
         self._arrivals = Counter(jump.block for jump in map(_jump_in, nodes) if jump)
+        """The number of jumps to each block. The start of a loop, for example, has more than one."""
 
     def from_block(self, number: int, around: _Surroundings) -> Body:
         return self._sequence(self._take(number), around)
@@ -193,6 +197,7 @@ class _Nesting:
 
     def _condition(self, skips: ast.expr, jump: _Jump, rest: Body, around: _Surroundings) -> tuple[Body, int]:
         has_else = self._arrivals[jump.block] == 1  # otherwise it is an `and` or an `or`
+        # If the jump leads to an `else`, the code after the statement is in the next block.
         end = jump.block + has_else
         body = self._sequence(rest, around.until(end))
         orelse = self.from_block(jump.block, around.until(end)) if has_else else []

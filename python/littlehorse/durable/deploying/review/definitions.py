@@ -1,4 +1,8 @@
-"""Turns the stored tree of a function or a class back into the Python from which it was compiled."""
+"""Turns the stored tree of a function or a class back into the Python from which it was compiled.
+
+In stored code, `_f_` is the frame, `_rt_` is the package `machine/`, and `_live_` has the worker-supplied objects. The
+*step function* holds the blocks of a lowered function.
+"""
 
 from __future__ import annotations
 

@@ -99,6 +99,7 @@ class Units:
         name = self.name_of(entry, module)
         names = {stored: _as_written(stored) for stored in namespace["names"]}
         names |= {other: self.name_of(other) for other, stored in self._units.items() if stored["kind"] == "live"}
+        # Line numbers do not affect the text, so every node gets line 1.
         source = source_of(tree_of(unit["tree"], itertools.repeat(1)), names)
         has_name = any(head in source for head in (f"def {name}(", f"class {name}(", f"class {name}:"))
         lines = [source] if has_name else [f"# {name}", source]
