@@ -5,6 +5,10 @@ earlier release has started, it must therefore reproduce that release's bundle f
 
 Each constant below selects the behaviour of some earlier releases. For most workflows, they all give the same bundle.
 So a further variant is compiled only if a result shows that it would differ.
+
+A *setting* is a global whose value may differ between machines, such as a value from the environment. A variant either
+*stores* its value in the bundle, or leaves it to the worker. A *service* is a setting whose code the workflow awaits. A
+variant that *goes by folders* tells the project's modules from libraries by their folders alone.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@
 
 The first compilation stores all settings, and thereby finds them. If there are any, a second compilation makes them
 worker-supplied. If that is refused, bisection finds the settings that must stay stored.
+
+A *setting* is a global whose value may differ between machines. A *choice* is a setting that holds code or another
+object which the environment has chosen (`freezing/settings/choices.py`).
 """
 
 from __future__ import annotations

@@ -256,6 +256,7 @@ def _is_changed(unit: Unit) -> bool:
         return True
     stored = unit.stored
     if stored["kind"] == "value":
+        # The first row only wraps the value. Further rows are objects that have an identity.
         return len(stored.get("rows") or unit.data or ()) > 1
     if unit.tree is None:
         return False

@@ -2,6 +2,9 @@
 
 Freezing can find out too late that an earlier decision was wrong, for example that a constant is changed by a module
 that it reaches later. It does not undo its work. It records a *revision*, and starts again with that knowledge.
+
+A *setting* is a global whose value may differ between machines, and a *service* is a setting whose code the workflow
+awaits.
 """
 
 from __future__ import annotations
@@ -53,6 +56,7 @@ class FreezingChoices:
     reads_untyped_events: bool = False
     """Whether a `receive` without an annotation returns the content. Up to 0.3.0, it returned None."""
     may_stand_alone: bool = True
+    """Whether the compiler may try to make the workflow standalone."""
     masks_secret_answers: bool = False
     """Whether a user task is masked if its form has a secret type. That can cost the workflow its shortcuts."""
     keeps_protocol_methods: bool = False

@@ -14,6 +14,10 @@
 
 The digests of the bundle go into the WfSpec last. Passes record refusals instead of raising them, so that one error
 lists them all.
+
+A *refusal* is a reason why the workflow cannot be deployed. The *expansion* rewrites a workflow that may be standalone
+with the few kinds of statements that shortcuts support. A *setting* is a global whose value may differ between
+machines.
 """
 
 from __future__ import annotations
@@ -404,6 +408,7 @@ def _add_shortcuts(
                 only_corrects,
                 choices.keeps_tuple_slices,
             )
+        # This line is reached only if `optional_analysis` has caught an error of the search.
         raise _ShortcutsFailed
     if expansion is not None:
         raise NeedsWorker(workflow.location.line)
@@ -515,7 +520,7 @@ def _bundle(
         "shortcuts": shortcuts.stored,
         "external": sorted(task.name for task in tasks if task.is_external),
         "aliases": {alias: class_name(cls) for cls in exceptions for alias in other_class_names(cls)},
-        "machine": 1,  # the lowest that suffices, so that older workers serve what they can
+        "machine": 1,  # the lowest version of `machine/` that suffices, so older workers can serve it
         "units": stored.units,
         "namespaces": freezer.namespaces,
         "functions": stored.functions,

@@ -3,6 +3,9 @@
 Different releases may compile the same source to different bundles, which are its *variants*. A worker without a key
 for signed code executes only code that it has compiled itself. So it needs the earlier variants for the runs that began
 before its upgrade, and for nothing else.
+
+A *setting* is a global whose value may differ between machines. A variant either stores its value, or leaves it to the
+worker.
 """
 
 from __future__ import annotations

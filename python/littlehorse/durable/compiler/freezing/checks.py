@@ -105,6 +105,7 @@ class Checks(Lookup):
         if binding is None:
             return
         is_container = isinstance(binding.value, (list, dict, set)) or type(binding.value).__name__ == "deque"
+        # The last part of the path names the assigned attribute. It is empty if an item or a method makes the change.
         if path[-1] or is_container:
             self._refuse(NOT_A_VARIABLE.format(path[0]), node)
 

@@ -82,6 +82,7 @@ def type_expression(statements: list[ast.stmt]) -> ast.AST | None:
 
 def call_rules(definition: AnyDefinition) -> CallRules:
     """Returns the rules for calling a task or a workflow in the variant that is being compiled."""
+    # The variants that store settings are older than call rules, and must keep their bundles.
     rules = PLAIN_CALLS if stores_settings.get() else definition.call_rules
     is_imported = definition.application and compiled_application.get() not in (None, definition.application)
     if definition.is_external or not is_imported:
@@ -159,7 +160,9 @@ class ConstantTable(Table):
         if rows is not None:
             return rows
         stand_in.parameters = tuple(
-            parameter[:4] if self.rows(parameter) is None else parameter for parameter in stand_in.parameters
+            # The fifth item of a parameter is its default.
+            parameter[:4] if self.rows(parameter) is None else parameter
+            for parameter in stand_in.parameters
         )
         return self.rows(stand_in) or []
 

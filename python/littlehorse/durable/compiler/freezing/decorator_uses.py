@@ -5,6 +5,9 @@
 
 The library's own wrapper is a native coroutine, in which a run cannot wait. So the frozen code reads the options of the
 decorator, its *policy*, and gives them to a replacement in `library/decorators`. `decorators.py` lists all cases.
+
+A *strategy* is one of tenacity's objects in these options, such as `stop_after_attempt(3)`. A *setting* is a global
+whose value may differ between machines.
 """
 
 from __future__ import annotations

@@ -12,6 +12,9 @@ options of the wrapper, which are its *policy*, and freezes a replacement that f
 
 If the options read a setting, the constant also has the path at which a worker finds its own options
 (`durable/policy_settings.py`).
+
+A *setting* is a global whose value may differ between machines, and a *strategy* is one of tenacity's objects in a
+policy, such as `stop_after_attempt(3)`.
 """
 
 from __future__ import annotations

@@ -4,6 +4,10 @@
 (`references.py`), which calls `entry_of` for each global name in it. For a constant, it writes rows (`constants.py`),
 which calls `entry_of` for each class and function in it. The units are numbered in the order of these calls, which is
 therefore part of the digest.
+
+Some findings invalidate units that already exist, such as a class that turns out to need the worker's program. They are
+recorded as *revisions*, and freezing starts again with them. The *origin* of a unit says whether its value is a
+literal, was computed at import, or may change. A *policy* is the options of a library's decorator (`decorators.py`).
 """
 
 from __future__ import annotations
@@ -346,6 +350,7 @@ class Freezer(UnitTable):
         )
         self._freeze(unit, tree)
         attributes = {name: value for name, value in vars(function).items() if name != "__type_params__"}
+        # `functools.wraps` has copied these attributes from tenacity's wrapper, which the frozen code replaces.
         if "retry_with" in attributes and self._policy_of(inspect.unwrap(function, stop=self._policy_of)):
             attributes = {name: attributes[name] for name in attributes if name not in decorators.WRAPPER_ATTRIBUTES}
         stored["attributes"] = self._attribute_entries(unit, attributes)
@@ -530,7 +535,8 @@ def _is_literal_in_closure(value: object, variable: Global | None, user: Unit) -
 def _is_constant(unit: Unit, origin: Origin) -> bool:
     """Returns whether a value is frozen: a literal always is, and a computed value if a coroutine reads it."""
     is_in_closure = unit.variable is not None and isinstance(unit.variable.namespace, Cells)
-    if is_in_closure and isinstance(unit.value, (list, dict, set)):  # a list of a test, or the memory of a decorator
+    # A container in a closure is usually filled later, like the list of a test or the cache of a decorator.
+    if is_in_closure and isinstance(unit.value, (list, dict, set)):
         return False
     return origin is Origin.LITERAL or (unit.is_needed and origin is Origin.COMPUTED)
 

@@ -5,6 +5,9 @@ its end has to be frozen.
 
 `Lookup` is the base class of the visitor that freezes one unit. Its subclass `Checks` adds the refusals, and
 `DecoratorUses` and `References` add the rewriting.
+
+A *choice* is a variable whose object the environment may have chosen (`settings/choices.py`). A *computed* record is a
+dataclass or a model that was created at import, and does not consist of literals alone.
 """
 
 from __future__ import annotations
@@ -175,7 +178,8 @@ class Lookup(ScopedTransformer):
             return self._unless_chosen(
                 Binding(name, value, Global(vars(owner), attribute), is_substituted or is_frozen)
             )
-        if outer.variable is not None and self._is_computed_field(outer, attribute):  # other fields may be secrets
+        # Only this field is frozen, because the other fields of the record may be secrets.
+        if outer.variable is not None and self._is_computed_field(outer, attribute):
             self._table.computed_records.setdefault(id(vars(owner)), outer.variable)
             return Binding(name, vars(owner)[attribute], Global(vars(owner), attribute), replaces_path=True)
         return None
@@ -219,6 +223,7 @@ class Lookup(ScopedTransformer):
 
     def _is_frozen_module(self, name: str) -> bool:
         top = name.partition(".")[0]
+        # The first part of a relative import is empty, and such an import stays within the project.
         return not top or top in _REPLACED_MODULES or self._table.project.has_module(name)
 
     def _execute_import(self, statement: Import, module: str, function: NamedFunction) -> list[Binding] | None:

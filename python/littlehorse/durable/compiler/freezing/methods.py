@@ -37,9 +37,9 @@ class Methods:
         self.awaited: set[str] = set()
         self.deferred: list[DeferredMethod] = []
         self.refusals: list[tuple[str, Callable[[], None]]] = []
-        """The refusals inside methods, with the name of each method.
+        """For each compile error inside a method: the method's name, and a function that records the error.
 
-        They count only if the code awaits that name, because a mere mention may refer to another object.
+        Such an error counts only if the code awaits that name, because a mere mention may refer to another object.
         """
 
     def add_mentions(self, other: Methods) -> None:
@@ -65,9 +65,10 @@ class Methods:
         return members.intersection(method.tree.name for method in self.deferred)
 
     def finish(self, kept_names: Collection[str]) -> None:
-        """Removes the methods that are still deferred from their classes, and records the refusals that count.
+        """Removes the methods that are still deferred from their classes, and records the errors that count.
 
-        A method with one of the `kept_names` leaves a placeholder, which no frozen code calls.
+        A method with one of the `kept_names` leaves a placeholder. No frozen code calls it, but `isinstance` with a
+        runtime protocol must still find a member of that name.
         """
         for owner, tree, _ in self.deferred:
             remaining = [statement for statement in owner.body if statement is not tree]

@@ -177,7 +177,8 @@ class References(DecoratorUses):
         """Resolves a name."""
         variables = self._unit.variables
         is_read = isinstance(node.ctx, ast.Load)
-        if is_read and node.id in variables and isinstance(self.owner_of(node.id), ast.ClassDef):  # `date: date = None`
+        # In a class body, a name may be both a field and a global, as in `date: date = None`.
+        if is_read and node.id in variables and isinstance(self.owner_of(node.id), ast.ClassDef):
             self._global_name(node.id, self._entry_of(variables[node.id], Global(variables, node.id)))
         binding = self._lookup(node.id)
         if binding is not None and binding.is_choice and is_read:

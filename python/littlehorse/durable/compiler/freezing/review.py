@@ -1,7 +1,7 @@
 """Finds the constants and classes that must stay worker-supplied, where only all units together show it.
 
 A constant can be frozen until a function in a later module turns out to change it. A class can be frozen until a
-worker-supplied object turns out to use it (`worker_supplied.py`). The review records such findings as revisions, and
+worker-supplied object turns out to use it (`worker_supplied.py`). The review records such findings as *revisions*, and
 freezing then starts again.
 """
 
@@ -27,6 +27,7 @@ def review(table: UnitTable) -> set[str]:
     frozen = [unit for unit in table.units if unit.kind != "live"]
     imports = {unit.stored["module"]: unit.value for unit in frozen if unit.stored["kind"] == "import"}
     roots = [unit.variable for unit in table.units if unit.kind == "live" and unit.variable]
+    # `Reach` starts from variables, so each imported module is put into a variable without a name.
     roots += [Global({"": value}, "") for value in imports.values() if isinstance(value, ModuleType)]
     reach = Reach(roots, table.project, table.origins)
     namespaces = [globals_of(definition.function.__module__) for definition in table.definitions.values()]

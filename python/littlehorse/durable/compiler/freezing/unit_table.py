@@ -1,4 +1,8 @@
-"""Holds the units of one workflow while they are collected. `freezer.py` decides which unit an object gets."""
+"""Holds the units of one workflow while they are collected. `freezer.py` decides which unit an object gets.
+
+A *setting* is a global whose value may differ between machines, and a *service* is a setting whose code the workflow
+awaits. A *policy* is the options of a library's decorator (`decorators.py`).
+"""
 
 from __future__ import annotations
 
@@ -179,6 +183,7 @@ class UnitTable(abc.ABC):
             name = variable.name
         if not module and isinstance(variable.namespace, Cells):
             module = variable.namespace.label
+        # Two different variables with the same module and name are told apart by appended quotes.
         while self._worker_supplied_variables.setdefault((module, name), variable.key) != variable.key:
             name += "'"
         unit.variable = variable

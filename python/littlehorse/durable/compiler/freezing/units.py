@@ -84,6 +84,7 @@ class Cells(dict[str, object]):
             for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
             if not name.startswith("__class")
         }
+        # An empty cell has no referents, and reading its contents would raise.
         super().__init__((name, cell.cell_contents) for name, cell in self.cells.items() if gc.get_referents(cell))
 
     def __getitem__(self, name: str) -> object:

@@ -18,7 +18,7 @@ Lowering takes two passes, because the search for shortcuts reads the blocks bef
 | `functions.py` | the first pass: gives each function of a definition its blocks |
 | `comprehensions.py` | turns comprehensions that await or outlive their statement into functions |
 | `statements.py`, `expressions.py`, `blocks.py` | build the blocks of one function |
-| `repetition.py` | decides which statements a repair may evaluate again |
+| `repetition.py` | decides which statements a correction may evaluate again |
 | `liveness.py` | finds the variables that are read after each await |
 | `assembly.py` | the second pass: turns the blocks into Python functions |
 | `tracked.py` | makes them report which objects they use |

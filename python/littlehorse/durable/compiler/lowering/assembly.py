@@ -2,6 +2,8 @@
 
 The result keeps the name and the parameters of the function, and returns a frame. Its inner function, the *step*,
 executes the block whose number is in `_f_.pc`. `lowering/__init__.py` shows an example.
+
+In the generated code, `_f_` is the frame and `_v_` is the result of the last await.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Holds the blocks of a function while they are built.
 
 `Blocks` is the base class of the builder. Its subclasses `Expressions` and `Statements` add the rules for lowering.
+
+In the generated code, `_f_` is the frame and `_v_` is the result of the last await.
 """
 
 from __future__ import annotations

@@ -28,6 +28,7 @@ _CONSUMERS = frozenset((
     "update", "Counter", "deque",
 ))  # fmt: skip
 """Functions that do not keep their first argument. A generator expression in that position can stay native."""
+# `{*()}` is an empty set that does not depend on the name `set`, which the function may have rebound.
 _EMPTY_RESULTS = {ast.ListComp: "[]", ast.DictComp: "{}", ast.SetComp: "{*()}"}
 
 

@@ -6,6 +6,8 @@
 
 Whatever Python evaluates before an `await` is kept in a hidden variable, because it must not be evaluated again, and
 because the objects that it reads may change while the function waits.
+
+In the generated code, `_v_` is the result of the last await.
 """
 
 from __future__ import annotations
@@ -165,6 +167,7 @@ class Expressions(Blocks, abc.ABC):
             return node
         if isinstance(node, ast.FormattedValue):
             text = self._keep(ast.copy_location(ast.JoinedStr([node]), node))
+            # -1 means no conversion such as `!r`. The kept text is already converted and formatted.
             return ast.copy_location(ast.FormattedValue(text, -1, None), node)
         if isinstance(node, ast.Slice):
             node.lower = node.lower and self._keep(node.lower)

@@ -1,4 +1,4 @@
-"""Decides whether a repair may evaluate the arguments of an await a second time (03/E-1416).
+"""Decides whether a correction may evaluate the arguments of an await a second time (03/E-1416).
 
 After a variable is corrected, a worker executes the waiting statement again, so that the call gets the new value. That
 is safe only if evaluating the arguments has no side effects:

@@ -12,6 +12,8 @@ with jumps between them:
 statement adds its handler to `_f_.blocks`, and the frame goes there when an exception or a jump leaves it.
 
 Blocks are numbered in the order of the calls of `_new_block`, so changing that order changes the digest of a version.
+
+In the generated code, `_f_` is the frame and `_v_` is the result of the last await.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ much:
 1. A helper has variables of its own for each chain of calls.
 2. All calls of a helper share its variables.
 3. Every value derives from every source, which needs no interpretation. It is also the answer if an attempt fails.
+
+A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Collects the sources of values after the interpretation has ended, visiting each `Datum` only once."""
+"""Collects the sources of values after the interpretation has ended, visiting each `Datum` only once.
+
+To find what must be masked, `derivation.py` interprets the workflow abstractly. A `Datum` stands for the objects that
+one piece of code creates, and a value is a set of data. A *source* is where data enters a run, such as a parameter or
+the result of a task.
+"""
 
 from __future__ import annotations
 

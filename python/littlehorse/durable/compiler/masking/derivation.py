@@ -10,6 +10,9 @@ instead of replacing it:
 
 That masks more than necessary, but needs no model of loops, handlers or concurrent branches. The result of code that is
 not frozen is assumed to derive from all its arguments.
+
+A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`). A *datum*
+stands for all objects that one expression creates (`derived_values.py`).
 """
 
 from __future__ import annotations
@@ -261,7 +264,8 @@ class Interpreter(Calls):
         for handler in node.handlers:
             named = handler.type.elts if isinstance(handler.type, (ast.Tuple, ast.List)) else [handler.type]
             caught = set(raised.parts[ANY])
-            if not all(map(_is_own_class, map(static_value, named))):  # the exception of a library may quote
+            # The clause may catch a library's exception, whose message may quote the library's arguments.
+            if not all(map(_is_own_class, map(static_value, named))):
                 caught.add(self._datum(handler, [raised.inputs]))
             if handler.name:
                 self._add(self._variable(handler.name), caught)

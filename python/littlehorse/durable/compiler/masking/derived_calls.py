@@ -8,6 +8,9 @@
 | anything else | a datum that derives from all arguments, as `library_effects.py` says |
 
 The class of an object is often unknown, so a call of a method may lead to each frozen method of that name.
+
+A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`). A *datum*
+stands for all objects that one expression creates (`derived_values.py`).
 """
 
 from __future__ import annotations

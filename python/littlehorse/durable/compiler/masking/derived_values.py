@@ -10,6 +10,8 @@ string contain the source `pin`. Parts and inputs are kept apart because a chang
 reaches everything that contains it.
 
 Sets only grow, so the interpretation ends. That can take cubic time, so each step is paid for from a budget.
+
+A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`).
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@
     await log(str(order))                       # derives from all of `order`
 
 Only a run knows which of these fields have secrets, and whether they are fields at all (`activation/masks/fields.py`).
+
+The *derivation* (`derivation.py`) finds the sources from which each value is computed. A *source* is where data enters
+a run, such as a parameter or the result of a task, and a *datum* stands for the objects that one piece of code creates.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Says what a call of code that is not frozen may do with its arguments, as far as its name tells."""
+"""Says what a call of code that is not frozen may do with its arguments, as far as its name tells.
+
+The analysis of masks (`derivation.py`) needs this to follow a masked value through the calls of libraries. An `Effect`
+here is what such a call does, and has nothing to do with the effects of the server's machine.
+"""
 
 from __future__ import annotations
 
@@ -37,14 +41,17 @@ def _methods(*classes: type) -> set[str]:
     return {name for cls in classes for name in dir(cls) if not name.startswith("_")}
 
 
+# The methods of immutable values, whose results share no object with their arguments.
 _COMPUTING = _methods(str, bytes, int, float, decimal.Decimal, dt.datetime, re.Pattern, re.Match) - {"copy"}
 _STORING = {
     "add", "append", "appendleft", "extend", "extendleft", "insert", "put", "put_nowait", "set", "set_exception",
     "set_result", "setdefault", "subtract", "symmetric_difference_update", "update",
 }  # fmt: skip
 _KNOWN = _COMPUTING | _methods(dict, list, set, collections.deque, collections.Counter, asyncio.Queue, asyncio.Future)
+# Methods that only pass their arguments on, and store them nowhere.
 _PASSING = {"create_task", "debug", "info", "warning", "error", "critical", "log"}
 _COPYING = {"asdict", "astuple", "copy", "deepcopy", "dumps", "model_copy", "model_dump", "replace", "sorted"}
+# Methods whose exceptions may quote an argument, followed by the functions whose exceptions never do.
 _QUOTING = {"decode", "encode", "format", "format_map", "index", "pop", "remove"}
 _SILENT = {"bool", "dict", "enumerate", "isinstance", "len", "list", "repr", "set", "sorted", "str", "tuple", "zip"}
 _CHANGING_FUNCTIONS = re.compile("heap(push|replace|pushpop)|insort(_left|_right)?|set(attr|item)|__setattr__")

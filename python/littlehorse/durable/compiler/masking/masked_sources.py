@@ -8,6 +8,8 @@
 
 Whatever derives from such an outcome is masked too. The exception is a workflow's result that is only computed from the
 outcome. Such a result is *spared*, because the caller must not lose `form.approved` just because `pin` is masked.
+
+A *source* is where data enters a run, such as a parameter or the outcome of a task (`format/flows.py`).
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@
 A node evaluates its arguments after the mutations of the edge. So the first argument can stay the expression `total`,
 and a later correction of `total` changes it too. The edge computes the second argument, and writes it to a hidden
 variable that the node reads.
+
+A *path* is one way through the code from an await to the next, and becomes one edge. A *term* is an expression that the
+server evaluates (`terms.py`), and a *hidden variable* is a variable of the WfSpec that the source does not have.
 """
 
 from __future__ import annotations
@@ -154,6 +157,7 @@ def milliseconds(node: ast.expr, path: Path) -> Term:
         return constant(math.ceil(known * 1000))
     path.require(term("le" if path.is_standalone else "lt", 0, seconds))
     path.require(term("lt", seconds, _SECONDS_MAX))
+    # `-(-x // 1)` rounds up.
     return term("int", term("neg", term("floordiv", term("mul", seconds, -1000), 1)))
 
 
@@ -166,7 +170,8 @@ def inputs_of(step: Step, has_binding: bool = False) -> dict[str, Input]:
     callee = step.definition
     given = bound_arguments(callee.signature, step.call_site.call)
     rules = call_rules(callee)
-    lacks_binding = bool(step.call_site.call.keywords) and not has_binding  # a corrected task keeps that of its worker
+    # Only a worker can write the argument binding of keywords. A corrected task keeps the binding that it has.
+    lacks_binding = bool(step.call_site.call.keywords) and not has_binding
     if rules.needs_binding and (lacks_binding or len(step.call_site.call.args) > rules.positions):
         raise Unsupported
     masked = set(masked_defaults(callee)) - given.keys()
@@ -178,7 +183,8 @@ def inputs_of(step: Step, has_binding: bool = False) -> dict[str, Input]:
         # Without a worker, a literal can only be stored in the WfSpec.
         if parameter.name in (hidden if path.is_standalone else masked):
             raise Unsupported
-        if getattr(callee, "is_external", False) and has_aliases(parameter.annotation):  # the server has the names
+        # An external task expects the aliases of fields, but the server holds the values under the fields' names.
+        if getattr(callee, "is_external", False) and has_aliases(parameter.annotation):
             raise Unsupported
         return passed(node, parameter.annotation, path)
 
@@ -214,7 +220,8 @@ def from_variables(operand: Operand, variables: Locals, result: Callable[[Conver
     read = set(leaves(value, VARIABLE))
     if len(read) < 2:
         return value
-    # When one variable is corrected, another one may hold only a text that describes its large list or dict.
+    # When one variable is corrected, another variable may hold only a text that describes its large list or dict.
+    # The term then evaluates `argument`, which always fails and so leaves the call to a worker.
     for name, stored in variables.stored.items():
         if stored in read and get_origin(path.retained_as(variables.annotation_of(name))):
             is_described = term("ok", term("concat", "", variable(stored)))

@@ -6,6 +6,9 @@ rare run that fails it is continued by a worker.
 
 `Conversions` is the base class of a path. Its subclasses add expressions (`Expressions`), statements (`Path`) and
 exception handlers (`Route`).
+
+A *path* is one way through the code from an await to the next, and a *term* is an expression that the server evaluates
+(`terms.py`). `annotations.py` defines plain and opaque annotations.
 """
 
 from __future__ import annotations
@@ -116,9 +119,12 @@ class Conversions:
     def scalar(self, value: Value) -> Value:
         """Returns a value as a scalar. If its type is unknown, the path gets the condition that it is a scalar."""
         if isinstance(value.annotation, Opaque) and {*value.annotation.members} <= {*SCALARS}:
-            unwrapped = term("getitem", value.term, WRAPPER)  # the contract has no unions, so one is an object
+            # The contract has no unions, so the value of a union may be inside `{"value": ...}`.
+            unwrapped = term("getitem", value.term, WRAPPER)
             value = Value(term("if", term("ok", unwrapped), unwrapped, value.term), UNKNOWN_TYPE)
         if value.annotation is UNKNOWN_TYPE:
+            # `abs` works only for a number, which must fit in 64 bits. Any other value is a scalar if `str` works for
+            # it.
             size = term("abs", value.term)
             has_text = term("ok", term("str", value.term))
             self.require(term("if", term("ok", size), term("lt", size, _INT_MAX), has_text))

@@ -6,6 +6,9 @@ hidden variables from which a worker can rebuild the frame, because the next edg
 In the other direction, a worker may allow shortcuts at a point only after it has written the variables that the
 following edges read. These are the *needs* of the point. They are found like live variables: a point needs what its
 edges read, and what the next points need unless the edge writes it.
+
+A *path* is one way through the code from a point to the next. A *hidden variable* is a variable of the WfSpec that the
+source does not have, and a *temporary* is a local variable that lowering has added.
 """
 
 from __future__ import annotations
@@ -98,6 +101,7 @@ class Edges:
                 writes[self._stored[name]] = value.term
         if sink is not None:
             writes |= self._frame_writes(arrival.path, sink)
+        # Assigning a variable to itself is left out, except for the exception, which an edge raises by writing it.
         return {name: value for name, value in writes.items() if value != variable(name) or name == names.EXCEPTION}
 
     def _frame_writes(self, path: Path, sink: Point) -> dict[str, Term]:

@@ -5,6 +5,8 @@
 The server has this object when a node fails, so `except KeyError` is a test of its `classes`. A `raise` statement
 builds the object that a worker would report for the same exception. A symbolic `Value` with such a term has the
 annotation `BaseException`.
+
+A *term* is an expression that the server evaluates (`terms.py`).
 """
 
 from __future__ import annotations
@@ -59,6 +61,7 @@ def is_instance(failure: Term, node: ast.expr) -> Term:
     own_names = field(failure, "classes")
     if own_names.function == "list":  # the workflow has raised it itself
         return constant(not set(names).isdisjoint(own_names.arguments))
+    # There is no term for `any`, so it is written as "not all are absent".
     return negated(all_of([term("not", term("contains", own_names, name)) for name in names]))
 
 

@@ -9,6 +9,8 @@
 Paths then need to know only assignments, `if`, plain loops and `try`. Workers execute the rewritten function too, so it
 must mean the same as the source whenever shortcuts can execute all of it. If they cannot, the workflow is compiled
 again without the expansion.
+
+The *expansion* is this rewriting. A *path* is one way through the code from an await to the next, and becomes one edge.
 """
 
 from __future__ import annotations

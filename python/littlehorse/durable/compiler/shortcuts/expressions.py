@@ -5,6 +5,9 @@
 The result is a term that the server can evaluate. Each method handles the expressions for which the server has an exact
 equivalent, and raises Unsupported for all others. The order of evaluation decides the order of the conditions, and is
 therefore part of the WfSpec.
+
+A *path* is one way through the code from an await to the next. It collects the *conditions* under which the server
+computes the same as Python (`conversions.py`). `values.py` explains the origin of a value.
 """
 
 from __future__ import annotations
@@ -234,7 +237,8 @@ class Expressions(Conversions, abc.ABC):
         is_property = hasattr(member, "__get__") and not inspect.ismemberdescriptor(member)
         if name not in fields or is_property:
             raise Unsupported
-        if is_pydantic_model(cls) and _has_dataclass(fields[name]):  # it converts their fields too
+        # Pydantic also converts the fields of a dataclass inside a model, which the server cannot do.
+        if is_pydantic_model(cls) and _has_dataclass(fields[name]):
             raise Unsupported
         try:
             stored = term("get", owner.term, name, default_of(cls, name))
@@ -346,6 +350,7 @@ class Expressions(Conversions, abc.ABC):
                 return Value(all_of(list(map(self._comparison, [left, *others], operators, others))), bool)
             case ast.JoinedStr(parts):
                 return Value(term("str", *map(self._scalar, parts)), str)
+            # -1 means that the f-string has no conversion such as `!r` here, and None that it has no format.
             case ast.FormattedValue(inner, -1, None):
                 return Value(self._printable(inner), UNKNOWN_SCALAR)
             case ast.Call(callee, arguments, []) if id(static_value(callee)) in _BUILT_INS:
@@ -446,6 +451,7 @@ def _names_by_value(cls: enum.EnumType) -> dict[str, str]:
     """Returns the names of an enumeration's members by the texts of their values. Raises Unsupported."""
     members: list[enum.Enum] = list(cls)
     names = {str(member.value): member.name for member in members if type(member.value) in (int, str)}
+    # The text "None" would also match the value None, for which Python raises an error.
     if len(names) < len(members) or "None" in names:
         raise Unsupported
     return names

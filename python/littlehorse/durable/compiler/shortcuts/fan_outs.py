@@ -4,6 +4,9 @@
 
 becomes a node that starts one thread for each item, and one that waits for them. The threads have a ThreadSpec of their
 own, with a copy of the node of `quote`. For `gather(a(), b())`, the index of a thread chooses its call.
+
+Such a `gather` or `each` is called a *fan-out*. A *path* is one way through the code from an await to the next, and a
+*term* is an expression that the server evaluates (`terms.py`).
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ A handler *interrupts* an action: a jump, a `return` or an exception. The action
 handler awaits, that happens on a later edge, so the server keeps the action in two hidden variables. The first has its
 *shape*, which is its kind and the target of a jump. The second has the exception or the result. At the end of the
 handler, the path splits into one path for each possible shape.
+
+A *handler* here is an `except` or `finally` block, and a *path* is one way through the code from an await to the next.
+A cancellation is *deferred* if the operation that it should have cancelled has ended anyway. It is then raised at a
+later await.
 """
 
 from __future__ import annotations
@@ -175,6 +179,7 @@ class Route(Path):
         """
         if not self.is_standalone or self.deferral is None or self.deferral.minimum:
             return FALSE
+        # This tests `CANCELLING + change <= 0`, in a way that is false instead of an error if the variable is null.
         return term("contains", list(range(1 - self.deferral.change)), variable(CANCELLING))
 
     def handler_writes(self, sink: Point) -> dict[str, Term]:

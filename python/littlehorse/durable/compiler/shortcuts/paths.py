@@ -8,6 +8,9 @@ All terms read the variables as they are at the start of the path, so its edge c
 The server changes a list by assigning a changed copy to its variable. That equals Python's behaviour only if the object
 has no second name, and no worker has seen it. So only standalone workflows change objects, and only in variables that
 are not in `Locals.aliased`.
+
+A *path* is one way through the code from an await to the next, and a *term* is an expression that the server evaluates
+(`terms.py`). A *temporary* is a local variable that lowering has added, and a *cursor* is the position of a `for` loop.
 """
 
 from __future__ import annotations
@@ -86,6 +89,7 @@ class Path(Expressions):
         value = self.values.get(name, slot)
         if isinstance(value, Value):
             return value._replace(origin=(name,), parts=()) if name in self.variables.stored else value
+        # Lowered code receives the result of the last await in `_v_`.
         if name == "_v_" and self.start.result is not None:
             return self.start.result(self)
         if isinstance(slot, Kept):
@@ -175,6 +179,7 @@ class Path(Expressions):
                 pass
             case ast.Delete([ast.Name(name)]) if name in self.variables.errors:
                 pass
+            # Lowered code enters a `try` statement by adding its handlers to the frame `_f_`.
             case ast.AugAssign(ast.Attribute(ast.Name("_f_"), "blocks"), _, opened):
                 self.handlers += ast.literal_eval(opened)
             case ast.AugAssign(ast.Name(name), ast.Add(), value) if get_origin(self.read(name).annotation) is list:
@@ -249,6 +254,7 @@ class Path(Expressions):
         """Changes the object `whole` by assigning a changed copy to its variable."""
         name = self._variable_with(whole)
         is_field = len(whole.origin) > 1
+        # `NAME.` in `aliased` says that the fields of that variable may be shared.
         if name in self.variables.aliased or (is_field and f"{name}." in self.variables.aliased):
             raise Unsupported
         if is_field:

@@ -5,6 +5,9 @@ divides it in two. A path that meets something unsupported is dropped, and leave
 
 A standalone workflow may have no gap. So where its paths would become too many, or go round a loop without an await,
 they *pause* at a node that does nothing but take the next edge.
+
+A *path* is one way through the code from a point to the next, and becomes one edge. A *handler* here is an `except` or
+`finally` block. A cancellation is *deferred* if the operation that it should have cancelled has ended anyway.
 """
 
 from __future__ import annotations
@@ -270,6 +273,7 @@ class Plan:
         if not path.is_standalone:
             raise Unsupported
         # A rescue repeats the last shortcut. That must not assign a result again, or a correction would be lost.
+        # So the next search pauses after the assignment, which puts the `raise` on a separate edge.
         site = self._function.sites.get(path.start.pc)
         is_rescuable = failure.function == "dict" and exceptions.field(failure, "name") == constant("TASK_FAILURE")
         if is_rescuable and site is not None and site.after is not None and site.after in path.visited:

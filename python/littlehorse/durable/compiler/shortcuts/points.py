@@ -1,4 +1,8 @@
-"""Defines what all paths of a function share: its variables, and the points at which shortcuts begin and end."""
+"""Defines what all paths of a function share: its variables, and the points at which shortcuts begin and end.
+
+A *path* is one way through the code from a point to the next, and becomes one edge. A *temporary* is a local variable
+that lowering has added, and a *hidden variable* is a variable of the WfSpec that the source does not have.
+"""
 
 from __future__ import annotations
 

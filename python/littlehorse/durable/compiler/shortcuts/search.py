@@ -4,6 +4,9 @@
    each point, and the node that precedes it.
 2. `Plan` follows all paths between the points.
 3. The edges are added, and each point with a node is stored as in `format/shortcuts.py`.
+
+A *path* is one way through the code from an await to the next, and becomes one edge. A *temporary* is a variable that
+lowering has added. In this module, a *slot* says how the server keeps a temporary (`Slot` in `points.py`).
 """
 
 from __future__ import annotations

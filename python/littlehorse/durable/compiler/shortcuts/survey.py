@@ -86,7 +86,7 @@ def _comprehension_variables(nodes: Iterable[ast.AST]) -> set[str]:
 def _rebound(nodes: list[ast.AST], parameters: Iterable[str]) -> set[str]:
     assignments = Counter(list(parameters))
     assignments.update(node.id for node in nodes if isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load))
-    # What a loop assigns counts twice.
+    # A name that a loop assigns counts twice, because each round may assign it again.
     assignments.update(bound_names(node for node in nodes if isinstance(node, (ast.For, ast.AsyncFor, ast.While))))
     return {name for name, count in assignments.items() if count > 1}
 

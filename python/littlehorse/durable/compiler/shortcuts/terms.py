@@ -152,6 +152,7 @@ def has_class(value: Term, cls: type, accepts_int: bool = False) -> Term:
         test = term("ok", term("concat", "", value))
     else:  # the text of a number shows its class, and arithmetic turns a bool into an int
         if cls is bool:
+            # For a bool, `1 <= value` is the value itself. For a number, it has another text.
             converted = term("le", 1, value)
         else:
             converted = term("mul", value, 1) if is_number else term(cls.__name__, value)

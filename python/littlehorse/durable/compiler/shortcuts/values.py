@@ -9,6 +9,8 @@ object or can tell it from a copy, so each value also knows its *origin*:
     order.lines[0]          SHARED                      held by another object
     [order, other]          (CONTAINING, "order", ...)  a new object with shared parts
     total + 1, []           ()                          a new object
+
+A *term* is an expression that the server evaluates (`terms.py`). `annotations.py` defines plain and opaque annotations.
 """
 
 from __future__ import annotations
@@ -47,6 +49,7 @@ class Loop:
 Holder = str | Loop
 Origin = tuple[Holder, ...]
 
+# Neither "" nor "+" can be the name of a variable.
 SHARED: Origin = ("",)
 CONTAINING = "+"
 

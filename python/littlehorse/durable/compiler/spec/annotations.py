@@ -1,4 +1,7 @@
-"""Evaluates the annotations that are written inside functions, which Python itself never does."""
+"""Evaluates the annotations that are written inside functions, which Python itself never does.
+
+An *outline* is the description of a type that `format/outlines.py` defines.
+"""
 
 from __future__ import annotations
 

@@ -191,6 +191,7 @@ class CallSites:
         """Returns what a call may execute. Raises _InvalidTarget."""
         callee = static_value(_callee(call))
         if isinstance(callee, DEFINITION_CLASSES):
+            # The first unit is the workflow function itself.
             if kind == RENEW and callee.function is not self._table.units[0].value:
                 raise _InvalidTarget("a run can continue as new only as its own workflow")
             return [callee]

@@ -95,6 +95,7 @@ class Interfaces:
             kind = passed_type(annotation).kind
             if kind in _EVENT_TYPES:
                 request.content_type.return_type.primitive_type = _EVENT_TYPES[kind]
+        # A keyword without a name is `**options`, which may contain the key.
         keys = [keyword.value for keyword in call.keywords if keyword.arg in ("key", None)]
         has_key = any(static_value(key) is not None for key in keys)
         if has_key:

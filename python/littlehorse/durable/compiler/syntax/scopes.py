@@ -37,6 +37,7 @@ class ScopedTransformer(Transformer):
         for distance, scope in enumerate(reversed(self.scopes)):
             if name in scope.global_names:
                 return None
+            # The names of a class body are not visible in the scopes inside it.
             is_visible = distance == 0 or not isinstance(scope.node, ast.ClassDef)
             if is_visible and name in scope.names:
                 return scope.node
@@ -68,6 +69,7 @@ class ScopedTransformer(Transformer):
         """Visits a comprehension, whose first iterable is evaluated outside its scope."""
         first_loop = node.generators[0]
         iterable = self.rewrite(first_loop.iter)
+        # The first iterable belongs to the outer scope. A placeholder keeps it from being visited again.
         first_loop.iter = ast.Constant(None)
         self.scopes.append(Scope(node, set(loop_variables(node))))
         self.generic_visit(node)

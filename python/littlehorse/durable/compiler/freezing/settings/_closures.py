@@ -5,6 +5,9 @@
 
 If no top-level statement shows where a closure comes from, its variables are stored. Each worker then replaces the
 stored values that differ from its own.
+
+A *setting* is a variable whose value may differ between machines. The *holder* of a closure is the global whose
+statement has created it, and the closure is *configured* if that statement may depend on the environment.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Finds the stored constants of a frozen workflow that are settings: they may come from the environment or a file."""
+"""Finds the stored constants of a frozen workflow that are settings: they may come from the environment or a file.
+
+A *policy* is the options of a library's decorator, which are stored as a constant (`../decorators.py`). A closure is
+*configured* if the statement that has created it may depend on the environment (`_closures.py`).
+"""
 
 from __future__ import annotations
 

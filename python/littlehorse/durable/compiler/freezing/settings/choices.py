@@ -5,6 +5,9 @@
 Both classes follow from the source, but the variable does not. It is therefore a setting like any other, and a run
 reads the variable of its worker. That is impossible if a run must wait inside the chosen code, which must be frozen. In
 that case the deployer's choice is stored, and each worker compares it with its own choice (`serving/comparison.py`).
+
+A *setting* is a global whose value may differ between machines. A closure is *configured* if the statement that has
+created it may depend on the environment (`_closures.py`).
 """
 
 from __future__ import annotations

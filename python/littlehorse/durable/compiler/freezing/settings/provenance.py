@@ -3,6 +3,8 @@
 The analysis of the source can take a setting for a constant, and the version then stores the deployer's value. So a
 version also has a digest of each module and of each stored global. If a worker has the same source but another value,
 the global must be a setting (`serving/comparison.py`).
+
+A *setting* is a global whose value may differ between machines, such as a value from the environment.
 """
 
 from __future__ import annotations

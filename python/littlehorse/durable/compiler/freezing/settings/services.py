@@ -6,6 +6,8 @@
 
 The key must come from the worker, but a run can wait only in frozen code. So the version freezes the class `Bank`, and
 each worker combines the frozen class with its own object (`durable/services.py`).
+
+A *setting* is a global whose value may differ between machines, such as a value from the environment.
 """
 
 from __future__ import annotations
