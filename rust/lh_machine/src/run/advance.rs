@@ -49,7 +49,8 @@ pub fn advance(mut run: Box<Run>, context: &mut Context<'_>) -> Box<Run> {
 }
 
 /// Advances a run after the report of a task. While an activation is under way or a join waits, the outcome can only go
-/// to the inbox. Only the task's own thread then takes a step, because a run may have thousands of threads.
+/// to the inbox, where it waits for the workflow. Only the task's own thread then takes a step, because a run may have
+/// thousands of threads.
 pub fn advance_after_task(mut run: Box<Run>, at: TaskRunRef, context: &mut Context<'_>) -> Box<Run> {
     let index = run.thread_index(at.node_run.thread).filter(|_| activation::only_fills_inbox(&run, at));
     let Some(index) = index else { return advance(run, context) };
@@ -108,6 +109,7 @@ fn advance_one(run: &mut Run, guard: &mut LoopGuard, context: &mut Context<'_>) 
 /// handlers whose thread is halted, then executes one step of each active ThreadRun, in creation order, including those
 /// created in this pass.
 fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
+    // A run that continues as new executes nothing more. Its next generation takes over.
     if run.history.renewal.is_some() {
         return false;
     }
@@ -116,10 +118,12 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
         return false;
     }
     if run_start::is_waiting(run) {
-        // The run still waits for its limits, but the caller of this command has seen it, so it is admitted.
+        // The run still waits for its limits, but the caller of this command has seen it, so it is *admitted*: it
+        // counts as existing, although it executes nothing yet.
         run_start::admit(run);
         return false;
     }
+    // `start` marks a rerun that has not entered its first step yet.
     if run.history.start.is_some() {
         return history::rerun_start::start(run, context);
     }
@@ -151,8 +155,8 @@ fn pass(run: &mut Run, context: &mut Context<'_>) -> bool {
 }
 
 /// Returns the first of these threads that must run alone, so that no other thread may take a step (03/E-1009). As in
-/// asyncio, code between two awaits is not interleaved, and a thread with Python rules is at a NOP node only in the
-/// middle of such code.
+/// asyncio, code between two awaits is not interleaved, and a thread with *Python rules* (one of a WfSpec that was
+/// compiled from Python) is at a NOP node only in the middle of such code.
 fn exclusive_thread<'a>(
     run: &Run,
     mut threads: impl Iterator<Item = &'a pb::ThreadRun>,

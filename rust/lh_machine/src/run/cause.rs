@@ -3,7 +3,7 @@
 //! The contract's failure has only a name, a message and a content, which is not enough for `except KeyError`. So the
 //! server also keeps the *cause*: the classes, the text and the fields of the Python exception behind the failure. When
 //! a task raises `KeyError` in a child run, the failure changes from `TASK_FAILURE` to `CHILD_FAILURE` on its way to
-//! the parent, but its cause stays the same.
+//! the parent, but its cause stays the same. This is not the *cause* by which failed runs are grouped.
 
 use serde_json::{Map, Value as Json, json};
 
@@ -65,6 +65,7 @@ pub fn of_thread(run: &Run, number: i32) -> Option<FailureCause> {
 pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> FailureCause {
     let known = || {
         let record = run.nodes.get(&node_ref)?;
+        // The records below explain only a node's first failure, so a later failure is described by its name.
         let node_run = record.node_run.as_ref().filter(|node_run| node_run.failures.len() == 1)?;
         if record.is_abandoned && failure.failure_name == CANCELLED {
             return Some(new_cause(&["asyncio.exceptions.CancelledError", "BaseException"], ""));

@@ -63,8 +63,8 @@ fn unregister(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     send(run, &id, Message::StopAwaitingCorrelation(stop), context);
 }
 
-/// Returns whether the next activation must wait until the awaited keys have answered a check. A key may have an event
-/// that is older than the next outcome in the inbox (03/E-2904).
+/// Returns whether the next activation must wait until the awaited keys have answered a check. A *check* asks a key
+/// whether it has an event, which may be older than the next outcome that the workflow would get (03/E-2904).
 pub fn awaits_check(run: &Run, machine_version: MachineVersion) -> bool {
     let is_checked = |node_ref: &NodeRunRef| run.registrations.get(node_ref).is_some_and(|known| known.is_checked);
     keys::need_check(run) && !waiting(run, machine_version).keys().all(is_checked)
@@ -74,6 +74,7 @@ pub fn awaits_check(run: &Run, machine_version: MachineVersion) -> bool {
 /// Returns whether all checks of the run are now answered.
 pub fn on_checked(run: &mut Run, node_ref: NodeRunRef) -> bool {
     let Some(known) = run.registrations.get_mut(&node_ref) else { return false };
+    // An answer counts only if this registration has asked, because it may be meant for an earlier registration.
     known.is_checked = known.is_check_sent;
     run.registrations.values().all(|known| known.is_checked == known.is_check_sent)
 }
@@ -101,6 +102,7 @@ pub fn receive_next(
     // If the NodeRun still waits after this command, it registers again.
     unregister(run, node_ref, context);
     let latest = run.events.latest_of_key(&name, &message.key).into_iter().next().unwrap_or_default();
+    // `follows` is the guid of the event that the run had received last when the NodeRun asked.
     if message.follows.as_ref().is_none_or(|follows| *follows == latest) {
         let event = pb::ExternalEvent { thread_run_number: None, node_run_position: None, ..event.clone() };
         events::post_for_key(run, event, message.key.clone(), message.stored_at_key_ms, definition);
@@ -146,7 +148,7 @@ fn waiting(run: &Run, machine_version: MachineVersion) -> BTreeMap<NodeRunRef, p
     waiting.collect()
 }
 
-/// Returns whether an event can be put under this key (05/E-44).
+/// Returns whether an event can be put under this key (05/E-44). Old logs refused keys with `/` or `~`.
 pub fn is_key(key: &str, machine_version: MachineVersion) -> bool {
     !key.is_empty() && (machine_version.is_at_least(ANY_CORRELATION_KEY) || !key.contains(['/', '~']))
 }

@@ -56,7 +56,7 @@ pub fn update_timer(run: &mut Run, context: &mut Context<'_>) {
             cancel_timer(run, context);
             run.armed_ms = due_ms;
             let before = context.writes.insert(key::timer(due_ms, &run.tenant, &run.id()), Some(Vec::new()));
-            // If a cancellation has not been flushed yet, the store still has this timer.
+            // `Some(None)` is a deletion of this timer that has not been flushed yet, so the store still has the timer.
             run.stored.is_timer_stored = before == Some(None);
             context.effects.timers.push(armed_timer(run));
         }
@@ -70,7 +70,8 @@ pub fn armed_timer(run: &Run) -> TimerUpdate {
     TimerUpdate { due_ms: run.armed_ms, tenant: run.tenant.to_string(), wf_run_id: run.id(), is_armed: true }
 }
 
-/// Cancels the armed timer. If it was never flushed, no write remains.
+/// Cancels the armed timer. If the timer was never flushed, its pending write is dropped, so that the store needs no
+/// deletion.
 pub fn cancel_timer(run: &mut Run, context: &mut Context<'_>) {
     if run.armed_ms == 0 {
         return;

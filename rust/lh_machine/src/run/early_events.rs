@@ -1,8 +1,9 @@
 //! Keeps the events that were posted to an id before its WfRun exists (05/E-19).
 //!
-//! They are stored under the key that the run will have, so that a start has to fetch only one record. If the id is
-//! that of a child run, its nearest existing ancestor also notes that events are waiting. A command that may start the
-//! child then knows that it must load their record.
+//! The events are stored under the store key that the run will have, so that a start has to fetch only one record. Such
+//! a record is *auxiliary*: it has the type `Run`, but is no WfRun. If the id is that of a child run, its nearest
+//! existing ancestor also notes that events are waiting. A command that may start the child then knows that it must
+//! load their record.
 
 use crate::{
     Effects, Stamp, State,
@@ -73,6 +74,7 @@ impl EarlyEvents {
     /// Moves the events to the new run with their id, whose record replaces theirs.
     pub fn move_to(self, run: &mut Run) {
         let Run { events, deadlines, armed_ms, stored, .. } = *self.0;
+        // A mutant is a deliberate bug that tests switch on, to prove that they would notice it.
         if !mutants::is_on(Mutant::EventPostedAheadLost) {
             run.events = events;
         }

@@ -1,7 +1,8 @@
 //! Moves a thread from a finished node to the next node (03/E-320..322, 01/MUT-1).
 //!
 //! The conditions of the edges are evaluated in their order. The mutations of the chosen edge are all evaluated before
-//! any variable is written, so an error in one of them changes nothing.
+//! any variable is written, so an error in one mutation changes nothing. The *sink* of an edge is the node to which it
+//! leads.
 
 use std::collections::BTreeMap;
 
@@ -45,8 +46,8 @@ pub(super) fn take_shortcut(run: &mut Run, node_ref: NodeRunRef, context: &mut C
 /// Chooses a shortcut from a node of thread 0 without changing anything. Returns the sink and the writes of the first
 /// edge whose condition holds, as if the variables had the `given` values.
 ///
-/// Returns `None` if no condition holds, if something cannot be evaluated, or if a value would lose its type notes
-/// (03/E-2203). A worker must then execute the code instead.
+/// Returns `None` if no condition holds, if something cannot be evaluated, or if a value would lose its *type notes*,
+/// which record its Python type (03/E-2203). A worker must then execute the code instead.
 pub(super) fn choose_shortcut(
     run: &Run,
     name: &str,
@@ -70,8 +71,9 @@ pub(super) fn write_all(run: &mut Run, left: NodeRunRef, written: VariableWrites
     }
 }
 
-/// Follows the edges of NOP nodes without creating NodeRuns for them, in threads with Python rules and in long
-/// computations (03/E-307, E-1004). Their writes are recorded at the NodeRun that the thread has `left`.
+/// Follows the edges of NOP nodes without creating NodeRuns for them, in threads that were compiled from Python and in
+/// computations that take several commands (03/E-307, E-1004). Their writes are recorded at the NodeRun that the thread
+/// has `left`.
 ///
 /// Returns the next node to enter. That is a NOP only if its edges fail, if the thread migrates there, or if the
 /// command has used up its slice.
@@ -128,7 +130,7 @@ struct EdgeSource<'a> {
     node_ref: Option<NodeRunRef>,
     /// Whether the mutations of the edge are evaluated.
     mutates: bool,
-    /// Writes that precede its conditions.
+    /// Values that its conditions and mutations see in place of the stored variables.
     given: VariableWrites,
 }
 
@@ -154,6 +156,7 @@ pub(crate) fn write(
             None => return,
         }
     }
+    // Child runs can inherit the variables of thread 0 that are not private, and may be waiting for this write.
     let is_seen_below = thread == 0 && owner.spec.access_level(&name) != Some(pb::WfRunVariableAccessLevel::PrivateVar);
     let bytes = prost::Message::encoded_len(&value);
     owner.add_grown_bytes(bytes);
@@ -263,7 +266,8 @@ fn mutate(
     Ok(written)
 }
 
-/// Returns the output of a finished NodeRun, for the deprecated right-hand form (01/MUT-7).
+/// Returns the output of a finished NodeRun, for a mutation whose right-hand side is the deprecated `node_output`
+/// (01/MUT-7).
 fn output_of(run: &Run, node_ref: NodeRunRef) -> Option<&pb::VariableValue> {
     let record = run.nodes.get(&node_ref)?;
     if let Some(pb::node_run::NodeType::ExternalEvent(waiting)) = &record.node_run.as_ref()?.node_type {

@@ -57,6 +57,7 @@ fn moves_away(
 ) -> Option<bool> {
     let Source::VariableName(name) = source(counter)? else { return None };
     let Some(Value::Int(count)) = scope.variable(name).ok()?.value else { return None };
+    // A counter above its bound moves away by positive increments, and a counter below it by negative increments.
     let side = count.cmp(&int_literal(bound)?);
     let mut own = mutations.iter().filter(|mutation| mutation.lhs_name == *name);
     Some(own.all(|mutation| increment(mutation).is_some_and(|increment| increment.cmp(&0) == side)))

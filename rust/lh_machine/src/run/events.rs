@@ -108,6 +108,7 @@ impl RunEvents {
             };
             let mut earlier = self.unclaimed.range((definition.clone(), 0)..(definition.clone(), end));
             latest = latest.max(earlier.rfind(|(_, guid)| is_in_time(guid)).map(|((_, sequence), _)| *sequence));
+            // `u64::MAX` lies behind all events of this definition, so this jumps to the next definition.
             next = self.unclaimed.range((definition.clone(), u64::MAX)..).next();
         }
         latest
@@ -182,7 +183,7 @@ impl RunEvents {
     }
 
     /// Returns the guids of the latest events of a correlation key, the newest first. If there are none, returns those
-    /// of claimed events without a key: before machine version 11, no event had one.
+    /// of claimed events without a key: before machine version 11, no event stored its key.
     pub fn latest_of_key(&self, definition: &str, key: &str) -> Vec<String> {
         let from = (definition.to_owned(), String::new());
         let latest = |is_wanted: &dyn Fn(&internal::PostedEvent) -> bool| {

@@ -29,6 +29,7 @@ pub fn status_of(failure_name: &str) -> pb::LhStatus {
 pub fn fail_node(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context: &mut Context<'_>) {
     let is_first = run.node_run(node_ref).is_some_and(|node_run| node_run.failures.is_empty());
     record(run, node_ref, failure.clone(), context);
+    // In a Python workflow, the failure of an operation goes to the workflow's code, and not to a handler.
     if activation::outcomes::on_failed(run, node_ref, &failure, context) {
         return;
     }
@@ -59,6 +60,7 @@ pub fn record(run: &mut Run, node_ref: NodeRunRef, failure: pb::Failure, context
 /// itself a handler, the thread that it serves fails as well (03/E-511, E-532, E-533). A thread that has already
 /// ended does not change (03/E-220).
 pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &mut Context<'_>) {
+    // A cancelled run was only cleaning up, so it ends as cancelled, and not with this failure.
     if number == 0 && run.history.cancellation.is_some() {
         return cancellation::finish_cleanup(run, Some(&failure), context);
     }
@@ -93,7 +95,7 @@ pub fn fail_thread(run: &mut Run, number: i32, failure: pb::Failure, context: &m
     }
 }
 
-/// Reports a WfSpec that loops to the shard, which can defer its further runs.
+/// Tells the shard that a run of this WfSpec loops, so that the shard can defer further runs of the WfSpec.
 pub fn report_loop(run: &Run, context: &mut Context<'_>) {
     let wf_spec = (run.tenant.to_string(), run.spec.id.name.clone());
     if !context.effects.looping_specs.contains(&wf_spec) {

@@ -25,6 +25,7 @@ pub fn finish_node(
     node_run.end_time = Some(timestamp(end_ms));
     let is_exit = matches!(node_run.node_type, Some(pb::node_run::NodeType::Exit(_)));
     let node_name = node_run.node_name.clone();
+    // A cancelled run ends as cancelled, unless its function had returned before the cancellation reached it.
     if is_exit && node_ref.thread == 0 && run.history.cancellation.is_some() {
         if !(context.machine_version.is_at_least(POSTPONED_CANCELLATION)
             && activation::control::has_returned_first(run))
@@ -38,6 +39,7 @@ pub fn finish_node(
         && run.spec.is_resumable
         && context.machine_version.is_at_least(UNREAD_EVENT_RELEASE)
     {
+        // Events that nodes have claimed but the workflow has never read are unclaimed, so that they do not look used.
         let unread = activation::renewal::unread(run, node_ref);
         events::release_latest(run, unread.iter().filter(|it| it.key.is_empty()).map(|it| it.name.as_str()));
     }
@@ -100,6 +102,7 @@ fn complete_thread(run: &mut Run, number: i32, output: Option<pb::VariableValue>
         handler::on_handler_completed(run, &failure);
     }
     if number == 0 {
+        // A completed run cannot be rescued, so the records for a forced rescue are dropped.
         if let Some(activations) = &mut run.history.activations {
             activations.passed_savepoints.clear();
             activations.kept_steps.clear();

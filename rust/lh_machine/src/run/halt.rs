@@ -39,7 +39,7 @@ pub fn halt(run: &mut Run, number: i32, reason: Reason) {
         node_run.set_status(LhStatus::Halting);
     }
     run.may_have_halted_in_queue |= is_queued;
-    // An interrupt does not halt the handlers of earlier ones (03/E-602).
+    // An interrupt does not halt the handlers of earlier interrupts (03/E-602).
     halt_children(run, number, |child| !is_interrupt || child.r#type() != ThreadType::Interrupt);
 }
 
@@ -54,11 +54,12 @@ pub fn halt_children(run: &mut Run, number: i32, applies: impl Fn(&pb::ThreadRun
 }
 
 /// Changes HALTING to HALTED once no task of the thread's node is open and no child is active (03/E-604). Returns
-/// whether it did.
+/// whether the status has changed.
 pub fn finish_halting(run: &mut Run, number: i32) -> bool {
     let Some(thread) = run.thread(number).filter(|thread| thread.status() == LhStatus::Halting) else { return false };
     let node_ref = NodeRunRef::new(number, thread.current_node_position);
-    // An interrupt does not halt the handlers of earlier ones (03/E-602), one of which may still run after a rescue.
+    // An interrupt does not halt the handlers of earlier interrupts (03/E-602). Such a handler may still run after a
+    // rescue, and the thread must not wait for it.
     let is_interrupted = |present: &pb::ThreadHaltReason| {
         matches!(present.reason, Some(Reason::PendingInterrupt(_) | Reason::Interrupted(_)))
     };
@@ -116,8 +117,8 @@ pub fn release(run: &mut Run, number: i32, context: &mut Context<'_>) -> bool {
     true
 }
 
-/// Removes the resolved reasons of a queued thread. If none remains, the thread may start
-/// (03/E-914). Returns whether it may.
+/// Removes the resolved reasons of a queued thread. If none remains, the thread may start (03/E-914). Returns whether
+/// the thread may start.
 pub fn release_queued(run: &mut Run, number: i32) -> bool {
     let Some(thread) = run.thread(number).filter(|thread| thread.status() == LhStatus::Halted) else { return false };
     let unresolved = |present: &&pb::ThreadHaltReason| {
@@ -164,8 +165,8 @@ pub fn stays_halted(run: &Run, thread: &pb::ThreadRun) -> bool {
     })
 }
 
-/// Returns whether a thread would run below one that has ended. Such a thread stays halted if it is resumed (03/E-703).
-/// Handlers are allowed to run there.
+/// Returns whether a thread would run below a thread that has ended. Such a thread stays halted if it is resumed
+/// (03/E-703). Handlers are allowed to run there.
 pub fn is_orphan(run: &Run, thread: &pb::ThreadRun) -> bool {
     match thread.parent_thread_id.and_then(|parent| run.thread(parent)) {
         Some(parent) if is_terminal(parent.status()) => thread.r#type() == ThreadType::Child,
@@ -200,6 +201,7 @@ fn is_resolved(run: &Run, thread: &pb::ThreadRun, reason: &Reason) -> bool {
         },
         Reason::Interrupted(reason) => status(reason.interrupt_thread_id) == Some(LhStatus::Completed),
         Reason::HandlingFailure(reason) => status(reason.handler_thread_id).is_some_and(is_terminal),
+        // These reasons never end by themselves. Other code replaces or removes them, as when a handler starts.
         Reason::PendingInterrupt(_) | Reason::PendingFailure(_) | Reason::ManualHalt(_) | Reason::HaltedByParent(_) => {
             false
         }

@@ -40,7 +40,9 @@ pub fn catches(handler: &pb::FailureHandlerDef, failure_name: &str) -> bool {
 pub(super) fn of_node(run: &Run, node_ref: NodeRunRef, failure: &pb::Failure) -> Option<String> {
     let handlers = &run.node_of(node_ref)?.failure_handlers;
     let cancelling = run.nodes.get(&node_ref)?.cancelling_handler.filter(|_| failure.failure_name == CANCELLED);
-    // A handler with a cancelling variable gets other cancellations only if no other handler catches them (03/E-1007).
+    // A handler may name a *cancelling variable*, which cancels the node when it is set. That handler gets the
+    // cancellation that its variable has caused, and other cancellations only if no other handler catches them
+    // (03/E-1007). A *mark* is a handler that only flags its node, and catches nothing.
     let handler = cancelling.and_then(|index| handlers.get(index as usize)).or_else(|| {
         let catching = handlers.iter().filter(|it| catches(it, &failure.failure_name) && !extensions::is_mark(it));
         catching.min_by_key(|handler| extensions::cancelling_variable(handler).is_some())
@@ -73,7 +75,8 @@ pub(super) fn store_failure(
     on_handler_completed(run, &pb::FailureBeingHandled { thread_run_number, node_run_position, failure_number: 0 });
 }
 
-/// Starts the thread of a handler below a failed thread. Its failure variables get the value of `failure` (03/E-1001).
+/// Starts the thread of a handler below a failed thread. Its variables whose names begin with
+/// `extensions::FAILURE_VARIABLE` get the value of `failure` (03/E-1001).
 pub fn start_thread(
     run: &mut Run,
     handler: (&Arc<CompiledWfSpec>, &str),

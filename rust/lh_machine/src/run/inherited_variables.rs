@@ -25,7 +25,8 @@ fn has_waiting_child(run: &Run) -> bool {
     run.children.values().any(|child| child.awaits_inherited_variable)
 }
 
-/// Returns whether a thread waits for such a condition. A halted thread checks it when it resumes.
+/// Returns whether a thread is at a node whose wait a variable may end. A halted thread does not count, because it
+/// checks its node when it resumes.
 fn is_waiting_for_variable(run: &Run, thread: &pb::ThreadRun) -> bool {
     if thread.status() != LhStatus::Running {
         return false;
@@ -34,6 +35,7 @@ fn is_waiting_for_variable(run: &Run, thread: &pb::ThreadRun) -> bool {
     let node =
         node_run.and_then(|it| run.spec_of(thread.number).node(&it.thread_spec_name, &it.node_name)?.node.as_ref());
     match node {
+        // A sleep until a date or a timestamp may read its end from a variable, so it is rechecked too.
         Some(Node::Sleep(sleep)) => !matches!(sleep.sleep_length, Some(SleepLength::RawSeconds(_))),
         Some(Node::WaitForCondition(_)) => true,
         _ => false,

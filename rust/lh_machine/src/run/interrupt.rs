@@ -9,8 +9,8 @@ use crate::{
     state::Context,
 };
 
-/// Interrupts every live thread whose ThreadSpec declares the event. The event counts as claimed
-/// if there was one (03/E-610, E-611).
+/// Interrupts every live thread whose ThreadSpec declares the event. The event counts as claimed if it has interrupted
+/// a thread (03/E-610, E-611).
 pub fn trigger(run: &mut Run, event: &pb::ExternalEvent) {
     let Some(id) = event.id.as_ref().filter(|_| !run.is_cancelled()) else { return };
     let (definition, _) = events::names(id);

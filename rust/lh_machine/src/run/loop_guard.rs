@@ -5,8 +5,8 @@
 //!
 //! So a loop that makes progress is divided into *slices*. Each slice is one command, and ends by setting a deadline
 //! that is due at once, which lets other commands go first. A loop fails its run if it makes no progress, returns to an
-//! earlier state, provably cannot end, or needs too many slices. Work is counted in passes and nodes, and not in time,
-//! because every replica must end a slice at the same point.
+//! earlier state, provably cannot end, or needs too many slices. Work is counted in nodes and in *passes*, in each of
+//! which every active thread takes one step, and not in time, because every replica must end a slice at the same point.
 
 use std::{
     cell::Cell,
@@ -23,7 +23,7 @@ use crate::{
     version::{LOOP_DETECTION, SLICED_LOOPS},
 };
 
-/// Number of passes per run and command after which it is checked for a loop.
+/// Number of passes per run and command after which the run is checked for a loop.
 pub const PASSES_MAX: usize = 512;
 
 /// Number of passes after which the guard begins to observe which nodes are visited. Nearly all commands need fewer
@@ -55,7 +55,8 @@ pub struct Work {
     changes: u64,
     /// Whether a thread has stopped at a NOP node because the slice has ended.
     is_interrupted: bool,
-    /// The most important type notes that the evaluation of the latest shortcut has lost.
+    /// The most important *type notes* (what a stored value records of its Python type) that the evaluation of the
+    /// latest shortcut has lost.
     pub(super) lost_notes: Cell<Option<crate::value::type_notes::NotesKind>>,
 }
 

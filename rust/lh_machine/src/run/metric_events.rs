@@ -27,6 +27,7 @@ pub fn record_status(run: &mut Run, context: &mut Context<'_>) {
     let end_ms = run.wf_run.end_time.as_ref().map_or(context.now_ms, milliseconds);
     let latency_ms = end_ms - start_ms;
     if before.is_none_or(|before| before == LhStatus::Starting) {
+        // A start is only counted, and has no latency.
         record(&mut metrics.started, 0);
     }
     // A single command can resume a halted run and finish it.

@@ -93,7 +93,7 @@ pub struct Run {
     pub cursor: usize,
     /// Internal state of each ThreadRun that evaluation needs.
     pub threads: BTreeMap<i32, internal::ThreadState>,
-    /// The nodes at which ThreadRuns wait for others. Not stored.
+    /// The nodes at which ThreadRuns wait for other threads. Not stored.
     pub thread_waits: ThreadWaits,
     /// State of the direct children, by id.
     pub children: related_runs::Children,
@@ -167,6 +167,7 @@ impl StoreState {
 
     /// Returns whether the run was read from the store and has not been written since.
     pub fn is_unchanged(&self) -> bool {
+        // Only a run that was read or encoded has a record size, and `flush` is 0 until a flush set takes the run.
         self.record_bytes != 0 && self.flush == 0
     }
 }
@@ -177,12 +178,14 @@ impl Run {
         self.wf_run.id.clone().unwrap_or_default()
     }
 
-    /// Returns the number that makes its task guids unique over all WfRuns, deleted ones included (04/TW-76, E-1600).
+    /// Returns the number that makes its task guids unique over all WfRuns (04/TW-76, E-1600). The *incarnation* in it
+    /// distinguishes the run from deleted runs with the same id.
     pub fn guid_suffix(&self) -> u64 {
         self.id_digest ^ self.history.incarnation
     }
 
-    /// Returns a guid that differs from that of the same NodeRun before the run continued as new (03/E-1165).
+    /// Returns a guid that differs from that of the same NodeRun before the run *continued as new*, that is, began a
+    /// further generation under the same id (03/E-1165).
     pub fn with_generation(&self, guid: String) -> String {
         if self.history.generation == 0 { guid } else { format!("{guid}g{}", self.history.generation) }
     }

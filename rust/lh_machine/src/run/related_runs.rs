@@ -187,6 +187,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
         crate::schema::renaming::apply(output, &run.spec, &parent.spec);
     }
     let is_rescued = !is_terminal(status) && parent.spec.is_resumable && version.is_at_least(VOID_CHILD_FAILURES);
+    // After the child's rescue, the failure that the parent's last wait has got is void, so the parent waits again.
     let void_wait = ended_wait(parent, &id.id).filter(|_| is_rescued);
     let child = parent.children.entry(id.id.clone()).or_default();
     child.void_wait = void_wait.or(child.void_wait);
@@ -208,7 +209,7 @@ pub fn notify_parent(run: &Run, related_runs: &mut RelatedRuns, version: Machine
     child.awaits_inherited_variable = watches;
 }
 
-/// Returns the NodeRun that was the last to wait for a child, unless it still does.
+/// Returns the NodeRun that was the last to wait for a child, unless that NodeRun is still waiting.
 fn ended_wait(parent: &Run, child: &str) -> Option<internal::NodeRunPosition> {
     let waiting = parent.children.get(child)?.waiting?;
     let node_run = parent.node_run(NodeRunRef::new(waiting.thread_run_number, waiting.position));
@@ -218,7 +219,7 @@ fn ended_wait(parent: &Run, child: &str) -> Option<internal::NodeRunPosition> {
 /// State of the direct children of a run, by id.
 pub type Children = BTreeMap<String, internal::ChildRun>;
 
-/// Registers a new child. Returns the remaining children of a deleted run with the same id, for the new one to adopt.
+/// Registers a new child. Returns the remaining children of a deleted run with the same id, for the new child to adopt.
 pub fn register_child(parent: &mut Run, id: &str) -> Children {
     let mut child = internal::ChildRun { id: id.to_owned(), ..internal::ChildRun::default() };
     child.set_status(pb::LhStatus::Running);
@@ -254,6 +255,7 @@ pub fn record_early_events(children: &mut Children, path: &[&str], exist: bool) 
     }
 }
 
+/// Returns whether the entry of a child says nothing: it has no run, no early events and no children.
 fn is_default(child: &internal::ChildRun) -> bool {
     child.is_deleted && !child.has_early_events && child.children.is_empty()
 }

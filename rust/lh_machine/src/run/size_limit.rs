@@ -46,6 +46,7 @@ pub(crate) fn check_inputs(
 
 /// Reduces the TaskRun to the maximum size after this attempt has ended.
 pub(crate) fn enforce(task_run: &mut pb::TaskRun, attempt: usize, machine_version: MachineVersion) {
+    // From this version on, large values have records of their own, so they do not enlarge the TaskRun's record.
     let shares_values = machine_version.is_at_least(LARGE_VALUES);
     let excess = |task_run: &pb::TaskRun| {
         let bytes = task_run.encoded_len();

@@ -67,6 +67,7 @@ pub fn new_run(tenant: &str, id: pb::WfRunId, spec: Arc<CompiledWfSpec>, now_ms:
     let mut wf_run = pb::WfRun {
         id: Some(id.clone()),
         wf_spec_id: Some(spec.id.clone()),
+        // The first thread gets the next number, which is 0.
         greatest_threadrun_number: -1,
         start_time: Some(timestamp(now_ms)),
         ..pb::WfRun::default()
@@ -111,6 +112,7 @@ pub fn new_incarnation(context: &Context<'_>) -> u64 {
     if context.machine_version.is_before(INCARNATIONS) {
         return 0;
     }
+    // The second factor is made odd, so that the product is 0 only if the first factor is.
     (context.seed >> 8).wrapping_mul((context.queues.sequence() << 1) | 1)
 }
 
@@ -126,8 +128,9 @@ pub fn start_thread(
     start_in_group(run, (spec, thread_name), (kind, None), parent, values, context)
 }
 
-/// Starts or queues a ThreadRun like [`start_thread`]. If the thread belongs to a `group`, the group's own limit
-/// decides whether it must wait (03/E-1005).
+/// Starts or queues a ThreadRun like [`start_thread`]. A `group` is a range of threads that one node starts, of which
+/// at most `at_once` run at a time. If the thread belongs to a group, that maximum decides whether it must wait
+/// (03/E-1005).
 pub fn start_in_group(
     run: &mut Run,
     (spec, thread_name): (&Arc<CompiledWfSpec>, &str),
@@ -150,6 +153,7 @@ pub fn start_in_group(
     if let Some(parent) = parent.and_then(|parent| run.thread_mut(parent)) {
         parent.child_thread_ids.push(number);
     }
+    // Threads of Python workflows are exempt from the general maximum, so only a group can make them wait.
     let must_wait = match group {
         Some(group) => (number - group.first).unsigned_abs() >= group.at_once,
         None => !run.has_python_rules(number, context.machine_version) && thread_limit::must_wait(run, kind),
@@ -174,6 +178,7 @@ pub(super) fn activate_thread(
     let now = timestamp(context.now_ms);
     create_variables(run, number, &thread.thread_spec_name, values, now);
     let parent = thread.parent_thread_id.filter(|_| thread.r#type() == pb::ThreadType::Child);
+    // A child that starts while its parent is being cancelled is cancelled too.
     let awaits_cancellation =
         parent.and_then(|parent| run.threads.get(&parent)).is_some_and(|it| it.awaits_cancellation);
     run.threads.insert(number, internal::ThreadState { number, awaits_cancellation, ..Default::default() });
@@ -188,6 +193,7 @@ pub(super) fn activate_thread(
         activation::begin(run);
     }
     thread.start_time = Some(now);
+    // Entering the ENTRYPOINT node below raises the position to 0.
     thread.current_node_position = -1;
     thread.set_status(pb::LhStatus::Running);
     run.thread_waits.mark_changed(number);

@@ -1,4 +1,6 @@
 //! Locates TaskRuns: they are stored with the NodeRun of their TASK node, or as reminders with that of a user task.
+//!
+//! A *reminder* is a task that a user task schedules after a delay, for example to notify its owner.
 
 use super::{NodeRunRef, Run};
 use crate::{
@@ -60,6 +62,7 @@ impl TaskRunRef {
         let digits: [u8; 16] =
             std::array::from_fn(|place| b"0123456789abcdef"[(suffix >> (60 - 4 * place)) as usize & 15]);
         guid.push_str(str::from_utf8(&digits).expect("the digits are ASCII"));
+        // The original data has the copy number 0, and its guids need no addition.
         if copy == 0 { guid } else { format!("{guid}{copy:08x}") }
     }
 

@@ -1,6 +1,7 @@
 //! Limits the number of active ThreadRuns (03/E-910..922).
 //!
-//! Further threads wait in a queue, and completed threads are archived to make room for them.
+//! Further threads wait in a queue, and completed threads are *archived* to make room for them: the public WfRun no
+//! longer lists these threads. A *group* is a range of threads that one node has started, with its own maximum.
 
 use std::collections::BTreeMap;
 
@@ -98,6 +99,7 @@ fn has_capacity(run: &Run, group: Option<ThreadGroup>) -> bool {
 pub(super) fn schedule_archiving(run: &mut Run, number: i32, context: &Context<'_>) {
     if let Some(seconds) = run.thread(number).and_then(|thread| retention_seconds(run, thread)).filter(|it| *it > 0) {
         let due_ms = context.now_ms.saturating_add(seconds.saturating_mul(1000));
+        // The position -1 makes this a deadline of the thread, and not of one of its NodeRuns.
         deadline::add(run, NodeRunRef::new(number, -1), due_ms, Kind::Archive(Archive {}));
     }
 }
@@ -128,6 +130,7 @@ pub(super) fn archive_expired(run: &mut Run, now_ms: i64) {
 
 /// Removes COMPLETED threads other than thread 0 from the public record (03/E-920).
 fn archive(run: &mut Run, applies: impl Fn(&Run, &pb::ThreadRun) -> bool) {
+    // The index 0 is that of thread 0, which is never archived.
     let mut index = 1;
     while let Some(thread) = run.wf_run.thread_runs.get(index) {
         if thread.status() != LhStatus::Completed || !applies(run, thread) {
@@ -135,6 +138,7 @@ fn archive(run: &mut Run, applies: impl Fn(&Run, &pb::ThreadRun) -> bool) {
             continue;
         }
         let thread = run.wf_run.thread_runs.remove(index);
+        // A pass may be iterating over this list, and must not skip a thread.
         if index < run.cursor {
             run.cursor -= 1;
         }

@@ -31,8 +31,8 @@ pub(in crate::run) fn has_pending_cleanup(run: &Run) -> bool {
             || run.children.values().any(|child| child.has_pending_cleanup))
 }
 
-/// Returns the failed children with pending cleanup whose errors the workflow has received, if an ordinary rescue can
-/// no longer undo that.
+/// Returns the *caught* children: they have failed with pending cleanup, the workflow has received their errors, and an
+/// ordinary rescue can no longer return to those errors.
 pub(super) fn caught(run: &Run) -> Vec<pb::WfRunId> {
     let is_caught = |child: &&ChildRun| {
         child
@@ -55,8 +55,8 @@ pub(super) fn clean_up_caught(run: &mut Run, context: &mut Context<'_>) {
     }
 }
 
-/// Cleans up the caught children once the workflow has ended for good or continues as new. A cancelled run is left
-/// alone while the rescue of its own parent could still continue it.
+/// Cleans up the caught children once the workflow has ended beyond any rescue, or *continues as new* (see `renewal`).
+/// A cancelled run is left alone while the rescue of its own parent could still continue it.
 pub(in crate::run) fn on_advanced(run: &mut Run, context: &mut Context<'_>) {
     let has_ended = cancellation::has_ended_for_good(run) || run.history.renewal.is_some();
     if has_ended && run.spec.is_resumable && !super::cancelled_children::is_prepared(run) {

@@ -1,4 +1,6 @@
 //! Finds the worker that has the state of a run in its memory, so that the run can stay there (04/E-2001, E-4900).
+//!
+//! That worker, the *holder*, has executed the activation that wrote the run's present state.
 
 use super::node_ref_of;
 use crate::{
@@ -40,6 +42,7 @@ pub fn holder(run: &Run) -> Option<&str> {
 /// Returns the id of the worker that will have written the state after the report of a task.
 pub fn holder_after<'a>(run: &'a Run, reported: TaskRunRef, report: &pb::ReportTaskRun) -> Option<&'a str> {
     let current = run.history.activations.as_deref()?.current;
+    // The report writes a state if it brings an early activation, or if the reported task is itself the activation.
     let has_activation = !report.early_activation.is_empty() || current.map(node_ref_of) == Some(reported.node_run);
     if has_activation { worker_of(run, reported.node_run) } else { holder(run) }
 }

@@ -1,6 +1,7 @@
 //! Combines a node of the WfSpec with the arguments that an activation has chosen for it (03/E-1103).
 //!
-//! The WfSpec alone decides what a node refers to: its TaskDef, event, form or child workflow.
+//! A *step* is an activation's instruction that a branch enters a node, and it carries these arguments. The WfSpec
+//! alone decides what a node refers to: its TaskDef, event, form or child workflow.
 
 use prost::Message;
 
@@ -16,7 +17,7 @@ use crate::{
     value,
 };
 
-/// Returns the node of a NodeRun with the arguments of its step; `None` if it has none.
+/// Returns the node of a NodeRun with the arguments of its step; `None` if it has no step with arguments.
 pub fn chosen_node(run: &Run, node_ref: NodeRunRef) -> Option<Node> {
     let step = run.nodes.get(&node_ref)?.step.as_deref()?;
     combine(run.node_of(node_ref)?, &step.arguments)
@@ -54,7 +55,8 @@ pub(super) fn drop_declared_options(retry: &mut BranchStep, spec: &CompiledWfSpe
     retry.arguments = encode(Node::Task(task));
 }
 
-/// Unsets each option of a task that has the same value as in the `declared` node of the WfSpec.
+/// Unsets each option of a task that has the same value as in the `declared` node of the WfSpec. An unset timeout is 0.
+/// Unset `retries` are -1, because 0 is a valid number of retries.
 pub(crate) fn unset_declared_options(task: &mut pb::TaskNode, declared: &pb::TaskNode) {
     if task.timeout_seconds == declared.timeout_seconds {
         task.timeout_seconds = 0;
@@ -85,6 +87,7 @@ pub(super) fn combine(declared: &pb::Node, arguments: &[u8]) -> Option<Node> {
             Node::ThrowEvent(pb::ThrowEventNode { content: given.content, ..node.clone() })
         }
         (Node::UserTask(node), Node::UserTask(mut given)) => {
+            // A step may schedule only reassignments, since other actions could name a TaskDef that the WfSpec lacks.
             given.actions.retain(|trigger| matches!(trigger.action, Some(Action::Reassign(_))));
             let pb::UserTaskNode { user_id, user_group, notes, actions, .. } = given;
             Node::UserTask(pb::UserTaskNode { user_id, user_group, notes, actions, ..node.clone() })

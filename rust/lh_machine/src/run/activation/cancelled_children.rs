@@ -7,6 +7,9 @@
 //! savepoint of its own just before its cancellation. Like any run, it gives that savepoint up when it starts an
 //! operation, in this case for its cleanup. The child cannot continue after that, so the parent gives up its savepoint
 //! too.
+//!
+//! The *inbox* has the outcomes that a workflow has not received yet, and the *retry* of an outcome is the step that
+//! starts its operation again.
 
 use super::{
     activations_mut,
@@ -93,6 +96,7 @@ pub fn prepare(run: &mut Run, needs_cleanup: bool, context: &Context<'_>) {
     let open = run.children.values().filter(|it| !it.is_deleted && it.status() == LhStatus::Running);
     let mut children: Vec<String> = open.map(|it| it.id.clone()).collect();
     children.extend(rescue::children_of_waits(run).into_iter().map(|id| id.id));
+    // The cancellation will reach the open operation of thread 0, so a rescue must know to start it again.
     let main = run.current_node_ref(0).filter(|at| is_open_operation(run, *at) && !is_abandoned(run, *at));
     let main = main.map(|at| outcomes::outcome(run, at, Kind::Cancelled).operation);
     let savepoint = rescue::savepoint_now(run, context.machine_version);
@@ -127,6 +131,7 @@ pub fn before_end(run: &mut Run, context: &Context<'_>) {
     for (at, node_name) in open_nodes(run) {
         let task = run.task(TaskRunRef::node(at)).map(pb::TaskRun::status);
         let is_repeatable = match node_type(run, at) {
+            // These nodes execute no operation: they only show where a branch ends or waits for other branches.
             Some(NodeType::Exit(_) | NodeType::WaitForCondition(_)) => continue,
             Some(NodeType::Task(_)) => matches!(task, Some(TaskStatus::TaskScheduled | TaskStatus::TaskPending)),
             Some(NodeType::UserTask(_)) => user_task::user_task(run, at).is_some_and(user_task::is_open),

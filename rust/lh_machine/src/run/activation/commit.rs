@@ -1,8 +1,9 @@
 //! Accepts the result of an activation, and applies all of it or nothing (03/E-1102, E-1108, E-1109).
 //!
 //! This has two stages. [`accept`] checks the result when the worker reports it, and stores it in the NodeRun. `finish`
-//! *commits* it when the thread of the activation takes its next step: the outcomes leave the inbox, the rows become
-//! the run's state, the variables are written, and the steps are executed.
+//! *commits* it when the thread of the activation takes its next step: the delivered outcomes leave the *inbox* (where
+//! outcomes wait for the workflow), the rows become the run's state, the variables are written, and the *steps* are
+//! executed, each of which moves a branch to a node or cancels its operation.
 //!
 //! A result is discarded instead if the run was corrected or cancelled while the worker had the activation. Its
 //! outcomes are still in the inbox then, so another activation gets them.
@@ -76,6 +77,7 @@ pub fn accept(
     if version.is_before(JOINS) {
         result.joins = None;
     }
+    // Only the server sets `predecessor`, to mark the calls of a join that it has begun by itself.
     result.steps.iter_mut().for_each(|step| step.predecessor = 0);
     let invalid = |reason| format!("The result of the activation is invalid: {reason}.");
     check(run, node_ref, &result).map_err(invalid)?;
@@ -112,7 +114,8 @@ pub fn accept(
     Ok(())
 }
 
-/// Moves the fields that did not fit into the report from the last staged parts to the result (03/E-1121).
+/// Moves the fields that did not fit into the report from the last *staged parts*, which the worker has sent ahead of
+/// its report, to the result (03/E-1121).
 fn add_staged_fields(run: &mut Run, node_ref: NodeRunRef, result: &mut ActivationResult) -> Option<()> {
     let parts = &mut run.nodes.get_mut(&node_ref)?.activation.as_deref_mut()?.parts;
     let staged = parts.split_off(parts.len().checked_sub(result.staged_result_parts as usize)?);
@@ -126,6 +129,7 @@ fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(
     let state = run.history.activations.as_deref().and_then(|activations| activations.state.as_ref());
     let staged = run.nodes.get(&node_ref).and_then(|record| record.activation.as_deref()).map(|it| it.parts.len());
     if let Some(change) = &result.change {
+        // A change without a base is a whole state, which depends on no earlier rows.
         let is_based = change.base.is_empty() || state.is_some_and(|state| state.id == change.base);
         if !is_based || !(1..=STATE_ID_BYTES_MAX).contains(&change.id.len()) {
             return Err("its rows do not continue the state of the run".to_owned());
@@ -153,6 +157,7 @@ fn check(run: &Run, node_ref: NodeRunRef, result: &ActivationResult) -> Result<(
 pub(super) fn check_step(spec: &CompiledWfSpec, step: &BranchStep) -> Result<(), String> {
     let node = spec.node(&spec.wf_spec.entrypoint_thread_name, &step.node_name);
     let is_known = node.is_some_and(|node| match step.arguments.is_empty() {
+        // A step without arguments enters the node as the WfSpec declares it, but no branch can start again.
         true => !matches!(node.node, Some(Node::Entrypoint(_))),
         false => arguments::combine(node, &step.arguments).is_some(),
     });
@@ -177,9 +182,11 @@ fn end(run: &mut Run, node_ref: NodeRunRef) {
 
 /// Handles an activation that has used up its attempts or could not begin.
 ///
-/// If it has not timed out too often, as when workers have only handed it back, another activation follows. Otherwise,
-/// a migration is refused, and any other activation fails the run. So does an activation that never got a TaskRun.
+/// Another activation follows if the failed activation has not timed out too often, as when workers have only handed it
+/// back. Otherwise, a migration is refused, and any other activation fails the run. So does an activation that never
+/// got a TaskRun.
 pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failure) {
+    // A failed replay must not fail the run. The rescue or rerun that has requested the replay is refused instead.
     if super::replay::holds(run, node_ref) {
         return outcomes::set_handled(run, node_ref);
     }
@@ -199,7 +206,8 @@ pub(super) fn on_failed(run: &mut Run, node_ref: NodeRunRef, failure: &pb::Failu
 }
 
 /// Ends the NodeRun of a reported activation, and commits its result. The result is discarded, and another activation
-/// becomes due, if a client has changed the run meanwhile or a delivered outcome has become void (see `retries`).
+/// becomes due, if a client has changed the run meanwhile or a delivered outcome has become *void*, so that its
+/// operation must begin again (see `retries`).
 fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     end(run, node_ref);
     let Some(record) = run.nodes.get_mut(&node_ref) else { return };
@@ -208,6 +216,7 @@ fn finish(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
         node_run.end_time = Some(timestamp(context.now_ms));
     }
     let mut activation = record.activation.replace(Box::default()).unwrap_or_default();
+    // A mutant is a deliberate bug that tests switch on, to prove that they would notice it.
     activation.is_outdated &= !mutants::is_on(Mutant::OutdatedResultCommitted);
     let result = activation.result.take().map(|result| *result);
     if let Some(failure) = result.as_ref().and_then(|it| it.failure.as_ref()).filter(|_| !activation.is_outdated) {
@@ -266,6 +275,7 @@ fn apply(
     mut result: ActivationResult,
     context: &mut Context<'_>,
 ) -> bool {
+    // `written` has the variables that were changed outside activations, with `true` for a client's correction.
     let corrected = |name: &str| run.history.activations.as_deref().and_then(|it| it.written.get(name)) == Some(&true);
     let variables = activation.variables.iter().map(|name| request::variable(run, name, corrected(name))).collect();
     if let Some(failure) = result.failure.take() {
@@ -279,6 +289,7 @@ fn apply(
         (activations.failure, activations.assignments) = (Some(failure), result.assignments);
         write_variables(run, node_ref, result.variables, context);
         if context.machine_version.is_at_least(BLOCKED_TASKS) {
+            // A failing workflow begins nothing new, but the operations that it has cancelled must stop.
             result.steps.retain(|step| step.action() == Action::Cancel); // 03/E-4403
             result.steps.into_iter().for_each(|step| steps::apply(run, step, context));
         }
@@ -299,8 +310,8 @@ fn apply(
     true
 }
 
-/// Makes the rows of an activation the state of the run. The variables that the activation has got no longer count as
-/// written; if any others remain, a further activation is due.
+/// Makes the rows of an activation the state of the run. A variable counts as *written* until an activation has got its
+/// new value. If written variables remain after this activation, a further activation is due.
 pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: ActivationRecord, result: &ActivationResult) {
     let is_cancelled = run.history.cancellation.is_some();
     activation.tape.clone_from(&result.tape);
@@ -321,6 +332,7 @@ pub(super) fn store(run: &mut Run, node_ref: NodeRunRef, mut activation: Activat
     activations.needs_cleanup = result.needs_cleanup;
     if let Some(change) = &result.change {
         let state = StoredState { id: change.id.clone(), activation: Some(position_of(node_ref)) };
+        // A whole state needs no link to the earlier rows, whereas a partial change is read on top of its `base`.
         let is_whole = change.base.is_empty() || mutants::is_on(Mutant::RowsLoseTheirBase);
         activation.base = activations.state.replace(state).filter(|_| !is_whole);
         activation.state.clone_from(&change.id);

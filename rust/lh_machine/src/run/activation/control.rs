@@ -1,8 +1,9 @@
 //! Tells the activations of a run that it was cancelled, or that a variable was corrected (03/E-1110, E-1111).
 //!
-//! A cancellation enters the inbox as an outcome, and the worker raises it in the workflow function. As in asyncio, the
-//! workflow's code then decides which operations are cancelled. A correction marks its variable as written, so the next
-//! request has the new value. Both discard the result of an activation that a worker has at that moment.
+//! A cancellation enters the *inbox*, where outcomes wait for the workflow, and the worker raises it in the workflow
+//! function. As in asyncio, the workflow's code then decides which operations are cancelled. A correction marks its
+//! variable as written, so the next request has the new value. Both discard the result of an activation that a worker
+//! has at that moment.
 
 use super::{
     MAIN_BRANCH, abandoned_children, activations_mut, blocked_tasks::old_logs, branch, has_mark, is_last, is_parked,
@@ -24,6 +25,8 @@ pub fn needs_cleanup(run: &Run) -> Option<bool> {
     let activations = run.history.activations.as_deref()?;
     let main = run.current_node_ref(0)?;
     Some(match outcomes::may_continue(run, main) {
+        // While shortcuts may continue thread 0, the stored state is behind, so the node decides: `GUARDED` marks a
+        // node whose cancellation executes code.
         true => has_mark(run, main, GUARDED),
         false if activations.failure.is_some() => false,
         false => activations.needs_cleanup || activations.current.is_some() || !activations.inbox.is_empty(),
@@ -63,6 +66,7 @@ pub fn on_cancelled(run: &mut Run, context: &mut Context<'_>) {
         activations_mut(run).inbox.push(PendingOutcome { outcome: Some(outcome), retry: None });
         discard_result(run);
     }
+    // Thread 0 has no operation to cancel if it only waits for other branches, has ended, or executes an activation.
     if branch(run, 0).is_some_and(|it| it.step.is_some() || it.follows_shortcuts && !it.is_idle)
         && !is_left_to_workflow(run, 0, context.machine_version)
         && !is_parked(run, main)
@@ -95,8 +99,8 @@ fn is_left_to_workflow(run: &Run, thread: i32, version: MachineVersion) -> bool 
     }
 }
 
-/// Returns the child runs that are not cancelled together with a run. Its workflow decides about them, and the end of
-/// its cleanup cancels those that remain.
+/// Returns the child runs that are not cancelled together with a run. The run's workflow decides about these children,
+/// and the end of its cleanup cancels the children that remain.
 pub fn spared_children(run: &Run, version: MachineVersion) -> Vec<pb::WfRunId> {
     if run.is_terminal() || !run.spec.is_resumable {
         return Vec::new();
@@ -127,6 +131,7 @@ pub fn has_returned_first(run: &Run) -> bool {
 /// once if the workflow waits for a condition, which the value may fulfil.
 pub fn on_corrected(run: &mut Run, thread: i32, name: &str) {
     let Some(activations) = run.history.activations.as_deref_mut().filter(|_| thread == 0) else { return };
+    // `true` tells a client's correction from a write by a shortcut.
     activations.written.insert(name.to_owned(), true);
     activations.is_due |= activations.has_conditions;
     discard_result(run);

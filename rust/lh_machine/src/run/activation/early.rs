@@ -70,6 +70,7 @@ pub fn preview(
     let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, ACTIVATION_NODE)?;
     let (Some(Node::Task(task_node)), Some(name)) = (&node.node, next_tasks::task_def(node)) else { return None };
     let Some(Source::LiteralValue(header)) = &task_node.variables.first()?.source else { return None };
+    // An early activation bypasses its queue, and would thus also bypass a limit on the TaskDef of activations.
     if task_run.timeout_seconds < TIMEOUT_SECONDS_MIN || is_limited(run, name, definitions) {
         return None;
     }
@@ -101,7 +102,7 @@ fn is_limited(run: &Run, task_def: &str, definitions: &Definitions) -> bool {
     definitions.limits().of_attempt(&run.tenant, task_def, &run.spec.id.name).is_some()
 }
 
-/// Returns the early activation of a report, if it has a readable one.
+/// Returns the early activation of a report, or `None` if it is absent or cannot be decoded.
 pub fn of_report(report: &pb::ReportTaskRun) -> Option<EarlyActivation> {
     Some(report.early_activation.as_slice()).filter(|it| !it.is_empty()).and_then(|it| EarlyActivation::decode(it).ok())
 }
@@ -143,6 +144,7 @@ pub fn take(
     if let Some((task_run, task_state)) = run.task_mut(TaskRunRef::node(node_ref)) {
         let sequence = std::mem::take(&mut task_state.queue_sequence);
         state.remove_from_queue(&tenant, &step_queues::of_attempt(task_run, task_state), sequence);
+        // The activation is claimed at once, so the metrics count 0 ms in the queue.
         record(&mut state.metrics.task(&tenant, &early.task_def_name).taskattempt_scheduled_to_running, 0);
         task_run.set_status(TaskStatus::TaskRunning);
         for attempt in &mut task_run.attempts {
@@ -188,6 +190,8 @@ fn confirm(
     assumed.accepts_small_joins = false;
     let mut request = request::without_changes(run, activations, node_ref.thread, assumed.now_ms);
     let has_whole_inbox = request.outcomes.len() == activations.inbox.len();
+    // The outcomes before the last are earlier results of a join. Values are compared separately from the rest of the
+    // request, because the server may have converted them.
     let (last, joined) = request.outcomes.split_last_mut().filter(|_| has_whole_inbox)?;
     if !joined.is_empty() && MachineVersion::from_stamp(stamp).is_before(EARLY_JOINS) {
         return None;

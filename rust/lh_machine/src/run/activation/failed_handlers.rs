@@ -8,6 +8,10 @@
 //! * For any other error, the worker *pauses* the branch before the code that would raise the error.
 //!
 //! A handler that has ended with its error all the same is only recorded, so that people can see it.
+//!
+//! Here, a *handler* is workflow code that reacts to an event. Outcomes normally wait for the workflow in the *inbox*.
+//! A *postponed* outcome has been set aside from there, because the workflow has not taken it. In a `FailedHandler`, an
+//! `operation` of 0 means that the handler is not blocked, and a `paused_branch` of 0 that it is not paused.
 
 use super::{activations_mut, control, forced::kept_steps, retries};
 use crate::{
@@ -136,7 +140,8 @@ pub(super) fn on_migrated(run: &mut Run, outdated: &[u64]) {
     }
 }
 
-/// Gives the next generation of a run the records of the earlier one, whose handlers have all ended.
+/// Copies the failed handlers of a run that continues as new (see `renewal`) to its next generation, as handlers that
+/// have ended.
 pub(super) fn inherit(run: &mut Run, earlier: &RunHistory) {
     let ended = earlier.failed_handlers.iter().map(|handler| FailedHandler {
         operation: 0,
@@ -156,8 +161,7 @@ pub(crate) fn are_rescued(run: &Run, is_forced: bool) -> bool {
 
 /// Checks that a rescue can continue a failed handler.
 ///
-/// # Errors
-/// `FAILED_PRECONDITION` if none waits.
+/// # Errors `FAILED_PRECONDITION` if the run has ended or no handler waits for a rescue.
 pub(crate) fn require_waiting(run: &Run) -> Result<(), Rejection> {
     if run.is_terminal() || waiting(&run.history).next().is_none() {
         let text = "The failed handlers of this WfRun have ended, so a rescue cannot continue them. Send their events \
@@ -192,8 +196,8 @@ pub(crate) fn retry(run: &mut Run) {
     }
 }
 
-/// Moves the blocking failures of these operations back to the inbox, after late reports have overruled them. They are
-/// void there, so they are retried and the workflow never sees them (04/E-2812).
+/// Moves the blocking failures of these operations back to the inbox, after late reports have overruled them. In the
+/// inbox, an overruled failure is replaced by a retry, so the workflow never sees it (04/E-2812).
 pub(crate) fn release(run: &mut Run, operations: &[u64]) {
     let mut released = blocking_operations(&run.history);
     released.retain(|operation| operations.contains(operation));

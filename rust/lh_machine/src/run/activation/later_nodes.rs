@@ -41,6 +41,7 @@ pub(super) fn begin<'a>(
     version: MachineVersion,
 ) {
     let Activations { later_nodes, failed_nodes, handled_failures, .. } = activations;
+    // Old logs have a single list, which is cleared unless one of its own nodes has failed.
     if version.is_before(LATER_NODES_PER_FAILURE) {
         if !failed.any(|name| later_nodes.contains(name)) {
             later_nodes.clear();

@@ -34,7 +34,7 @@ use crate::{
 const REFUSAL_BYTES_MAX: usize = 1 << 10;
 
 /// Returns whether the next activation moves the run. Threads that shortcuts have started must end first, because no
-/// worker knows of them.
+/// worker knows of these threads.
 pub(super) fn is_due(run: &Run) -> bool {
     let is_known = |thread: &pb::ThreadRun| {
         is_terminal(thread.status())
@@ -88,7 +88,8 @@ pub fn move_if_not_begun(run: &mut Run, context: &mut Context<'_>) -> bool {
     true
 }
 
-/// Turns a request into one for a migration, if that is due and the request has all written variables.
+/// Turns a request into one for a migration, if a migration is due and the request has room for all variables that were
+/// written since the last activation.
 pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     let (Some(migration), Some(activations)) = (whole::pending(run), run.history.activations.as_deref()) else {
         return;
@@ -133,6 +134,7 @@ pub(super) fn finish(
     mut result: ActivationResult,
     context: &mut Context<'_>,
 ) -> bool {
+    // Rows of the old version cannot be the base of the new state, so the worker must return a whole state.
     let is_whole = result.change.as_ref().is_some_and(|change| change.base.is_empty());
     let answer = result.migration.take().unwrap_or_default();
     let refusal = match answer.refusal.as_str() {
@@ -179,8 +181,9 @@ pub(super) fn refuse(run: &mut Run, reason: &str) {
     activations_mut(run).is_due |= branch(run, 0).is_some_and(|main| main.is_idle);
 }
 
-/// Binds the run to the new version, and translates the node names and call sites in its open steps, kept steps and
-/// waiting outcomes. The savepoints are dropped, because their states belong to the old version.
+/// Binds the run to the new version, and translates the node names and call sites in its open steps, its waiting
+/// outcomes and the steps that a forced rescue has kept. The savepoints are dropped, because their states belong to the
+/// old version.
 fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
     let renamed = |name: &mut String| *name = answer.nodes.get(name).cloned().unwrap_or_default();
     let adapted = |step: &mut BranchStep| {
@@ -191,6 +194,7 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
         run.nodes.get_mut(&at).and_then(|record| record.step.as_deref_mut()).into_iter().for_each(adapted);
         branch_mut(run, at.thread).and_then(|branch| branch.step.as_mut()).into_iter().for_each(adapted);
     }
+    // The new state has caught up with the shortcuts, and `answer.operation` numbers the operation that they led to.
     if let Some(main) = branch_mut(run, 0).filter(|main| main.follows_shortcuts) {
         main.follows_shortcuts = false;
         if !main.is_idle {
@@ -226,6 +230,7 @@ fn adopt(run: &mut Run, answer: &MigrationResult, context: &mut Context<'_>) {
         if std::mem::take(&mut outcome.follows_shortcuts) {
             outcome.operation = answer.operation;
         }
+        // The new version computes the arguments of this operation differently, so a worker must make the call again.
         if outcome.kind() == Kind::Cancelled && answer.outdated.contains(&outcome.operation) {
             activations.uncancelled.retain(|operation| *operation != outcome.operation);
             outcome.set_kind(Kind::Outdated);

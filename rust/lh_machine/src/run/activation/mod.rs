@@ -13,7 +13,8 @@
 //!
 //! The workflow's asyncio tasks and timers are *branches*, and each branch that waits for the server has a thread. A
 //! *step* moves a branch to its next node, or cancels its operation. A run has one activation at a time, which borrows
-//! a free thread or gets a *spare* thread. Start reading at `schedule`.
+//! a free thread or gets a *spare* thread. The *inbox* has the outcomes that the workflow has not received yet. Start
+//! reading at `schedule`.
 //!
 //! The path of an activation:
 //!
@@ -98,6 +99,7 @@ const TIMEOUTS_MAX: usize = 3;
 pub(super) fn begin(run: &mut Run) {
     let is_needed = |value: &pb::VariableValue| value.value.is_some() || crate::value::type_notes::is_omitted(value);
     let inputs = run.variables.iter().filter(|(_, it)| it.value.as_ref().is_some_and(is_needed));
+    // Marking the inputs as written sends them to the first activation. `false` says that they are no corrections.
     let written = inputs.map(|(variable, _)| (variable.name.clone(), false)).collect();
     let threads = [(MAIN_BRANCH, 0)].into();
     run.history.activations =
@@ -135,6 +137,7 @@ fn position_of(node_ref: NodeRunRef) -> NodeRunPosition {
     NodeRunPosition { thread_run_number: node_ref.thread, position: node_ref.position }
 }
 
+/// Returns whether the node of a NodeRun has a *mark*, a flag from `extensions` that the compiler has put on it.
 fn has_mark(run: &Run, node_ref: NodeRunRef, mark: &str) -> bool {
     run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, mark))
 }
@@ -171,6 +174,7 @@ pub(super) fn record_arrival(run: &Run, thread: i32, record: &mut NodeRecord) {
         return;
     }
     let (number, follows_shortcuts) = (branch.step.as_ref().map_or(0, |step| step.operation), branch.follows_shortcuts);
+    // A step with the number 0 starts no operation, unless shortcuts have led here and no worker has numbered it.
     if number != 0 || follows_shortcuts {
         record.operation = Some(Box::new(OperationRecord { number, follows_shortcuts, ..Default::default() }));
     }
@@ -244,7 +248,9 @@ pub(super) fn schedule(run: &mut Run, context: &mut Context<'_>) -> bool {
             branch(run, thread).is_some_and(|it| it.is_idle) || is_parked(run, NodeRunRef::current(it))
         })
     };
+    // While joins are open, the inbox has only results that they collect, and those need no activation.
     let has_news = !activations.inbox.is_empty() && activations.joins.is_none();
+    // After shortcuts, a worker learns where thread 0 is only from its next outcome, so the activation waits for it.
     let is_due = (activations.is_due || has_news) && (is_free(0) || !control::is_in_shortcut(run));
     let spare = activations.threads.get(&SPARE_BRANCH).copied();
     if !is_due && !migration::is_due(run) {
@@ -298,7 +304,8 @@ pub fn gives_up(run: &Run, at: TaskRunRef) -> bool {
     is_left || record.activation.is_some() && has_timed_out(record)
 }
 
-/// Returns whether an activation has had `TIMEOUTS_MAX` timeouts, not counting the lost attempts that were excused.
+/// Returns whether an activation has had `TIMEOUTS_MAX` timeouts, not counting the `excused_losses`, the lost attempts
+/// that are not charged to the task.
 fn has_timed_out(activation: &NodeRecord) -> bool {
     let attempts = activation.task_run.iter().flat_map(|task_run| &task_run.attempts);
     let excused = activation.task_state.as_ref().map_or(0, |state| state.excused_losses as usize);

@@ -15,8 +15,9 @@ use crate::{
     version::DISTINCT_KEYS_AND_IDS,
 };
 
-/// Returns the key of a further record that a request needs. If the id in the request is a key that has had several
-/// runs, the request goes to the latest of them (03/E-1661). Returns `None` in all other cases.
+/// Returns the store key of a further record that a request needs. The id in the request may be the key of a run, a
+/// name that several runs have had in turn. The request then goes to the latest of these runs (03/E-1661). Returns
+/// `None` in all other cases.
 pub(crate) fn receiver_record(state: &State, tenant: &str, request: &NodeRequest) -> Option<Vec<u8>> {
     let id = match request.target.as_ref()? {
         Target::Start(start) => pb::WfRunId { id: start.request.as_ref()?.id.clone()?, parent_wf_run_id: None },
@@ -70,6 +71,8 @@ fn execute(
             None => start.apply(state, stamp, tenant, effects).map(drop),
         },
         Some(Target::Run(id)) => {
+            // An event for a run's id follows only the reruns of that run. An event for a key goes to the key's latest
+            // run.
             let receiver = if request.is_by_id { key_runs::rerun_id } else { key_runs::latest_id };
             let id = &receiver(state, tenant, id);
             require_open(state.run(&key::run(tenant, id)), id, request.is_by_id)?;
@@ -101,6 +104,7 @@ fn existing(state: &State, tenant: &str, start: &pb::RunWfRequest) -> Option<Res
 /// Rejects an event for a run that can never take it. A run in ERROR can take the event after a rescue, unless the
 /// event is addressed by id and a rerun has taken over from that run.
 fn require_open(run: Option<&Run>, id: &pb::WfRunId, is_by_id: bool) -> Result<(), Rejection> {
+    // A run that continues as new is deleted on the way, but its next generation will take the event.
     let reason = match run.filter(|run| !run.is_being_deleted() || run.history.renewal.is_some()) {
         None => "does not exist",
         Some(run) if has_ended_for_good(run) => "has ended",

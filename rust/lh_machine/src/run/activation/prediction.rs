@@ -1,4 +1,6 @@
 //! Finds the tasks that a reported activation starts, so that the shard claims them in the same batch (03/E-1860).
+//!
+//! An *outline* is a protobuf message with only the fields that are needed here, under the tags of the full message.
 
 use prost::Message;
 
@@ -34,6 +36,7 @@ struct StepOutline {
 
 /// Returns the node that follows the next result of a join, if any does.
 fn next_node(join: &Join) -> Option<String> {
+    // `calls` is in reverse order. Without a listed call, only a worker can continue or end the join.
     match join.calls.last() {
         Some(call) => Some(call.node_name.clone()),
         None => (join.has_more_calls || join.operations.len() == 1).then(|| ACTIVATION_NODE.to_owned()),
@@ -51,6 +54,7 @@ pub fn fed_queues<'a>(run: &'a Run, at: TaskRunRef, report: &pb::ReportTaskRun) 
             Some(report_task_run::Result::Output(pb::VariableValue { value: Some(Value::Bytes(bytes)), .. })),
         ) => {
             let steps = ResultOutline::decode(bytes.as_slice()).ok()?.steps;
+            // Outcomes that this activation has not got will cause another activation.
             let next = (inbox.len() > record.outcomes as usize).then(|| ACTIVATION_NODE.to_owned());
             steps.into_iter().map(|step| step.node_name).chain(next).collect()
         }

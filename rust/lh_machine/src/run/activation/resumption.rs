@@ -1,7 +1,8 @@
 //! Orders the outcomes of threads that resume together by the time at which they happened (03/E-1175).
 //!
-//! While a run is stopped, its tasks end and its timers expire, but their outcomes do not enter the inbox. In the order
-//! of the threads, a timeout could then overtake a task that had ended in time.
+//! While a run is stopped, its tasks end and its timers expire, but their outcomes do not enter the *inbox*, where
+//! outcomes wait for the workflow. In the order of the threads, a timeout could then overtake a task that had ended in
+//! time.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -12,8 +13,8 @@ use crate::{
     state::Context,
 };
 
-/// Resumes the threads of a resumable WfSpec that nothing halts any more, and ends their operations, the earliest
-/// first. Returns whether anything has changed.
+/// Resumes the threads of a Python workflow (`is_resumable`) that nothing halts any more, and ends their operations,
+/// the earliest first. Returns whether anything has changed.
 pub(in crate::run) fn resume_together(run: &mut Run, context: &mut Context<'_>) -> bool {
     if !run.spec.is_resumable {
         return false;

@@ -3,10 +3,10 @@
 //! A failed or cancelled outcome is stored with its *retry*, the step that starts its operation again. The retry has
 //! the same operation number, so the workflow just keeps waiting and never learns of the first try.
 //!
-//! A rescue retries the causes of its failure directly. Other outcomes become *void* while they are in the inbox, such
-//! as the failure of a child run that has been rescued since. Void outcomes are replaced by their retries before the
-//! next activation. If only a worker can compute the arguments, the workflow gets an `Outdated` outcome instead, and
-//! makes the call again.
+//! A rescue retries the causes of its failure directly. Other outcomes become *void* while they wait for the workflow
+//! in its *inbox*: they no longer hold, such as the failure of a child run that has been rescued since. Void outcomes
+//! are replaced by their retries before the next activation. If only a worker can compute the arguments, the workflow
+//! gets an `Outdated` outcome instead, and makes the call again.
 
 use std::collections::BTreeSet;
 
@@ -115,9 +115,9 @@ pub(super) fn record_earlier_failures(run: &mut Run) {
     activations.earlier_failures = found.into_iter().collect();
 }
 
-/// Makes the errors void with which an activation would fail the run, if all of its causes date from before the latest
-/// rescue (03/E-1412). One outage often fails several tasks, and the run would otherwise need a rescue for each of
-/// them. Each error is retried only once in this way.
+/// Makes the errors void with which an activation would fail the run, if all causes of that failure date from before
+/// the latest rescue (03/E-1412). One outage often fails several tasks, and the run would otherwise need a rescue for
+/// each of them. Each error is retried only once in this way.
 pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) {
     if run.history.cancellation.is_some() {
         return;
@@ -135,6 +135,7 @@ pub(super) fn void_earlier_failures(run: &mut Run, failure: &ActivationFailure) 
     let fatal = failure.operations.iter().chain(&failure.further_operations);
     let fatal: BTreeSet<u64> = fatal.copied().filter(|it| earlier.contains(it)).collect();
     let outcomes = activations.inbox.iter_mut().filter_map(|pending| pending.outcome.as_mut());
+    // An outcome is void if it is `Cancelled` and its operation is listed in `uncancelled`; see `is_void`.
     outcomes.filter(|it| fatal.contains(&it.operation)).for_each(|outcome| outcome.set_kind(Kind::Cancelled));
     activations.earlier_failures.retain(|operation| !fatal.contains(operation));
     activations.uncancelled.extend(fatal);
@@ -161,6 +162,7 @@ pub(super) fn retry(run: &mut Run, pending: PendingOutcome, context: &mut Contex
     let Some(mut step) = pending.retry.and_then(|step| corrected(run, step, context)) else {
         return set_outdated(run, outcome);
     };
+    // `replaced` names the earlier TaskRuns of this call, from which the new task inherits its idempotency key.
     let mut replaced = std::mem::take(&mut step.replaced);
     if replaced.is_empty() {
         let failed = run.resident_node(NodeRunRef::new(outcome.thread_run_number, outcome.position));
@@ -210,6 +212,7 @@ pub(super) fn set_outdated(run: &mut Run, outcome: OperationOutcome) {
 fn corrected(run: &Run, mut step: BranchStep, context: &Context<'_>) -> Option<BranchStep> {
     let declared = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name)?;
     let written = &run.history.activations.as_deref()?.written;
+    // In `written`, `true` marks a client's correction, and `false` a write by the server.
     let is_corrected =
         |it: &pb::VariableAssignment| variables_of(it).iter().any(|name| written.get(name) == Some(&true));
     let Some(chosen) = arguments::combine(declared, &step.arguments) else { return Some(step) };

@@ -6,7 +6,9 @@
 //! an outcome with `follows_shortcuts`.
 //!
 //! The shortcuts of a *standalone* WfSpec also catch and raise exceptions, and clean up after a cancellation. For that,
-//! the server and the edges share the variables `_@exception`, `_@cancelling` and `_@timeout`.
+//! the server and the edges share the variables `_@exception`, `_@cancelling` and `_@timeout`. They hold the exception
+//! that is caught or raised, a cancellation that has not been raised yet, and the timeout of the next operation in
+//! milliseconds.
 
 use super::{MAIN_BRANCH, activations_mut, arguments, branch, branch_mut, node_type, outcomes};
 use crate::{
@@ -45,6 +47,7 @@ pub(in crate::run) enum Shortcut {
     Missing,
 }
 
+/// Returns the location of a variable of thread 0 in this run.
 fn location(name: &str) -> VariableLocation {
     (0, 0, name.to_owned())
 }
@@ -76,6 +79,7 @@ pub(in crate::run) fn take(
     let Some((sink, mut written)) = chosen else { return Shortcut::Missing };
     let raised = run.spec.is_standalone.then(|| written.remove(&location(EXCEPTION))).flatten();
     if let Some(raised) = raised.filter(|_| sink == RAISE) {
+        // An edge that raises the very failure that it was given has not caught that failure.
         if caught.is_some_and(|caught| caught.value == raised.value) {
             return Shortcut::Uncaught;
         }
@@ -85,6 +89,7 @@ pub(in crate::run) fn take(
         }
         return Shortcut::Raises;
     }
+    // No savepoint records what shortcuts do, so no rescue can return to a moment before this shortcut.
     activations_mut(run).savepoint = None;
     super::forced::passed_savepoints::clear(activations_mut(run));
     if let Some(branch) = branch_mut(run, 0) {

@@ -1,4 +1,7 @@
 //! Moves the threads of branches to the nodes that an activation has chosen (03/E-1103, E-1107).
+//!
+//! The result of an activation has *steps*, such as "branch 1 enters `charge`" or "cancel the operation of branch 2". A
+//! branch gets a thread with its first step, and loses it at the node `@end`.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +33,7 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
             branch(run, *thread).and_then(|it| it.step.as_ref()).is_some_and(|it| it.operation == step.operation)
         };
         match known.filter(is_open).and_then(|thread| run.current_node_ref(thread)) {
+            // The operation is already being cancelled, so this further cancellation interrupts its cleanup.
             Some(node_ref) if step.is_cleanup && abandonment::is_abandoned(run, node_ref) => {
                 repeated_cancellation::send(run, node_ref, context);
             }
@@ -41,6 +45,7 @@ pub(super) fn apply(run: &mut Run, step: BranchStep, context: &mut Context<'_>) 
             }
             None => {}
         }
+        // A rescue may have planned to start the operation again, but the workflow no longer wants it.
         return activations_mut(run).uncancelled.retain(|operation| *operation != step.operation);
     }
     let activations = activations_mut(run);
@@ -69,6 +74,7 @@ pub(super) fn enter(run: &mut Run, step: BranchStep, follows_shortcuts: bool, co
     }
     leave(run, thread, context);
     let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &step.node_name);
+    // These two kinds of node only show where a branch ends or waits, so entering them keeps the savepoint.
     if !matches!(node.and_then(|node| node.node.as_ref()), Some(Node::Exit(_) | Node::WaitForCondition(_))) {
         rescue::record_effect(run, &step.node_name);
     }

@@ -34,6 +34,7 @@ pub fn failed_task(run: &Run, thread: i32, version: MachineVersion) -> Option<Su
         Some(origin) => run.spec_of(thread).node(&failed.thread_spec_name, &origin.node_name)?,
         None => run.node_of(NodeRunRef::current(failed))?,
     };
+    // A computing task only evaluates code of the workflow, so it has no outside work to supply a result for.
     let task_def = task_def_of(node).filter(|name| !name.ends_with(COMPUTING_TASK))?;
     (failed.status() == pb::LhStatus::Error).then(|| SuppliedResult { task_def, ..Default::default() })
 }
@@ -86,6 +87,7 @@ pub fn take(
     task_def: &str,
     context: &mut Context<'_>,
 ) -> Option<pb::VariableValue> {
+    // A run without activations restarts its task within the rescue's command, so the context carries the result.
     if let Some(supplied) = context.supplied_result.take() {
         return supplied.value.filter(|_| supplied.task_def == task_def);
     }

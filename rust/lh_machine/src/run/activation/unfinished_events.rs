@@ -1,8 +1,9 @@
 //! Records the events that nodes have claimed but a Python workflow has not finished with (03/E-1671).
 //!
-//! For the contract, an event is consumed once a node claims it. But it may then still be in the inbox, wait in the
-//! workflow's state for a `receive`, or have a handler that has not finished. If the run ends at that point, the event
-//! is lost, and its sender should be able to see that. Events are identified by labels of the form NAME/GUID.
+//! For the contract, an event is consumed once a node claims it. But it may then still be in the *inbox* (the outcomes
+//! that the workflow has not received), wait in the workflow's state for a `receive`, or have a handler that has not
+//! finished. If the run ends at that point, the event is lost, and its sender should be able to see that. Events are
+//! identified by labels of the form NAME/GUID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +57,8 @@ pub(super) fn claimed<'a>(run: &'a Run, label: &str) -> Option<&'a pb::ExternalE
     run.events.external(name, guid).filter(|event| event.claimed)
 }
 
-/// Copies the lists of unfinished events from an earlier run to its rerun or next generation, as far as these events
-/// are claimed there too (03/E-1800).
+/// Copies the lists of unfinished events from an earlier run to its rerun or its next generation (see `renewal`), as
+/// far as these events are claimed there too (03/E-1800).
 pub(crate) fn inherit(run: &mut Run, earlier: &RunHistory) {
     let mut activations = run.history.activations.take();
     let outcomes = activations.iter_mut().flat_map(|it| &mut it.inbox).filter_map(|pending| pending.outcome.as_mut());
@@ -69,7 +70,7 @@ pub(crate) fn inherit(run: &mut Run, earlier: &RunHistory) {
     run.history.unread_events = still_claimed(run, &earlier.unread_events);
 }
 
-/// Returns those of these events that are claimed, and not in the inbox.
+/// Returns the `labels` whose events are claimed and not in the inbox.
 fn still_claimed(run: &Run, labels: &[String]) -> Vec<String> {
     let undelivered: BTreeSet<_> = in_inbox(&run.history).collect();
     labels.iter().filter(|it| claimed(run, it).is_some() && !undelivered.contains(it)).cloned().collect()

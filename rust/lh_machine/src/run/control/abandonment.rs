@@ -1,9 +1,9 @@
 //! Cancels waiting nodes of threads with Python rules, so that their handlers can clean up (03/E-1007, E-1008).
 //!
-//! As in asyncio, a cancellation does not end a thread, but raises an exception where the thread waits. First, the node
-//! is *abandoned*: its task is withdrawn, or its form or child run is cancelled. The node fails with `cancelled` only
-//! once its task, its child run and, in a cancelled run, its child threads have ended. The cleanup thus does not
-//! overlap with the work that it cleans up.
+//! A thread has *Python rules* if its WfSpec was compiled from Python. As in asyncio, a cancellation does not end such
+//! a thread, but raises an exception where the thread waits. First, the node is *abandoned*: its task is withdrawn, or
+//! its form or child run is cancelled. The node fails with `cancelled` only once its task, its child run and, in a
+//! cancelled run, its child threads have ended. The cleanup thus does not overlap with the work that it cleans up.
 //!
 //! A node is abandoned by a step of an activation, by the cancellation of its run, or by a *cancelling variable*. A
 //! failure handler of the node names that variable, which holds `true` or the time of a timeout.
@@ -42,7 +42,7 @@ fn awaits_cancellation(run: &Run, thread: i32) -> bool {
 
 /// Returns the times at which cancelling variables cancel a node, each with the index of the handler that names the
 /// variable. A handler that has already stored a failure cancels nothing more, so that the nodes of its cleanup can
-/// wait. In a resumable WfSpec, the only such time is the timeout that a shortcut has set.
+/// wait. In a resumable WfSpec (one with activations), the only such time is the timeout that a shortcut has set.
 fn due_times(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Vec<(u32, i64)> {
     if run.spec.is_resumable {
         return shortcuts::due_ms(run, node_ref).map(|due_ms| (0, due_ms)).into_iter().collect();
@@ -52,6 +52,7 @@ fn due_times(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> Vec<(u32
     let handlers = (0..).zip(run.node_of(node_ref).into_iter().flat_map(|node| &node.failure_handlers));
     let times = handlers.filter_map(|(index, handler)| {
         let due_ms = match value(extensions::cancelling_variable(handler)?)? {
+            // `true` cancels at once, so it stands for the earliest possible time.
             Value::Bool(true) => i64::MIN,
             Value::Int(due_ms) => *due_ms,
             _ => return None,
@@ -91,6 +92,7 @@ pub(super) fn abandon_if_due(run: &mut Run, node_ref: NodeRunRef, context: &mut 
     if is_abandoned(run, node_ref) {
         return true;
     }
+    // In such a run, the activations decide which nodes are abandoned.
     if run.spec.is_resumable && !run.spec.is_standalone {
         return false;
     }
@@ -162,6 +164,7 @@ pub fn progress(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) 
         return node::progress(run, node_ref, context);
     }
     let at = TaskRunRef::node(node_ref);
+    // In a run with activations, only the timeout that a shortcut has set gives a node a `cancelling_handler`.
     let is_late = run.spec.is_resumable && run.nodes.get(&node_ref).is_some_and(|it| it.cancelling_handler.is_some());
     let mut failure = if is_late { failure::technical("TASK_FAILURE", shortcuts::TIMED_OUT) } else { cancelled() };
     match (run.task(at).map(pb::TaskRun::status), run.node_run(node_ref).and_then(|it| it.node_type.as_ref())) {

@@ -64,7 +64,8 @@ pub fn has_ended_for_good(run: &Run) -> bool {
     matches!(run.wf_run.status(), LhStatus::Completed | LhStatus::Exception)
 }
 
-/// Which runs with Python rules execute their `finally` blocks before a cancellation ends them.
+/// Which runs with *Python rules* (runs of WfSpecs that were compiled from Python) execute their `finally` blocks
+/// before a cancellation ends them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cleanup {
     /// No run does.
@@ -90,6 +91,7 @@ pub(crate) fn cancel_tree(
     let below = if mutants::is_on(Mutant::ChildOutlivesCancel) { Vec::new() } else { descendants(state, tenant, id) };
     let message = format!("{MESSAGE_START}, because WfRun {} was {}.", key::path(id).join("_"), failure.failure_name);
     let below = below.into_iter().map(|id| (id, failure::technical(CANCELLED, message.clone())));
+    // `spared` has the children that their parents' workflows will cancel. They and their descendants are skipped.
     let mut spared = BTreeSet::new();
     for (id, failure) in std::iter::once((id.clone(), failure)).chain(below) {
         let mut lineage = std::iter::successors(Some(&id), |id| id.parent_wf_run_id.as_deref());
@@ -121,6 +123,7 @@ pub(crate) fn cancel_tree(
             cancelled_children::prepare(&mut run, has_cleanup, &context);
         }
         if is_forced || !has_cleanup {
+            // If a cleanup is cut short, the run keeps the failure of the cancellation that began the cleanup.
             let failure = run.history.cancellation.take().map_or(failure, |first| *first);
             cancel(&mut run, failure, &mut context);
         } else if run.history.cancellation.is_none() {

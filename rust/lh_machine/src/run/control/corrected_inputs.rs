@@ -30,8 +30,7 @@ use crate::{
 const LISTED_TASKS_MAX: usize = 20;
 
 /// Corrects the open tasks of a run, and those of the runs below it that inherit the variable. The run's latest
-/// correction gets a list of these tasks, which begins with those that a worker has. The runs and their ancestors must
-/// be in memory.
+/// correction gets a list of these tasks, with the running tasks first. The runs and their ancestors must be in memory.
 pub(crate) fn correct_tree(
     state: &mut State,
     stamp: &Stamp,
@@ -39,6 +38,7 @@ pub(crate) fn correct_tree(
     (thread, name): (i32, &str),
     effects: &mut Effects,
 ) {
+    // Child runs can inherit only the variables of thread 0.
     let below = if thread == 0 { descendants(state, tenant, id) } else { Vec::new() };
     let mut tasks = Vec::new();
     for reader in std::iter::once(id.clone()).chain(below) {
@@ -55,6 +55,7 @@ pub(crate) fn correct_tree(
         state.put_back(run, related_runs);
     }
     let Some(mut run) = state.take_run(&key::run(tenant, id)) else { return };
+    // Among the recorded changes of variables, only corrections have a `value`.
     if let Some(change) = run.history.changes.iter_mut().rfind(|change| change.value.is_some()) {
         tasks.sort_by_key(|task| !task.was_running);
         change.unlisted_tasks = tasks.len().saturating_sub(LISTED_TASKS_MAX) as u32;
@@ -93,6 +94,7 @@ fn correct(
     let listed = CorrectedTask {
         task_run_id: task_run.id.clone(),
         task_def_name: task::task_def_name(task_run).to_owned(),
+        // The first attempt with the new value is the waiting attempt, or the next if a worker has the present one.
         first_attempt_number: task_run.attempts.len() as i32 - i32::from(!was_running),
         was_running,
     };

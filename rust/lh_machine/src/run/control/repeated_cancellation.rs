@@ -14,7 +14,8 @@ use crate::{
 /// repeats its cancellation still changes nothing.
 pub(crate) const REASON: &str = "its parent has cancelled it again";
 
-/// Sends the cancellation to the child for which a NodeRun waits. A lag lasts until that child has reacted (03/E-4401).
+/// Sends the cancellation to the child for which a NodeRun waits. The child's `has_taken_cancellation` is reset, so
+/// that a lag of this run lasts until the child has reacted again (03/E-4401).
 pub(in crate::run) fn send(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     let Some(NodeType::WaitForChildWf(wait)) = run.node_run(node_ref).and_then(|it| it.node_type.clone()) else {
         return;

@@ -71,6 +71,7 @@ pub(crate) fn next_review_ms(state: &State, run: &Run, now_ms: i64, version: Mac
     let end_ms = run.wf_run.end_time.as_ref().map_or(0, milliseconds);
     let age_ms = now_ms - end_ms;
     if version.is_at_least(LATEST_RETENTION) {
+        // Without a period, the latest version keeps runs for ever.
         let period_ms = latest_seconds(state, run, has_failed(run)).unwrap_or(i64::MAX).saturating_mul(1000);
         if period_ms > age_ms {
             return Some(end_ms.saturating_add(period_ms).min(now_ms + age_ms.clamp(EXTENSION_MS_MAX, REVIEW_MS_MAX)));
@@ -112,6 +113,7 @@ fn is_needed(state: &State, run: &Run, version: MachineVersion) -> bool {
     let is_rescuable = parent.wf_run.status() == LhStatus::Error && history::taken_over_by(&parent.history).is_none();
     let child = related_runs::child(&parent.children, &id.id).filter(|_| is_rescuable || !parent.is_terminal());
     let Some(child) = child else { return false };
+    // No node has waited for the child yet, so the child is needed if the parent's WfSpec has such a node.
     let Some(waiting) = child.waiting else { return waits_for_children(&parent.spec.wf_spec) };
     let waiting = NodeRunRef::new(waiting.thread_run_number, waiting.position);
     let has_failed = run.wf_run.status() != LhStatus::Completed;

@@ -1,7 +1,8 @@
 //! Withdraws the attempts of threads that were stopped or have lost a race, and of cancelled runs (04/TW-15a).
 //!
 //! A withdrawn attempt is PENDING, and has no queue entry, no permit and no deadline. It keeps its number, so it uses
-//! up no retry.
+//! up no retry. A thread has *lost a race* if it was halted because its parent waited only for the first of several
+//! threads. A *reminder* is a task that a user task schedules.
 
 use super::{abandonment::is_abandoned, open_tasks};
 use crate::{
@@ -36,6 +37,7 @@ pub fn stopped_thread<'a>(number: i32, find: &impl Fn(i32) -> Option<&'a pb::Thr
     halt::is_stopped(thread, find).then_some(thread)
 }
 
+/// Returns whether a *mutant*, a deliberate bug that tests switch on, lets the attempt of a stopped thread begin.
 fn is_spared_by_mutant(run: &Run, stopped: &pb::ThreadRun, at: TaskRunRef) -> bool {
     let is_retry = run.task(at).is_some_and(|task_run| task_run.attempts.len() > 1);
     mutants::is_on(if is_retry { Mutant::RetrySurvivesStop } else { Mutant::QueuedAttemptSurvivesStop })

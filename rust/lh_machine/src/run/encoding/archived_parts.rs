@@ -1,9 +1,10 @@
 //! Moves the data of a large run that no longer changes into separate records (decision 033).
 //!
 //! A flush writes the whole record of a changed run. If the run has 100,000 ended threads, each flush would write all
-//! of them again. So archived ThreadRuns with their Variables, and claimed ExternalEvents, move to an *archived part*
-//! once more than [`ARCHIVED_INLINE_MAX`] have gathered. A part is a record that is written once. If some of its data
-//! does change, the record of the run has that data again, and takes precedence.
+//! of them again. So archived ThreadRuns (completed threads that the public WfRun no longer lists) with their
+//! Variables, and claimed ExternalEvents, move to an *archived part*, which the glossary calls a spilled part, once
+//! more than [`ARCHIVED_INLINE_MAX`] have gathered. A part is a record that is written once. If some of its data does
+//! change, the record of the run has that data again, and takes precedence.
 //!
 //! In memory, the run has all of its data. [`read_records`] joins the parts with the record of their run, and
 //! [`PrecedingParts`] does so while a store is read in the order of keys.
@@ -33,6 +34,7 @@ const FORMAT_SPLIT: u8 = 3;
 /// First byte of a joined record: the record of the run, then its parts, each after its length (u32). It is never
 /// stored.
 const FORMAT_JOINED: u8 = 4;
+/// Length of the header of [`FORMAT_SPLIT`]: the format byte and the number of parts.
 const HEADER_BYTES: usize = 5;
 
 /// The archived parts of a run, and the data that they contain.
@@ -72,7 +74,7 @@ impl ArchivedParts {
         buffer.extend_from_slice(&self.count.to_be_bytes());
     }
 
-    /// Returns whether there are none.
+    /// Returns whether the run has no archived parts.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -203,6 +205,7 @@ pub fn read_records<E>(
             wanted.push(key.clone());
             let mut parts = get_many(&wanted)?;
             *value = parts.pop().flatten();
+            // An equal header means the same number of parts. Otherwise, the loop tries again with the new record.
             if let Some(current) = value.as_mut().filter(|current| current.starts_with(&stored[..HEADER_BYTES])) {
                 *current = join(current, parts.iter().flatten().map(Vec::as_slice));
             }

@@ -48,6 +48,7 @@ pub fn encode(run: &mut Run, is_short: bool) -> Vec<u8> {
     archived.encode_format(shared_ids.is_some(), &mut buffer);
     let mut writer = Writer::new(buffer);
     let is_inline = |thread: i32| archived.is_empty() || !archived.has_thread(thread);
+    // The numbers below are the field numbers of `internal.RunRecord`.
     writer.put_message(1, &run.wf_run);
     for node in run.nodes.values_mut_untracked() {
         let omitted = shared_ids.and_then(|shared_ids| redundant_fields::omit_from_node(node, shared_ids));
@@ -117,7 +118,7 @@ fn write_events(run: &Run, writer: &mut Writer) {
     }
 }
 
-/// Removes the format byte of a stored run record, which may be a short one.
+/// Removes the format byte of a stored run record, which may be *short*, that is, without derivable data.
 pub fn run_payload(value: &[u8]) -> Result<&[u8], CorruptRecord> {
     if value.first() == Some(&key::FORMAT_SHORT) { Ok(&value[1..]) } else { payload(value) }
 }
@@ -153,8 +154,8 @@ pub(super) fn decode_payload(payload: &[u8], is_short: bool) -> Result<internal:
     Ok(record)
 }
 
-/// Decodes a stored run record for a reader that needs no NodeRuns. They are most of a usual record, and are skipped
-/// there.
+/// Decodes a stored run record for a reader that needs no NodeRuns. NodeRuns are most of a usual record, so they are
+/// skipped if the record is short and has no archived parts.
 pub fn decode_without_nodes(value: &[u8]) -> Result<internal::RunRecord, CorruptRecord> {
     let Some((&key::FORMAT_SHORT, mut fields)) = value.split_first() else { return decode(value) };
     let mut record = internal::RunRecord::default();
@@ -250,6 +251,7 @@ pub fn into_run(
         advanced_ms,
         events: crate::run::events::RunEvents::of_record(external_events, workflow_events, workflow_event_counts),
         registrations: correlation::of_records(registrations),
+        // Only a WfRun has a WfSpec, so the uid 0 marks the other kinds of records.
         kind: TreeRecord::of_stored(spec_uid != 0, correlation, schedule),
         reported_status: None,
         history: history.unwrap_or_default(),
@@ -264,7 +266,7 @@ pub fn into_run(
     run
 }
 
-/// Applies the mutants that lose data of runs that are read from the store.
+/// Applies the *mutants*, deliberate bugs that tests switch on, that lose data of runs that are read from the store.
 fn apply_mutants(run: &mut Run) {
     if mutants::is_on(Mutant::UserTaskDeadlineLostAtRestart) {
         let is_of_user_task = |kind: &Option<Kind>| matches!(kind, Some(Kind::UserTaskTrigger(_)));

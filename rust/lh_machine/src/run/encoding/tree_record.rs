@@ -1,4 +1,6 @@
 //! Defines the kinds of records in the tree table. All of them have a key, a tenant, events and deadlines.
+//!
+//! The *tree table* is the part of a shard's store that has the run records.
 
 use std::collections::BTreeMap;
 

@@ -43,7 +43,7 @@ pub fn variables_at_start(run: &Run) -> Option<Vec<pb::Variable>> {
     Some(variables.collect())
 }
 
-/// Keeps the defaults with which the run has begun, before it moves to a version that may have others.
+/// Keeps the defaults with which the run has begun, before it moves to a version that may have other defaults.
 pub fn keep_defaults(run: &mut Run) {
     let Some(at_start) = variables_at_start(run) else { return };
     let Some(inputs) = &mut run.history.original_inputs else { return };

@@ -1,4 +1,6 @@
 //! Finds the child runs whose keys a rerun takes over from its original run.
+//!
+//! A workflow can give a child run a *key*. Further calls with the same key then share that child and its result.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +28,7 @@ pub(super) fn kept(
             starts.push((id, arrival(*at, record), *at, child));
         }
     }
-    // The earliest NodeRun with a key has started the child, and the others have joined it.
+    // The earliest NodeRun with a key has started the child, and later NodeRuns with that key only share the child.
     starts.sort_by_key(|&(id, arrival, ..)| (&id.id, arrival));
     starts.dedup_by_key(|start| start.0);
     let kept = starts.into_iter().filter(|(_, _, at, _)| is_kept(*at));

@@ -1,4 +1,6 @@
 //! Restores the state in which a run entered a step, by undoing all that happened later (see the parent module).
+//!
+//! A *step* is here a NodeRun. Its *arrival* is its number among all NodeRuns of the run, in the order of their starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

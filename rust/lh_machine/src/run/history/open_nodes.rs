@@ -108,6 +108,7 @@ pub(super) fn with_handler(record: &NodeRecord, has_ended: impl Fn(i32) -> Optio
 /// states of the awaited threads are left out, because the node's next step reads them again.
 pub(super) fn with_waited_threads(record: &NodeRecord, had_begun: impl Fn(i32) -> bool) -> Option<NodeRecord> {
     let Some(NodeType::WaitForThreads(wait)) = &record.node_run.as_ref()?.node_type else { return None };
+    // Without a list of threads there is nothing to keep, so the caller reopens or restarts the node.
     if wait.threads.is_empty() {
         return None;
     }

@@ -1,8 +1,9 @@
 //! Records how and where a run has failed, so that no reader has to find that out from messages (03/E-1220 to E-1224).
 //!
 //! The failure of thread 0 is often the last of a chain: a task fails in a child thread, then the node that waits for
-//! that thread, and then the run. The `RunOutcome` has the *path* of these steps and the *original failure* at its end.
-//! If the last step has waited for a child run, the original failure is taken from that child.
+//! that thread, and then the run. A *step* is here a NodeRun. The `RunOutcome` has the *path* of these steps and the
+//! *original failure* at its end. If the last step has waited for a child run, the original failure is taken from that
+//! child.
 
 use crate::{
     MachineVersion,
@@ -126,8 +127,10 @@ fn own_failure(run: &Run, thread: i32, step: &FailedStep, version: MachineVersio
     let cause = state.and_then(|state| state.cause.as_deref().cloned());
     let cause =
         cause.or_else(|| Some(cause::of_node(run, run.current_node_ref(thread)?, &failure))).unwrap_or_default();
+    // Nodes such as `@raise` stand for the workflow's own code, and not for an operation.
     let is_code = step.node_name.starts_with('@');
     let implied = cause::by_name(&failure);
+    // A cause that was merely derived from the name of the failure names no real exception class.
     let is_described = is_code || (&cause.classes, &cause.text) != (&implied.classes, &implied.text);
     let exception = cause.classes.first().filter(|_| is_described).cloned().unwrap_or_default();
     let (function, line) = is_code.then(|| innermost_frame(&cause)).flatten().unwrap_or_default();
@@ -180,5 +183,6 @@ fn raise_site(run: &Run) -> Option<u32> {
 fn innermost_frame(cause: &FailureCause) -> Option<(String, i32)> {
     let fields = value::json::parse_any(&cause.fields).ok()?;
     let frame = fields[WORKFLOW_FRAMES].as_array()?.last()?;
+    // A frame is a JSON array with the line at index 1 and the function at index 2.
     Some((frame[2].as_str()?.to_owned(), i32::try_from(frame[1].as_i64()?).ok()?))
 }

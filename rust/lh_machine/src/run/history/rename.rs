@@ -41,8 +41,9 @@ fn add_types(types: &mut BTreeMap<String, BTreeMap<u32, String>>, scope: &str, m
 }
 
 /// Returns the record with `to` in place of the id of its run, also in the guids of its TaskRuns. Each id comes with
-/// its incarnation. Ids of child runs remain.
+/// its *incarnation*, a number that distinguishes runs that have had the same id. Ids of child runs remain.
 pub fn rename(record: &RunRecord, from: (&pb::WfRunId, u64), to: (&pb::WfRunId, u64)) -> Option<RunRecord> {
+    // This is the part of a TaskRun's guid that depends on its run.
     let suffix = |(id, incarnation): (&pb::WfRunId, u64)| format!("{:016x}", id_digest(id) ^ incarnation);
     let replacement =
         IdReplacement { ids: (from.0.encode_to_vec(), to.0.encode_to_vec()), suffixes: (suffix(from), suffix(to)) };
@@ -55,7 +56,7 @@ struct IdReplacement {
 }
 
 impl IdReplacement {
-    /// Copies a serialized message of this type. `None` = it is damaged.
+    /// Copies a serialized message of this type. Returns `None` if the message is damaged.
     fn copy(&self, kind: &str, message: &[u8]) -> Option<Vec<u8>> {
         if kind == RUN_ID && message == self.ids.0 {
             return Some(self.ids.1.clone());

@@ -50,6 +50,7 @@ pub fn start(run: &mut Run, context: &mut Context<'_>) -> bool {
     for retry in start.steps.iter_mut().filter_map(|step| step.retry.as_mut()) {
         retry.replaced.retain(|replaced| replaced.task_run.as_ref().is_some_and(is_own));
     }
+    // `is_chosen` says that the first steps are those that an activation of the old run had chosen.
     if start.is_chosen {
         activation::rerun::start(run, start.steps, context);
     } else {

@@ -183,7 +183,9 @@ pub(super) fn finish_migration(run: &mut Run) {
     let old = &migration.plan.old_wf_spec;
     let queued = run.queued_threads.values().filter_map(|queued| queued.thread.as_ref());
     let mut threads = run.wf_run.thread_runs.iter().chain(queued);
+    // A plan whose destination is its own old version can move no thread.
     let leads_nowhere = old.as_ref() == Some(&migration.destination.id);
+    // A run that has ended with a business exception keeps its plan while a forced rescue could still continue it.
     let may_be_forced = || run.history.latest_at_plan.is_some() && forced::reopen(run).is_some();
     let is_pending = match run.spec.is_resumable {
         // A failed run moves when it is rescued.

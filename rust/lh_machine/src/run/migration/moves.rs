@@ -100,6 +100,7 @@ pub fn migrate_at_current_node(run: &mut Run, node_ref: NodeRunRef, context: &mu
     true
 }
 
+/// Returns whether a *mutant*, a deliberate bug that tests switch on, begins this wait again instead of continuing it.
 fn is_restarted_by_mutant(node: &Node) -> bool {
     match node {
         Node::Sleep(_) | Node::ExternalEvent(_) => mutants::is_on(Mutant::SleepRestartedByMigration),
@@ -108,7 +109,7 @@ fn is_restarted_by_mutant(node: &Node) -> bool {
     }
 }
 
-/// Migrates a ThreadRun together with its current NodeRun, which becomes one of the node `target` (02/M-25).
+/// Migrates a ThreadRun together with its current NodeRun, which becomes a NodeRun of the node `target` (02/M-25).
 fn rebind(run: &mut Run, node_ref: NodeRunRef, old: &Node, target: String, context: &mut Context<'_>) {
     bind_thread(run, node_ref, context);
     let spec = run.spec_of(node_ref.thread).clone();
@@ -183,6 +184,7 @@ fn bind_thread(run: &mut Run, first: NodeRunRef, context: &mut Context<'_>) {
             state.visited.insert(number, renamed.visited);
         }
     }
+    // A handle is the variable that has the threads that a node has started. It is named after that node.
     for (name, value) in renamed.handles {
         if run.variables.get(&VariableRef::new(number, &name)).is_some_and(|it| it.value.as_ref() != Some(&value)) {
             edge::write(run, VariableWriter::Other, (0, number, name), value, context);
@@ -258,8 +260,7 @@ pub(super) fn record_left_version(run: &mut Run, first: NodeRunRef) {
 
 /// Sets the variables of a migrated ThreadRun to the values that the migration request contains.
 ///
-/// # Errors
-/// One of them cannot be evaluated: the failure of the ThreadRun.
+/// # Errors The failure for the ThreadRun, if one of the values cannot be evaluated.
 pub(in crate::run) fn set_variables(run: &mut Run, number: i32, context: &mut Context<'_>) -> Result<(), pb::Failure> {
     let name = run.thread(number).map_or("", |thread| &thread.thread_spec_name);
     let Some(wanted) = run.wf_run.migration_variables.get(name).cloned() else { return Ok(()) };

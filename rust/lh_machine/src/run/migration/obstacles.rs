@@ -54,6 +54,7 @@ fn next_points<'a>(
 ) -> Option<(Vec<MigrationPoint<'a>>, Nodes<'a>)> {
     let node_run = run.node_run(node_ref)?;
     let current = node_run.node_name.as_str();
+    // A rerun that has not begun yet will enter its first step next, instead of leaving its current node.
     let rerun = run.history.origin.as_ref().filter(|_| run.history.start.is_some());
     let mut on_the_way = Nodes::new();
     let starts = match rerun.filter(|origin| origin.thread_run_number == node_ref.thread) {
@@ -98,6 +99,7 @@ pub(super) fn obstacle<'a>(
     };
     comparison.references = comparison.references_until(|_| false);
     let (mut repeated, mut skipped) = (Vec::new(), Vec::new());
+    // A jump is an entry by which the operator moves a thread to another step, so its skips and repeats are intended.
     if !pairs.is_jump(source) && !mutants::is_on(Mutant::ReorderedStepsMigrated) {
         for (old, new) in pairs.steps().filter(|(_, new)| *new != target) {
             if comparison.repeats(old, new) {

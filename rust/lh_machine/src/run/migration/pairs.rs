@@ -108,9 +108,9 @@ impl<'a> StepPairs<'a> {
         }
     }
 
-    /// Returns whether a node without an entry is the same step in both versions. The plans of published clients name
-    /// only a few nodes, so this must be inferred. The node needs the same name and definition in both versions, and so
-    /// does every node with an equal definition, since such nodes could be confused.
+    /// Returns whether a node without an entry is the same step in both versions. The plans that the contract's own
+    /// clients build name only a few nodes, so this must be inferred. The node needs the same name and definition in
+    /// both versions, and so does every node with an equal definition, since such nodes could be confused.
     fn is_unchanged(&self, name: &str) -> bool {
         let Some(node) = self.new.node(name).filter(|node| self.old.node(name) == Some(node)) else { return false };
         self.target(name).is_none() && self.old.nodes_like(node).eq(self.new.nodes_like(node))

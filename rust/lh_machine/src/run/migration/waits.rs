@@ -55,6 +55,7 @@ fn arrival_ms(run: &Run, node_ref: NodeRunRef) -> i64 {
 
 /// Converts the end of a duration that starts now to the end of one that has started at `start_ms`.
 fn backdate(due_ms: i64, start_ms: i64, now_ms: i64) -> i64 {
+    // The result is at least 1, because a due time of 0 means that no timer is armed.
     due_ms.saturating_sub((now_ms - start_ms).max(0)).max(1)
 }
 
@@ -139,8 +140,9 @@ fn adapt_thread_wait(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<
     Ok(())
 }
 
-/// Gives an open user task the form and the triggers of the new version. Its owner, notes, draft and comments stay. A
-/// trigger whose delay has changed is due that long after the assignment from which it counts.
+/// Gives an open user task the form and the *triggers* of the new version, which are its delayed actions, such as
+/// reminders and reassignments. Its owner, notes, draft and comments stay. A trigger whose delay has changed is due
+/// that long after the assignment from which it counts.
 fn adapt_user_task(
     run: &mut Run,
     node_ref: NodeRunRef,
@@ -235,6 +237,7 @@ fn pending_triggers(
 fn epoch_start_ms(run: &Run, node_ref: NodeRunRef, epoch: i32) -> i64 {
     let events = user_task::user_task(run, node_ref).into_iter().flat_map(|task| &task.events);
     let mut assignments = events.filter(|event| matches!(event.event, Some(Event::Assigned(_))));
+    // Epochs are counted from 1.
     let assigned = usize::try_from(epoch - 1).ok().and_then(|index| assignments.nth(index)?.time.as_ref());
     assigned.map_or_else(|| arrival_ms(run, node_ref), milliseconds)
 }

@@ -1,4 +1,7 @@
 //! Binds all threads of a run of a resumable WfSpec to another version at once (03/E-1155, E-1156).
+//!
+//! A WfSpec is *resumable* if it is a Python workflow whose next nodes a worker chooses in activations. A worker also
+//! decides the migration (see `activation/migration.rs`), and this file applies it to the threads.
 
 use std::collections::BTreeMap;
 
@@ -73,6 +76,7 @@ pub(in crate::run) fn rebind(run: &mut Run, nodes: &BTreeMap<String, String>, co
     let live = run.wf_run.thread_runs.iter().filter(|thread| !is_terminal(thread.status()));
     let live: Vec<NodeRunRef> = live.map(NodeRunRef::current).collect();
     for at in &live {
+        // An open NodeRun moves to the new version, while a closed NodeRun stays with the old version.
         let first = NodeRunRef::new(at.thread, at.position + i32::from(!open.contains_key(at)));
         moves::record_left_version(run, first);
     }

@@ -40,7 +40,8 @@ pub fn mask_output(run: &mut Run, node_ref: NodeRunRef, node_name: &str, definit
     }
 }
 
-/// Returns whether the node of a NodeRun has the mark that masks its result (03/E-1285).
+/// Returns whether the node of a NodeRun has the *mark*, a flag that the compiler has put on the node, that masks its
+/// result (03/E-1285).
 pub fn is_marked(run: &Run, node_ref: NodeRunRef) -> bool {
     run.spec.is_resumable && run.node_of(node_ref).is_some_and(|node| extensions::has_mark(node, extensions::MASKED))
 }

@@ -117,8 +117,7 @@ impl<'a> RunScope<'a> {
 
     /// Evaluates a value, and finds out whether it is computed from a masked one (01/MSK-4).
     ///
-    /// # Errors
-    /// That of `evaluate`, without the masked values that it quotes.
+    /// # Errors The error of `evaluate`, without the masked values that it quotes.
     pub fn track(
         &self,
         evaluate: impl FnOnce() -> Result<pb::VariableValue, VarSubError>,

@@ -2,7 +2,8 @@
 //!
 //! Suppose that a parent's timeout around a child run has expired while no worker was there. If the child's activation
 //! came first, the child could complete although its parent is about to cancel it, and so would never clean up. The
-//! activations and shortcuts of a run therefore wait while one of its ancestors lags.
+//! activations and shortcuts of a run therefore wait while one of its ancestors *lags*, which means that the ancestor's
+//! workflow has not reacted to an outcome or a due timer within a grace period (see `lag`).
 
 use super::{ancestor_keys, lag};
 use crate::{
@@ -13,8 +14,9 @@ use crate::{
     version::BLOCKED_TASKS,
 };
 
-/// Returns whether the activations of a run wait while an ancestor lags. Those of a replay do not. Nor do those of a
-/// cancelled run, because the ancestor's lag may last until that run has reacted.
+/// Returns whether the activations of a run wait while an ancestor lags. A run with a pending replay is exempt, because
+/// a replay only computes a state and begins no operation. A cancelled run is exempt too, because the ancestor's lag
+/// may last until that run has reacted.
 pub(super) fn follows_ancestors(run: &Run) -> bool {
     run.history.cancellation.is_none() && run.history.activations.as_deref().is_some_and(|it| it.replay.is_none())
 }
@@ -31,7 +33,8 @@ pub(in crate::run) fn blocks_early_activation(run: &Run, state: &State, stamp: &
 }
 
 /// Returns whether a run must not take a shortcut after a NodeRun, because an ancestor lags. The outcome then waits for
-/// an activation. A standalone run is exempt, because it may have no worker for activations.
+/// an activation. A standalone run is exempt, because it may have no worker for activations. The ENTRYPOINT node is
+/// exempt too: its shortcut only begins the workflow, and reacts to no outcome.
 pub(in crate::run) fn holds_shortcut(run: &Run, node_ref: NodeRunRef, context: &Context<'_>) -> bool {
     context.machine_version.is_at_least(BLOCKED_TASKS)
         && !run.spec.is_standalone

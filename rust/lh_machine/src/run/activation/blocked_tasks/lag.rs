@@ -3,7 +3,8 @@
 //! A run *lags* when that outcome is older than `GRACE_MS`. Its tasks are then blocked, which must not cause a
 //! deadlock. So a run lags only while an activation or a timer is due, and those can always proceed: timers are never
 //! blocked, and neither are the activations of the topmost lagging run or of a cancelled run. A run whose activation
-//! waits for a task, as in a join or during the retries of a rescue, does not lag for the outcomes in its inbox.
+//! waits for a task, as in a join or during the retries of a rescue, does not lag for the outcomes in its *inbox*, the
+//! list of outcomes that the workflow has not received yet.
 
 use crate::{
     admin::{OperationOutcome, operation_outcome::Kind},
@@ -51,6 +52,7 @@ fn has_overdue_timer(run: &Run, now_ms: i64) -> bool {
         matches!(timer.kind, Some(deadline::Kind::Sleep(_) | deadline::Kind::Abandon(_)))
             && is_overdue(timer.due_ms, now_ms)
     };
+    // The run's wake-up at `armed_ms` is no later than any deadline, so this test usually saves the search.
     is_overdue(run.armed_ms, now_ms) && run.deadlines.iter().any(is_missed)
 }
 
@@ -83,11 +85,13 @@ pub(in crate::run) fn record(run: &mut Run, node_ref: NodeRunRef, outcome: &mut 
     let happened_ms = match node_type(run, node_ref) {
         _ if is_abandoned(run, node_ref) => lag_ms,
         Some(NodeType::Sleep(sleep)) => {
+            // The timer's outcome names the operations that it cancels, so that `late_answers` can refuse answers.
             outcome.linked_operations = super::late_answers::links_of(run, node_ref).to_vec();
             time_of(sleep.maturation_time).max(arrival_ms())
         }
         Some(NodeType::ExternalEvent(waiting)) => {
             let sent_ms = order::keys::stored_ms(run, node_ref).unwrap_or(time_of(waiting.event_time));
+            // An event that came before its `receive` counts only from that `receive`, or from the start of the lag.
             sent_ms.max(arrival_ms().min(lag_ms))
         }
         _ => now_ms,
@@ -135,6 +139,7 @@ pub(super) fn report_cancellation(run: &Run, related_runs: &mut RelatedRuns) {
     let Some(id) = &run.wf_run.id else { return };
     let Some(parent) = related_runs.parent(&run.tenant, id) else { return };
     let had_taken = parent.children.get(&id.id).is_some_and(|child| child.has_taken_cancellation);
+    // The workflow has reacted once no outcome waits for it or it has stopped running, and that is never undone.
     let has_taken = run.history.cancellation.is_some() && (had_taken || since_ms(run).is_none() || !is_running(run));
     if has_taken == had_taken {
         return;

@@ -36,8 +36,8 @@ pub(crate) fn require_in_time(run: &Run, form: NodeRunRef, context: &Context<'_>
 }
 
 /// Returns whether a run should have been cancelled more than the grace period ago: the run or an ancestor has a
-/// cancellation in its inbox, or a parent's timeout around one of them has expired. The workflow may shield its form
-/// from these, so healthy workers get the grace period to decide.
+/// cancellation in its inbox, or a parent's timeout around the run or an ancestor has expired. The workflow may shield
+/// its form from such a cancellation, so healthy workers get the grace period to decide.
 fn is_cancellation_overdue(run: &Run, context: &Context<'_>) -> bool {
     let parent_of = |child: &Run| context.related_runs.parent(&child.tenant, &child.id());
     let mut lineage = std::iter::successors(Some(run), |child| parent_of(child));

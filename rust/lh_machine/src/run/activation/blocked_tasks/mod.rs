@@ -32,8 +32,8 @@ fn ancestor_keys(run: &Run) -> impl Iterator<Item = Vec<u8>> {
     lineage.skip(1).map(|id| key::run(&run.tenant, id))
 }
 
-/// Returns whether a task is the current node of a thread with this status, and is neither a reminder nor an
-/// activation.
+/// Returns whether a task is the current node of a thread with this status, and is neither an activation nor a reminder
+/// (a task that a user task schedules).
 fn may_block(run: &Run, at: TaskRunRef, status: LhStatus) -> bool {
     let is_waiting = |thread: &pb::ThreadRun| thread.status() == status && NodeRunRef::current(thread) == at.node_run;
     at.reminder.is_none()
@@ -48,7 +48,7 @@ fn due_activation(run: &Run) -> Option<TaskRunRef> {
 }
 
 /// Blocks an attempt that is about to be claimed, if its run or an ancestor lags, or if its run has failed with an
-/// expired timer. `sequence` is that of its queue entry. Returns whether the attempt was withdrawn.
+/// expired timer. `sequence` is the number of the attempt's queue entry. Returns whether the attempt was withdrawn.
 pub(crate) fn block(
     run: &mut Run,
     (sequence, at): (u64, TaskRunRef),
@@ -69,6 +69,7 @@ pub(crate) fn block(
     if !waits_for_worker && !waits_for_rescue {
         return false;
     }
+    // A queue entry with another number no longer stands for the task's attempt, so there is nothing to withdraw.
     if run.task_mut(at).is_none_or(|(_, task_state)| task_state.queue_sequence != sequence) {
         return false;
     }
@@ -92,7 +93,7 @@ fn add_blocked_run(ancestor: &mut Run, id: pb::WfRunId) {
 }
 
 /// Updates the lag of a run that has been advanced, and schedules its blocked attempts unless a lag remains. Returns
-/// whether it has scheduled any.
+/// whether it has scheduled an attempt.
 pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool {
     let (now_ms, version) = (context.now_ms, context.machine_version);
     if version.is_before(BLOCKED_TASKS) {
@@ -122,8 +123,8 @@ pub(in crate::run) fn release(run: &mut Run, context: &mut Context<'_>) -> bool 
     !blocked.is_empty()
 }
 
-/// Tells the relatives of a run that its workflow has caught up, if it has: the descendants that are blocked for the
-/// run, and the parent that has cancelled it.
+/// Once the workflow of a run has caught up, tells the descendants that are blocked for the run, and the parent that
+/// has cancelled it.
 pub(in crate::run) fn notify_relatives(run: &mut Run, context: &mut Context<'_>) {
     if context.machine_version.is_before(BLOCKED_TASKS) {
         return;

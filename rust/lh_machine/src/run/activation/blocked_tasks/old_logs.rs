@@ -34,7 +34,8 @@ pub(super) fn has_unmarked_blocks(run: &Run) -> bool {
     run.history.cancellation.is_some() && run.spec.is_resumable
 }
 
-/// Thread 0 is left out, because its operation is cancelled without an activation.
+/// Returns whether a NodeRun executes an operation of a branch. Thread 0 is left out, because its operation is
+/// cancelled without an activation.
 fn is_operation_of_branch(run: &Run, node_ref: NodeRunRef) -> bool {
     node_ref.thread != 0
         && branch(run, node_ref.thread).is_some()

@@ -1,7 +1,7 @@
 //! Reads the result of an activation as the servers that wrote an old log did.
 //!
 //! A worker may be newer than its server, and report fields that the server does not know. The log has the whole
-//! report, but that server ignored these fields. A replay must ignore them too.
+//! report, but that server ignored these fields. A server that applies the log again must ignore them too.
 
 use crate::{
     MachineVersion,

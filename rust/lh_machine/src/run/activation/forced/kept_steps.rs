@@ -2,8 +2,12 @@
 //!
 //! After a forced rescue, the workflow has forgotten the steps that it took after its failure. It never reaches some of
 //! them again, such as an alert in an `except` block. But other branches make the same calls once more, and so does a
-//! `finally` block. If such a call has the same call site and arguments as a *kept step*, it gets the earlier outcome
-//! instead of being executed. If the earlier task had no result, the new task gets its idempotency key.
+//! `finally` block. If such a call has the same call site and arguments as a *kept step*, which is one of those
+//! forgotten steps, it gets the earlier outcome instead of being executed. If the earlier task had no result, the new
+//! task gets its idempotency key.
+//!
+//! A *step* moves a branch to a node. The *inbox* has the outcomes that the workflow has not received yet, and the
+//! *retry* of an outcome is the step that starts its operation again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,6 +123,7 @@ pub(in crate::run::activation) fn set_aside(run: &mut Run, retried: &[u64], cont
         let result = results.remove(&step.operation).filter(|_| is_work(run, &step.node_name));
         let Some(result) = result.map(without_void_outcome) else { continue };
         if !handling_branches.contains(&step.branch) {
+            // No branch of the workflow has the id 0, so `take` never counts this step as the step of a branch.
             step.branch = 0;
         }
         activations_mut(run).kept_steps.push(KeptStep { step: Some(step), result: Some(result) });
@@ -133,6 +138,7 @@ pub(in crate::run::activation) fn close(
     context: &mut Context<'_>,
 ) -> Option<PendingOutcome> {
     let is_event = matches!(node_type(run, node_ref), Some(NodeType::ExternalEvent(_)));
+    // `progress` is skipped for an event node, because it could claim an event for a `receive` that is being undone.
     match if is_event { NodeProgress::Waiting } else { node::progress(run, node_ref, context) } {
         NodeProgress::Finished { output, end_ms } => finish::finish_node(run, node_ref, output, end_ms, context),
         NodeProgress::Failed(failure) => failure::fail_node(run, node_ref, failure, context),
@@ -166,7 +172,8 @@ pub(in crate::run::activation) fn of_retry(retry: &BranchStep) -> KeptStep {
     KeptStep { step: Some(describe(retry)), result: Some(PendingOutcome { outcome: None, retry: Some(key) }) }
 }
 
-/// Executes a step of an activation by means of the kept step for the same call. Returns false if there is none.
+/// Executes a step of an activation by means of the kept step for the same call. Returns false if the call has no kept
+/// step.
 ///
 /// A kept outcome goes straight to the inbox, and a kept child run is awaited again. Any other operation begins as
 /// usual, but with the earlier idempotency key.

@@ -11,7 +11,8 @@
 //! Only a person can tell whether `charge` may be retried after such a reaction, so this rescue must be *forced*. The
 //! savepoints that a run has given up stay for a while as `passed_savepoints`. [`reopen`] merges those since the
 //! failure into one savepoint, so that an ordinary rescue can follow. That rescue sets the steps since the failure
-//! aside as `kept_steps`.
+//! aside as `kept_steps`, so that their results can be used again. A *reopened* run is the copy that [`reopen`]
+//! returns.
 
 pub(super) mod kept_steps;
 pub(super) mod passed_savepoints;
@@ -33,7 +34,8 @@ pub(super) fn savepoints(activations: &Activations) -> impl Iterator<Item = &Sav
 }
 
 /// Returns the operation whose technical error the workflow has caught and turned into the business exception that has
-/// ended the run (03/E-2404). If the operation is a child run, the child may have done that instead.
+/// ended the run (03/E-2404). If the operation is a child run, the child's workflow may have turned the error into the
+/// exception instead.
 pub fn wrapped_error(run: &Run) -> Option<u64> {
     let origin = run.threads.get(&0)?.origin.as_deref()?;
     let failed = NodeRunRef::new(origin.thread_run_number.unwrap_or(0), origin.position);
@@ -62,6 +64,7 @@ pub fn reopen(run: &Run) -> Option<Run> {
     };
     let first = savepoints(activations).position(has_cause)?;
     let savepoint = savepoints(activations).skip(first).cloned().reduce(join)?;
+    // The restored workflow has not begun the operations that followed the savepoint, so they cannot be retried.
     let is_later = |operation: &u64| savepoint.later_steps.iter().any(|step| step.operation == *operation);
     failure.operations.retain(|operation| !is_later(operation));
     failure.further_operations.retain(|operation| !is_later(operation));

@@ -1,8 +1,12 @@
 //! Keeps savepoints for a while after they were given up, so that a forced rescue can return to one (03/E-2401).
 //!
-//! Such a *passed* savepoint goes on recording outcomes and steps until the next savepoint begins. Together, the passed
-//! savepoints thus have everything that has happened since the oldest of them. Most failures are caught and never
-//! rescued, so a passed savepoint is dropped after a limited number of steps.
+//! A savepoint is the state of a workflow just before it received a failure. It is *given up* when the workflow begins
+//! another operation, such as an alert in an `except` block, and an ordinary rescue is refused from then on. An
+//! operator can still accept the risk and *force* the rescue.
+//!
+//! A savepoint that was given up is called *passed*. It goes on recording outcomes and steps until the next savepoint
+//! begins. Together, the passed savepoints thus have everything that has happened since the oldest of them. Most
+//! failures are caught and never rescued, so a passed savepoint is dropped after a limited number of steps.
 
 use prost::Message;
 
@@ -38,17 +42,22 @@ pub(in crate::run::activation) fn recording(activations: &mut Activations) -> Op
     activations.savepoint.as_mut().or(activations.passed_savepoints.last_mut())
 }
 
-/// Keeps a savepoint that has just been given up, if a forced rescue could return to it.
+/// Keeps a savepoint that has just been given up, if a forced rescue could return to it. Otherwise, the earlier passed
+/// savepoints are dropped too, because their record of what has happened since would have a gap.
 pub(in crate::run::activation) fn add(activations: &mut Activations, savepoint: Savepoint) {
+    // `branches` is 0 in savepoints from before machine version 18, which lack the records for a forced rescue. A
+    // savepoint that precedes a cancellation serves only the rescue of the run's parent.
     let is_usable = savepoint.branches > 0 && !savepoint.precedes_cancellation;
     activations.passed_savepoints.push(savepoint);
+    // The savepoint was pushed first, so that `clear` also drops the drafts of the user tasks that it lists.
     if !is_usable {
         clear(activations);
     }
 }
 
-/// Adds a step to the latest passed savepoint if the step has begun a new operation. The step must already have been
-/// executed, because that is what gives up the current savepoint.
+/// Adds a step to the latest passed savepoint if the step has begun a new operation. Call this after the step has been
+/// executed: its execution may turn the current savepoint into the latest passed savepoint, which must then get the
+/// step.
 pub(in crate::run::activation) fn record_step(activations: &mut Activations, step: &BranchStep) {
     let Some(latest) = activations.passed_savepoints.last_mut() else { return };
     // A step with a lower number starts no operation, or starts an earlier timer again.
@@ -77,6 +86,7 @@ pub(in crate::run::activation) fn clear(activations: &mut Activations) {
     }
 }
 
+/// Drops the oldest passed savepoint, and the drafts of cancelled user tasks that were kept for a rescue to it.
 fn drop_oldest(activations: &mut Activations) {
     let dropped = activations.passed_savepoints.remove(0);
     activations.cancelled_user_tasks.retain(|operation, _| !dropped.cancelled.contains(operation));

@@ -1,9 +1,10 @@
 //! Lets the stored state of a workflow catch up with the calls that the server has begun for it (03/E-2702).
 //!
 //! While a join is open, the server begins the next calls of an `each` by itself, and the state knows nothing of them.
-//! The next activation therefore gets the inbox only up to the last result that has a successor. With these results,
-//! none of the user's code runs: `each` just makes the calls that it had announced, and they get the operation numbers
-//! that the server has given them. The server then drops the steps for these calls, since it has already taken them.
+//! The next activation therefore gets the inbox (the outcomes that wait for the workflow) only up to the last result
+//! with a *successor*, which is the call that the server has begun after that result. With these results, none of the
+//! user's code runs: `each` just makes the calls that it had announced, and they get the operation numbers that the
+//! server has given them. The server then drops the steps for these calls, since it has already taken them.
 //!
 //! A worker thus needs no special code for catching up, and may be of an earlier release.
 
@@ -15,7 +16,8 @@ use crate::{
     run::{NodeRunRef, Run, history},
 };
 
-/// Returns the number of the outcomes in the inbox up to the last one with a successor.
+/// Returns the number of the outcomes in the inbox up to the last outcome with a successor. A `successor` of 0 means
+/// that the server has begun no call.
 pub fn outcomes(activations: &Activations) -> usize {
     let last = activations.inbox.iter().rposition(|pending| pending.outcome.iter().any(|it| it.successor != 0));
     last.map_or(0, |place| place + 1)
@@ -37,6 +39,7 @@ pub fn drop_repeated_steps(run: &Run, delivered: usize, steps: &mut Vec<BranchSt
     let inbox = run.history.activations.iter().flat_map(|activations| &activations.inbox);
     let mut branches_by_operation = BTreeMap::new();
     for outcome in inbox.take(delivered).flat_map(|pending| &pending.outcome) {
+        // A successor whose own result is among the delivered outcomes has ended, so the worker sends no step for it.
         branches_by_operation.remove(&outcome.operation);
         if outcome.successor != 0 {
             branches_by_operation.insert(outcome.successor, outcome.branch);

@@ -3,10 +3,10 @@
 //! A `gather` of 1,000 tasks could need 1,000 activations, although the workflow does nothing until it has the last
 //! result. So the worker declares a *join*: a set of open operations whose results the workflow only collects.
 //!
-//! Such a result is *quiet*: it stays in the inbox and causes no activation. The last result of a join, or any other
-//! outcome, ends all joins, and the workflow then gets the whole inbox in its order. For the workflow, that is the same
-//! as if its worker had come late. The thread of a quiet result ends at once, so that people see which branches are
-//! left.
+//! Such a result is *quiet*: it stays in the *inbox*, where outcomes wait for the workflow, and causes no activation.
+//! The last result of a join, or any other outcome, ends all joins, and the workflow then gets the whole inbox in its
+//! order. For the workflow, that is the same as if its worker had come late. The thread of a quiet result ends at once,
+//! so that people see which branches are left.
 //!
 //! The join of an `each` also lists the calls that come next. After a result, the server begins the first of these
 //! calls in the same branch, as the *successor* of that result. `catch_up` later brings the state of the workflow up to
@@ -36,14 +36,13 @@ const QUIET_BYTES_MAX: u64 = 256 << 10;
 enum Reaction {
     /// Its branch begins the next call, or ends while the join waits for other operations.
     Step(BranchStep),
-    /// The workflow must get it now.
+    /// The workflow must get the result now.
     Activate,
 }
 
-/// Checks the calls of joins.
+/// Checks that the next calls of the declared joins are tasks of the WfSpec.
 ///
-/// # Errors
-/// Which of them is no task of the WfSpec.
+/// # Errors The name of the first call that is no such task.
 pub(super) fn check(run: &Run, declared: &Joins) -> Result<(), String> {
     for call in declared.joins.iter().flat_map(|join| &join.calls) {
         let node = run.spec.node(&run.spec.wf_spec.entrypoint_thread_name, &call.node_name);
@@ -65,6 +64,7 @@ pub(super) fn open(run: &mut Run, declared: Option<Joins>) {
     let steps = activations.threads.values().filter_map(|thread| branch(run, *thread)?.step.as_ref());
     let ended = activations.inbox.iter().flat_map(|pending| &pending.outcome).map(|outcome| outcome.operation);
     let mut expected: BTreeSet<u64> = steps.map(|step| step.operation).chain(ended).collect();
+    // The number 0 stands for a step without an operation.
     expected.remove(&0);
     declared.joins.retain(|join| join.operations.iter().all(|operation| expected.remove(operation)));
     activations_mut(run).joins = Some(OpenJoins { remaining: Some(declared), ..Default::default() });
@@ -88,8 +88,9 @@ pub(super) fn fixed_outcomes(activations: &Activations) -> usize {
     activations.joins.as_ref().map_or_else(|| catch_up::outcomes(activations), |joins| joins.quiet_outcomes as usize)
 }
 
-/// Returns whether the server may begin the calls of a join by itself. It may not while a rescue could need its
-/// records, which have only the steps that workers have chosen. A run with few branches uses early activations instead.
+/// Returns whether the server may begin the calls of a join by itself. It may not while the run has savepoints or other
+/// records for a rescue, because these records have only the steps that workers have chosen. A run with few branches
+/// uses early activations instead.
 pub(super) fn may_begin_calls(run: &Run) -> bool {
     let Some(activations) = run.history.activations.as_deref() else { return false };
     activations.threads.len() > early::BRANCHES_MAX
@@ -159,6 +160,7 @@ fn react(remaining: &mut Joins, result: &mut OperationOutcome, may_begin: bool) 
     if !join.operations.is_empty() {
         result.happened_ms = None;
     }
+    // `calls` is in reverse order. `has_more_calls` says that the `each` has calls that the worker has not listed.
     let Some(call) = join.calls.pop() else {
         if join.has_more_calls || join.operations.is_empty() {
             return Reaction::Activate;

@@ -1,11 +1,12 @@
 //! Lets a workflow see an event before whatever has happened after it, however late its worker comes (03/E-2900).
 //!
-//! An event enters the inbox only when a `receive` claims it, and a loop reaches its next `receive` only in an
-//! activation. Suppose that events A and B arrive, and then a timer expires, while no worker is there. The inbox has A
-//! and the timer, so the workflow would time out although B came in time.
+//! An event enters the *inbox*, where outcomes wait for the workflow, only when a `receive` claims it, and a loop
+//! reaches its next `receive` only in an activation. Suppose that events A and B arrive, and then a timer expires,
+//! while no worker is there. The inbox has A and the timer, so the workflow would time out although B came in time.
 //!
-//! To prevent that, each outcome notes the latest unclaimed event that is older than itself. A request ends before such
-//! an outcome, here after A. The workflow can then ask for B, and B is inserted into the inbox before the timer.
+//! To prevent that, each outcome notes the latest unclaimed event that is older than itself. The *request* of an
+//! activation, which carries the outcomes to the worker, ends before such an outcome, here after A. The workflow can
+//! then ask for B, and B is inserted into the inbox before the timer.
 
 use super::keys;
 use crate::{
@@ -25,13 +26,14 @@ fn claimed_by(run: &Run, node_ref: NodeRunRef) -> Option<u64> {
     run.events.posted(waiting.external_event_id.as_ref()?).map(|posted| posted.sequence)
 }
 
-/// Returns the sequence number of the latest unclaimed event that precedes the outcome of a NodeRun, or 0. A timer
-/// counts from its due time, because in a stopped run its NodeRun ends only later.
+/// Returns the sequence number of the latest unclaimed event that precedes the outcome of a NodeRun, or 0 if there is
+/// no such event. A timer counts from its due time, because in a stopped run its NodeRun ends only later.
 pub(in crate::run::activation) fn latest_before(run: &Run, node_ref: NodeRunRef) -> u64 {
     let happened_ms = match node_type(run, node_ref) {
         Some(NodeType::Sleep(sleep)) => sleep.maturation_time.as_ref().map(milliseconds),
         _ => keys::stored_ms(run, node_ref),
     };
+    // An outcome without an event or a time of its own happens now, so the maxima let every event count as earlier.
     let own_sequence = claimed_by(run, node_ref).unwrap_or(u64::MAX);
     run.events.latest_unclaimed(own_sequence, happened_ms.unwrap_or(i64::MAX)).unwrap_or(0)
 }
@@ -52,8 +54,8 @@ pub(super) fn place(run: &Run, node_ref: NodeRunRef) -> Option<usize> {
 }
 
 /// Returns whether a request must end between two outcomes, because `first` may lead to the `receive` of an event that
-/// precedes `second`. The calls of a fan-out stay together. A run that is being cancelled gets all outcomes at once, so
-/// that the cancellation is not delayed.
+/// precedes `second`. Outcomes of the same node, as in a `gather`, stay together unless an event has arrived between
+/// them. A run that is being cancelled gets all outcomes at once, so that the cancellation is not delayed.
 pub(in crate::run::activation) fn separates(run: &Run, first: &OperationOutcome, second: &OperationOutcome) -> bool {
     let follows_unclaimed = second.earlier_event != 0
         && (first.node_name != second.node_name || first.earlier_event != second.earlier_event)

@@ -2,8 +2,8 @@
 //!
 //! Such an event stays at the shard of its key until a `receive` asks for it, so the run cannot know that it exists. It
 //! might be older than the end of any other *wait*, which is a timer, an event or a user task. In a workflow with
-//! correlation keys, the end of a wait therefore begins a new request. That request is sent only after the awaited keys
-//! have been asked for the events that they have.
+//! correlation keys, the end of a wait therefore goes to a new activation. The request of that activation is sent only
+//! after the awaited keys have been asked for the events that they have.
 
 use crate::{
     admin::OperationOutcome,

@@ -1,7 +1,8 @@
 //! Inserts outcomes into the inbox in the order in which the workflow should see them (03/E-1574).
 //!
-//! Usually that is the end of the inbox. `events` and `keys` let an event overtake what has happened after it, and this
-//! file lets the retries of a rescue overtake.
+//! The *inbox* has the outcomes that the workflow has not received yet, and a new outcome usually goes to its end.
+//! `events` and `keys` let an event overtake what has happened after it, and this file lets the retries of a rescue
+//! overtake.
 //!
 //! Suppose that a task races with other work, and fails during an outage. The other work ends before the rescue, so the
 //! outage would decide the race. If a failure has such rivals, no activation begins until the retried tasks have ended,
@@ -71,6 +72,7 @@ pub(super) fn insert(run: &mut Run, node_ref: NodeRunRef, pending: PendingOutcom
         place = place.min(first.place as usize);
         first.place += 1;
     }
+    // No outcome may overtake the results on which a join has already acted.
     if place < activations.inbox.len() {
         place = place.max(super::joins::fixed_outcomes(activations));
     }

@@ -39,8 +39,7 @@ pub struct ReplayAnswer {
 
 /// Returns the answer of a replay that has ended.
 ///
-/// # Errors
-/// Why there is no valid one.
+/// # Errors Why the replay has no valid answer.
 pub fn of(run: &Run, definitions: &Definitions) -> Result<ReplayAnswer, String> {
     let replay = pending(run).filter(|replay| !replay.is_outdated && !run.is_cancelled()).ok_or(HAS_CHANGED)?;
     let id = replay.request.as_ref().and_then(|request| request.destination.as_ref()).ok_or(HAS_CHANGED)?;
@@ -65,7 +64,8 @@ pub fn of(run: &Run, definitions: &Definitions) -> Result<ReplayAnswer, String> 
 }
 
 /// Checks that the result of a replay can be installed. It needs a whole state and at most one operation for each
-/// branch. An adopted operation must continue an open NodeRun of the same kind, which no other operation continues.
+/// branch. An *adopted* operation takes over a NodeRun instead of beginning again. That NodeRun must be open and of the
+/// same kind, and no other operation may take it over.
 fn check(run: &Run, spec: &CompiledWfSpec, result: &ActivationResult, replay: &ReplayResult) -> Result<(), String> {
     if result.change.as_ref().is_none_or(|change| !change.base.is_empty()) {
         return Err("it has no whole state".to_owned());
@@ -82,6 +82,7 @@ fn check(run: &Run, spec: &CompiledWfSpec, result: &ActivationResult, replay: &R
             let earlier = operation.earlier.as_ref().ok_or("an adopted operation names no step")?;
             let at = NodeRunRef::new(earlier.thread_run_number, earlier.position);
             let new_node = spec.node(&spec.wf_spec.entrypoint_thread_name, &step.node_name);
+            // Thread 0 always belongs to the workflow function, so no other branch can adopt its NodeRun.
             let fits = (at.thread == 0) == (step.branch == MAIN_BRANCH) && kind(new_node) == kind(run.node_of(at));
             if !fits || !open.remove(&at) {
                 return Err(format!("{} cannot continue an open step", step.node_name));

@@ -1,8 +1,9 @@
 //! Gives a run the state and the version that its replay has produced (03/E-3003).
 //!
-//! The answer lists the operations for which the new state waits. An operation is *adopted* if an open NodeRun already
-//! executes the same call, and that NodeRun continues. All other operations are put into the inbox with their retries,
-//! and the remaining threads of the old version end.
+//! The *answer*, the checked result of the replay, lists the operations for which the new state waits. An operation is
+//! *adopted* if an open NodeRun already executes the same call, and that NodeRun continues. All other operations are
+//! put into the *inbox*, where outcomes wait for the workflow, each with the step that starts it (its *retry*), and the
+//! remaining threads of the old version end.
 //!
 //! No operation begins here. A failed run now looks as if it had failed *on the new version*, at the calls that replace
 //! the failed calls. An ordinary rescue follows, so parents, children, limits, skips and supplied results need no
@@ -53,6 +54,7 @@ pub fn install(run: &mut Run, answer: ReplayAnswer, context: &mut Context<'_>) {
     }
     adopted.into_iter().for_each(|(at, step)| adopt(run, at, step));
     if run.is_terminal() {
+        // A run that has ended with a business exception gets ERROR too, so that the ordinary rescue accepts it.
         run.wf_run.set_status(LhStatus::Error);
         run.thread_mut(0).into_iter().for_each(|main| main.set_status(LhStatus::Error));
     }
@@ -78,7 +80,8 @@ fn with_node(operation: ReplayedOperation) -> Option<(NodeRunRef, BranchStep)> {
 /// Returns the run's new `Activations`, whose inbox has an outcome with a retry for each operation that must begin.
 ///
 /// In a failed run, an operation that replaces a failed call appears as a cause of the failure, so the rescue retries
-/// or skips it. Any other operation appears as a void outcome, which `retries` starts.
+/// or skips it. Any other operation appears as a *void* outcome: the workflow never gets it, and `retries` starts the
+/// operation instead.
 fn next_activations(run: &Run, operations: Vec<ReplayedOperation>) -> Activations {
     let Some(old) = run.history.activations.as_deref() else { return Activations::default() };
     let (has_rivals, timeout_ms) = old.failure.as_ref().map_or((false, 0), |old| (old.has_rivals, old.timeout_ms));
@@ -154,7 +157,8 @@ fn end_other_branches(
     }
 }
 
-/// Ends the threads that shortcuts have started for a fan-out. In the replayed state, branches do their work.
+/// Ends the threads that shortcuts have started for a *fan-out*, a set of parallel calls. In the replayed state,
+/// branches do their work.
 pub(super) fn end_fan_outs(run: &mut Run, context: &Context<'_>) {
     for number in run.wf_run.thread_run_queue.clone() {
         halt::halt(run, number, Reason::HaltedByParent(pb::HaltedByParentNodeHaltReason::default()));

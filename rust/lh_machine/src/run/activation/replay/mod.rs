@@ -5,9 +5,9 @@
 //! recorded outcomes. It returns the resulting state, and a report of how the calls differ. The run stays as it is
 //! meanwhile.
 //!
-//! A replay is an activation in the spare thread, which even a failed run can have. One rescue may need the replays of
-//! several runs of a tree. Each answer therefore stays in its NodeRun until `command/rescue_thread_run/replayed.rs` has
-//! all answers, and applies all of them or none.
+//! A replay is an activation in the *spare* thread, which belongs to no branch of the workflow and which even a failed
+//! run can have. One rescue may need the replays of several runs of a tree. Each answer therefore stays in its NodeRun
+//! until `command/rescue_thread_run/replayed.rs` has all answers, and applies all of them or none.
 //!
 //! `record` describes the steps for the worker · `answer` checks and masks the result · `installation` applies it.
 
@@ -54,7 +54,8 @@ fn node_of(run: &Run) -> Option<NodeRunRef> {
     run.history.activations.as_deref()?.current.map(node_ref_of)
 }
 
-/// Returns whether a thread must stay at its NodeRun, so that the record does not change under a replay.
+/// Returns whether a thread must stay at its NodeRun, so that the recorded steps do not change while a replay reads
+/// them. A thread at an EXIT node may still end.
 pub(super) fn holds(run: &Run, node_ref: NodeRunRef) -> bool {
     node_of(run).is_some() && !matches!(node_type(run, node_ref), Some(NodeType::Exit(_)))
 }
@@ -92,7 +93,8 @@ pub(super) fn advance(run: &mut Run, context: &mut Context<'_>) -> Option<bool> 
         }
         return Some(false);
     }
-    // The replay of an open run waits for an empty inbox, and quiet results would stay there until their join ends.
+    // The replay of an open run waits until the workflow has received all outcomes. The joins are ended because they
+    // would hold their results back.
     activations_mut(run).joins = None;
     let activations = run.history.activations.as_deref()?;
     let is_busy = activations.failure.is_some() || !activations.inbox.is_empty();
@@ -114,8 +116,8 @@ fn tell_owner(run: &Run, context: &mut Context<'_>) {
     context.effects.pending_messages.push(PendingMessage { target_shard, tenant: run.tenant.to_string(), message });
 }
 
-/// Turns the request of an activation into the request for a replay, if the activation is one. It then has no outcomes
-/// and variables, because the worker reads the recorded steps instead.
+/// Turns the request of an activation into the request for a replay, if the activation executes a replay. The request
+/// then has no outcomes and variables, because the worker reads the recorded steps instead.
 pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     let Some(mut migration) = node_of(run).and(pending(run)).and_then(|replay| replay.request.clone()) else { return };
     let Some(activations) = run.history.activations.as_deref() else { return };
@@ -127,6 +129,7 @@ pub(super) fn add_to(request: &mut ActivationRequest, run: &Run) {
     replay.causes.extend(failed_handlers::blocking_operations(&run.history));
     replay.held_events = failed_handlers::waiting(&run.history).map(|handler| handler.event.clone()).collect();
     let has_ended_handlers = run.history.failed_handlers.len() > replay.held_events.len();
+    // A failed handler is given up if it has ended, was dismissed, or could not be paused for a rescue.
     replay.has_given_up_handlers =
         has_ended_handlers || activations.has_dismissed_handlers || !activations.pauses_handlers;
     replay.is_rerun = activations.needs_replay;

@@ -66,6 +66,7 @@ pub fn step(run: &Run, at: NodeRunRef, definitions: &Definitions) -> Option<Reco
     let is_unhandled = node_run.failures.last().is_some_and(|failure| !failure.was_properly_handled);
     let is_last = run.current_node_ref(at.thread) == Some(at);
     let is_handled_above = || run.thread(0).is_some_and(|main| main.handled_failed_children.contains(&at.thread));
+    // `is_origin` marks the step at which the run's failure began. A *cause* is a failure that a rescue would retry.
     let is_origin = run.is_terminal() && targets::failed_node(run, 0) == Some(at);
     let mut step = RecordedStep {
         arrival: history::arrival(at, record),
@@ -194,6 +195,7 @@ fn describe_child(step: &mut RecordedStep, failure: &mut Option<pb::Failure>, ru
     let Some(child) = history::child_result(run, id) else { return step.is_lost = true };
     let is_cancelled = child.failure.as_ref().is_some_and(|failure| failure.failure_name == CANCELLED);
     step.wraps_error = child.original.as_ref().is_some_and(|original| original.wraps_error);
+    // A child whose parent is another run was inherited from the run that this rerun was started from.
     let is_of_origin = id.parent_wf_run_id.as_deref() != run.wf_run.id.as_ref();
     step.is_final = child.status() != LhStatus::Completed && is_of_origin
         || is_cancelled && !(run.is_terminal() && cancelled_children::is_listed(run, &id.id));

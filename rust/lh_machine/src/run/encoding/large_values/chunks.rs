@@ -1,8 +1,9 @@
 //! Finds the data of a new value that the run has stored already, without reading the store.
 //!
 //! A value is cut into *chunks* at locations that depend only on the bytes before them (content-defined chunking). An
-//! insertion therefore changes the chunks around it, and all others keep their digests. The index maps the digests of
-//! recently used chunks to their locations in the store. It is part of the run's record, so it survives an eviction.
+//! insertion therefore changes the chunks around it, and all other chunks keep their digests. A chunk is here a part of
+//! a value, not of a command or a file. The index maps the digests of recently used chunks to their locations in the
+//! store. It is part of the run's record, so it survives an eviction.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -134,7 +135,8 @@ impl ChunkIndex {
         slices.filter(|slice| slice.length == chunk.length).collect()
     }
 
-    /// Records the chunks of a permanent value, which is stored in these slices.
+    /// Records the chunks of a *permanent* value, which lasts as long as its run and so can lend its data. `slices` are
+    /// the byte ranges of records in which the value is stored.
     pub(super) fn add(&mut self, chunks: &[Chunk], slices: &[ValueSlice]) {
         let value_bytes: u64 = chunks.iter().map(|chunk| u64::from(chunk.length)).sum();
         let lifetime_bytes = LIFETIME_BYTES + LIFETIME_PER_VALUE_BYTE * value_bytes;

@@ -1,7 +1,9 @@
 //! Decides which data a new value borrows from earlier ones, and which goes into its own record.
 //!
-//! Borrowing everything possible would make reads slow: a list would be spread over one record per item, and a short
-//! excerpt would need all of a long document. Two limits prevent that, and data beyond them is stored again.
+//! A value is a sequence of *slices*, which are here byte ranges of stored records. It *borrows* the slices that lie in
+//! the records of other values. Borrowing everything possible would make reads slow: a list would be spread over one
+//! record per item, and a short excerpt would need all of a long document. Two limits prevent that, and data beyond
+//! them is stored again.
 
 use std::collections::BTreeMap;
 

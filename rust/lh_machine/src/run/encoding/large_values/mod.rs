@@ -145,7 +145,7 @@ impl LargeValues {
         self.chunks.footprint()
     }
 
-    /// Returns whether the run has records of large values.
+    /// Returns whether the run has never stored a large value.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

@@ -1,6 +1,7 @@
 //! Writes the stored encoding of a record that refers to large values, and restores the record from it.
 //!
-//! A reference names the slices of its value directly, so one further read of the store gets all that a record needs.
+//! A reference directly names the *slices* of its value, which are byte ranges of other records, so one further read of
+//! the store gets all that a record needs.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -82,7 +83,8 @@ struct Insertion {
     range: Option<Range<usize>>,
 }
 
-/// Returns the insertions at the beginning of a stored record, and the rest of it; `None` if it has no valid ones.
+/// Returns the insertions at the beginning of a stored record, and the rest of it; `None` if it has no valid
+/// references.
 fn insertions(stored: &[u8]) -> Option<(Vec<Insertion>, &[u8])> {
     match stored.split_first()? {
         (&FORMAT_REFERRING, rest) => whole_insertions(rest),
@@ -107,6 +109,7 @@ fn sliced_insertions(mut stored: &[u8]) -> Option<(Vec<Insertion>, &[u8])> {
     let references = ValueReferences::decode_length_delimited(&mut stored).ok()?;
     let mut insertions = Vec::new();
     for value in references.values {
+        // Each slice is three numbers, so a remainder means that the record is damaged.
         let (slices, []) = value.slices.as_chunks() else { return None };
         for &[number, offset, length] in slices {
             let range = offset as usize..offset.checked_add(length)? as usize;
@@ -132,7 +135,7 @@ pub fn value_keys(key: &[u8], stored: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// Inserts large values into the stored record that refers to them. `values` are the records under its [`value_keys`].
-/// Returns the stored record if one is missing or too short: decoding it fails.
+/// If a value's record is missing or too short, the stored record is returned unchanged, so that decoding it fails.
 pub fn insert_values(stored: Vec<u8>, values: &[Option<Vec<u8>>]) -> Vec<u8> {
     restore(&stored, values).unwrap_or(stored)
 }
