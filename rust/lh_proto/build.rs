@@ -13,7 +13,7 @@ use protox::prost_reflect::prost_types::{
 /// and a WfRun an `lhadmin.RunOutcome`. `lhadmin.EarlyActivation` describes the fields 1060, and
 /// `worker_fit.proto` the fields 1095. `retry_extensions.proto` describes the fields 1145 and 1146.
 /// The field 1163 is an `lhadmin.ScheduledTime`, and the field 1260 an `lhadmin.RunTitle`.
-const ADDED_FIELDS: [(&str, &str, i32, Type); 33] = [
+const ADDED_FIELDS: [(&str, &str, i32, Type); 34] = [
     ("ScheduledTask", "traceparent", 1000, Type::String),
     ("ScheduledTask", "tracestate", 1001, Type::String),
     ("ScheduledTask", "expected_schemas", 1095, Type::String),
@@ -23,6 +23,7 @@ const ADDED_FIELDS: [(&str, &str, i32, Type); 33] = [
     ("RescueThreadRunRequest", "uses_latest", 1241, Type::Bool),
     ("RescueThreadRunRequest", "is_dry", 1300, Type::Bool),
     ("RescueThreadRunRequest", "own_workflows", 1540, Type::String),
+    ("RescueThreadRunRequest", "overrider", 1570, Type::String), // as in `lhinternal.SetVariable`
     ("ScheduledTask", "scheduled", 1163, Type::Bytes),
     ("ScheduledTask", "apart_claim", 1230, Type::Bytes), // 04/E-2311
     ("ScheduledTask", "outlasts_silence", 1280, Type::Bool), // 04/E-2820
@@ -92,6 +93,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.RunHistory.taken_over_by").boxed(".lhinternal.RunHistory.latest_at_plan");
     config.boxed(".lhinternal.RunHistory.scheduled").boxed(".lhinternal.RunWf.scheduled");
     config.boxed(".lhinternal.Command.kind.change_schedule").boxed(".lhinternal.Command.kind.start_wf_run");
+    config.boxed(".lhinternal.RunHistory.starter").boxed(".lhinternal.RunWf.starter");
+    config.boxed(".lhinternal.UserTaskCommand.account").boxed(".lhinternal.InboxCommand.account");
+    config.boxed(".lhinternal.RunHistory.signed_values");
     for message in ["RunHistory", "RunWf", "RerunWfRun"] {
         config.boxed(format!(".lhinternal.{message}.unsampled_trace"));
     }
