@@ -88,6 +88,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".lhinternal.ThreadState.outcome").boxed(".lhinternal.ChildRun.original");
     config.boxed(".lhinternal.NodeRecord.delivery").boxed(".lhinternal.RunHistory.renewal");
     config.boxed(".lhinternal.NodeRecord.operation");
+    config.boxed(".lhinternal.NodeRecord.hand_over").boxed(".lhadmin.OperationOutcome.author");
     config.boxed(".lhinternal.NodeRecord.signing").boxed(".lhadmin.OperationOutcome.signature");
     config.boxed(".lhinternal.RunHistory.trace").boxed(".lhinternal.RunWf.trace").boxed(".lhinternal.RerunWfRun.trace");
     config.boxed(".lhinternal.RunHistory.taken_over_by").boxed(".lhinternal.RunHistory.latest_at_plan");

@@ -85,6 +85,10 @@ pub struct TokenClaims {
     pub groups: Vec<String>,
     /// Whether the provider has left out groups, because there are too many.
     pub has_omitted_groups: bool,
+    /// The claim `iss`; may be empty.
+    pub issuer: String,
+    /// The claim `sub`; may be empty.
+    pub subject: String,
 }
 
 /// Finds the owners of tokens.

@@ -2,7 +2,7 @@
 
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
-    command::{AdmissionClass, CommandBehavior, CommandProperties},
+    command::{AdmissionClass, CommandBehavior, CommandProperties, correction::forced_changes},
     key,
     limits::run_start,
     missing_records::ancestor_records,
@@ -47,6 +47,7 @@ impl CommandBehavior for pb::ApplyWorkflowMigrationPlanRequest {
         if version.is_at_least(SAFE_MIGRATIONS) {
             let run = state.run(&run_key).ok_or_else(missing)?;
             check_past(state, run, (self, &migration), version)?;
+            forced_changes::check_migration(state, run, self, stamp)?;
         }
         let mut run = state.take_run(&run_key).ok_or_else(missing)?;
         let is_left_behind = mutants::is_on(Mutant::WaitingRunLeftBehind) && run_start::is_waiting(&run);

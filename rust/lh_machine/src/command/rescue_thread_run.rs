@@ -6,7 +6,7 @@ mod forced;
 pub(crate) mod replayed;
 pub(crate) mod targets;
 
-use super::stop_wf_run;
+use super::{correction::forced_changes, stop_wf_run};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     claims::late_reports::{adoption, reopening},
@@ -101,10 +101,14 @@ fn rescue_all(
     let supplied_result = has_result.then(|| supplied_result::accept(&run, request, &state.definitions, version));
     state.return_run(run);
     let supplied_result = supplied_result.transpose()?;
+    let supplied = supplied_result.as_ref().zip(state.run(&key::run(tenant, &id)));
+    let forced = supplied.map(|(result, run)| forced_changes::of_result(state, run, request, result, stamp));
+    let forced = forced.transpose()?.unwrap_or_default();
     let (first, thread_run_number) = threads.remove(0);
     let rescued =
         RescuedThread { thread_run_number, skip_current_node, uses_latest, supplied_result, ..Default::default() };
     execute(state, stamp, (tenant, &first), &rescued, effects)?;
+    forced_changes::record(state, tenant, &id, &forced);
     for (further, thread_run_number) in threads {
         // A child that cannot be rescued stays failed, and its parent gets that failure.
         let rescued = RescuedThread { thread_run_number, uses_latest, ..Default::default() };

@@ -15,11 +15,14 @@ use crate::{
     pb,
     read::{public_wf_run, response_size::fit},
     request_size,
-    run::{Run, control::cancellation, early_events::EarlyEvents, events, related_runs, scope::masking, start},
+    run::{
+        Run, control::cancellation, early_events::EarlyEvents, events, history::signed_values, related_runs,
+        scope::masking, start,
+    },
     schema::entrances,
     spec::CompiledWfSpec,
     trace,
-    version::{EARLY_REFUSALS, REPEATED_VALUE_CHECK},
+    version::{EARLY_REFUSALS, REPEATED_VALUE_CHECK, SIGNED_VALUES},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -72,6 +75,12 @@ impl CommandBehavior for internal::RunWf {
         run.history.scheduled.clone_from(&self.scheduled);
         run.history.unsampled_trace = trace::unsampled(self.unsampled_trace.as_deref(), stamp);
         run.history.key.clone_from(&self.key);
+        if context.machine_version.is_at_least(SIGNED_VALUES) {
+            run.history.starter.clone_from(&self.starter);
+            if self.follows_signed_form {
+                signed_values::record_earlier_form(&mut run);
+            }
+        }
         run.adopt(below);
         if let Some(early_events) = early_events {
             early_events.move_to(&mut run);

@@ -9,7 +9,7 @@ use crate::{
     key,
     pb::{self, variable_assignment::Source, variable_value::Value},
     placement,
-    run::{NodeRunRef, Run, activation::renewal, events, failure, scope::RunScope, timestamp},
+    run::{NodeRunRef, Run, activation::renewal, events, failure, history::signed_values, scope::RunScope, timestamp},
     state::Context,
     trace,
     value::{self, VarSubError},
@@ -59,6 +59,8 @@ fn start(
     let target_shard = context.slots.route(&run.tenant, &id);
     let mut start = run_child_wf::command(run, node_ref, node, pb::WfRunId { id, parent_wf_run_id: None }, context)?;
     start.trace = trace::of_child(run, node_ref, context.now_ms).and_then(|it| it.context).map(Box::new);
+    start.starter.clone_from(&run.history.starter);
+    start.follows_signed_form = signed_values::follows_signed_form(run, &context.related_runs);
     let request = NodeRequest { target: Some(Target::Start(start)), ..Default::default() };
     send(run, node_ref, target_shard, request, context);
     Ok(())

@@ -170,6 +170,7 @@ pub(super) fn arrive(
     child.history.incarnation = start::new_incarnation(context);
     child.history.trace = trace::of_child(run, node_ref, context.now_ms);
     child.history.unsampled_trace.clone_from(&run.history.unsampled_trace);
+    child.history.starter.clone_from(&run.history.starter);
     retention::inherit(&mut child, run, context.machine_version);
     child.adopt(below);
     if let Some(early_events) = EarlyEvents::take_for_child(context, &child.key) {

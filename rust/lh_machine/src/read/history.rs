@@ -132,6 +132,8 @@ fn public_history<'a>(
         scheduled: history.scheduled.as_deref().cloned(),
         taken_over_by: taken_over_by(history).cloned(),
         key: history.key.clone(),
+        starter: history.starter.as_deref().cloned(),
+        forced_changes: history.signed_values.iter().flat_map(|signed| signed.forced_changes.clone()).collect(),
         unfinished_events: unfinished_events::all(history).cloned().collect(),
         failed_handlers: crate::run::activation::failed_handlers::public(history, status).collect(),
         runs_of_key: Vec::new(),

@@ -20,6 +20,7 @@ mod deadlines;
 mod dispatch;
 mod history;
 mod housekeeping;
+mod inbox;
 mod interfaces;
 mod joins;
 mod order;
@@ -36,9 +37,9 @@ mod values;
 mod weights;
 
 pub use self::{
-    applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, history::*, housekeeping::*, interfaces::*,
-    joins::*, order::*, outages::*, releases::*, replays::*, retries::*, searches::*, signatures::*, timers::*,
-    up_to_9::*, up_to_18::*, values::*, weights::*,
+    applications::*, calls::*, child_keys::*, deadlines::*, dispatch::*, history::*, housekeeping::*, inbox::*,
+    interfaces::*, joins::*, order::*, outages::*, releases::*, replays::*, retries::*, searches::*, signatures::*,
+    timers::*, up_to_9::*, up_to_18::*, values::*, weights::*,
 };
 use crate::{
     Stamp,

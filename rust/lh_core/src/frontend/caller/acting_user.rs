@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lh_machine::admin::Account;
 use tonic::Status;
 
 use crate::frontend::{
@@ -31,6 +32,27 @@ impl Caller {
             audit.record_always();
         }
         Ok(requested)
+    }
+
+    /// Returns the caller as it is authenticated; `None` for `anonymous` (06/E-5720).
+    pub fn account(&self) -> Option<Account> {
+        let name = self.identity.as_deref()?.to_owned();
+        let (issuer, subject) = self.claims.as_ref().map(|it| (it.issuer.clone(), it.subject.clone())).unzip();
+        Some(Account { name, issuer: issuer.unwrap_or_default(), subject: subject.unwrap_or_default() })
+    }
+
+    /// Returns the same if its token has a subject (06/E-5700).
+    pub fn token_account(&self) -> Option<Account> {
+        self.account().filter(|account| !account.subject.is_empty())
+    }
+
+    /// Returns the caller's name if it forces a change and may override signatures, and otherwise an empty text.
+    pub fn overrider(&self, is_forced: bool) -> String {
+        if is_forced && authorization::may_override_signatures(&self.principal, &self.tenant) {
+            self.identity.as_deref().unwrap_or(ANONYMOUS).to_owned()
+        } else {
+            String::new()
+        }
     }
 
     /// Returns the caller's name if it acts on behalf of this user, and otherwise an empty text (06/E-4700).

@@ -25,6 +25,9 @@ pub const TASK_RUN: (AclResource, AclAction) = (AclResource::AclTask, AclAction:
 /// Beginning of the name in an ACL that grants an inbox. No definition has a name with a slash (08/A-11).
 const INBOX_NAME: &str = "inbox/";
 
+/// The name in an ACL that grants the right `override-signatures` (06/E-5711).
+const OVERRIDE_NAME: &str = "signatures/override";
+
 /// Limits the names that the messages of a call may refer to (08/A-5).
 #[derive(Clone, Debug)]
 pub struct NameFilter {
@@ -143,6 +146,15 @@ pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator
     })
 }
 
+/// Returns whether a principal may force changes of signed values. Of the other rights, only all of them include that.
+pub fn may_override_signatures(principal: &Principal, tenant: &str) -> bool {
+    let is_own_right = |acl: &ServerAcl| {
+        grants(acl, (AclResource::AclWorkflow, AclAction::Run))
+            && matches!(&acl.resource_filter, Some(ResourceFilter::Name(name)) if name == OVERRIDE_NAME)
+    };
+    is_admin(principal) || acls_in(principal, tenant).iter().any(|acl| is_own_right(acl) || grants_everything(acl))
+}
+
 /// Returns the ACLs that apply in a tenant (08/A-1).
 pub(super) fn acls_in<'a>(principal: &'a Principal, tenant: &str) -> &'a [ServerAcl] {
     principal.per_tenant_acls.get(tenant).or(principal.global_acls.as_ref()).map_or(&[], |acls| &acls.acls)
@@ -186,11 +198,13 @@ impl AllowedNames {
 
 /// Returns whether a principal has all rights in all tenants (08/P-4).
 pub fn is_admin(principal: &Principal) -> bool {
-    principal.global_acls.iter().flat_map(|acls| &acls.acls).any(|acl| {
-        covers_all_names(acl)
-            && acl.resources.contains(&(AclAllResources as i32))
-            && acl.allowed_actions.contains(&(AllActions as i32))
-    })
+    principal.global_acls.iter().flat_map(|acls| &acls.acls).any(grants_everything)
+}
+
+fn grants_everything(acl: &ServerAcl) -> bool {
+    covers_all_names(acl)
+        && acl.resources.contains(&(AclAllResources as i32))
+        && acl.allowed_actions.contains(&(AllActions as i32))
 }
 
 /// Returns the names for which a principal has a grant in a tenant (08/A-1 to A-6). Errors: there are none.

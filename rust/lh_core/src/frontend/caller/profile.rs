@@ -13,7 +13,7 @@ use lh_machine::{
 use crate::frontend::{
     Caller,
     caller::{
-        authorization::{has_grant_for_all_names, inbox_grants},
+        authorization::{has_grant_for_all_names, inbox_grants, may_override_signatures},
         on_call,
     },
 };
@@ -39,6 +39,8 @@ impl Caller {
             may_read_runs: has(AclWorkflow, Read),
             on_call_applications: on_call::applications(self).map(str::to_owned).collect(),
             is_confined: false,
+            may_override_signatures: may_override_signatures(&self.principal, &self.tenant),
+            account: self.token_account(),
             display_name: claims.display_name,
             token_groups: claims.groups,
             has_omitted_groups: claims.has_omitted_groups,

@@ -77,6 +77,7 @@ async fn start(
         id_is_generated,
         trace,
         unsampled_trace,
+        starter: caller.account().map(Box::new),
         ..Default::default()
     });
     match frontend.propose(&shard, caller, command).await? {
@@ -111,7 +112,7 @@ pub async fn start_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
     })?;
     let shard = frontend.shard_of_tree(&caller.tenant, &key).clone();
     let (trace, unsampled_trace) = (caller.trace.as_deref().cloned(), caller.unsampled_trace.as_deref().cloned());
-    let command = StartWfRun { request: Some(request), later_id, trace, unsampled_trace };
+    let command = StartWfRun { request: Some(request), later_id, trace, unsampled_trace, starter: caller.account() };
     match frontend.propose(&shard, caller, command::Kind::StartWfRun(Box::new(command))).await? {
         Reply::Start(response) => Ok(EncodedFrames::encode(response.as_ref())),
         Reply::RequestedWfRun { wf_run, limit } => {

@@ -75,7 +75,8 @@ pub async fn delete_comment(frontend: &Frontend, caller: &Caller, request: Bytes
 /// Handles `ChangeInboxTask`. The command carries the caller's groups, because only the shard can compare them with the
 /// task at the moment of the change (06/U-90).
 pub async fn change_in_inbox(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let ChangeInboxTaskRequest { id, action, user_id, results, comment } = decode("ChangeInboxTask", request)?;
+    let ChangeInboxTaskRequest { id, action, user_id, results, comment, colleague } =
+        decode("ChangeInboxTask", request)?;
     let user_id = caller.acting_user(user_id)?;
     let CallerProfile { user_id: own_id, has_inbox, groups, may_change_all_tasks, .. } = caller.profile();
     if !(may_change_all_tasks || has_inbox && user_id == own_id) {
@@ -89,7 +90,9 @@ pub async fn change_in_inbox(frontend: &Frontend, caller: &Caller, request: Byte
     required_text(id.as_ref().map_or("", |id| &id.user_task_guid), "id.user_task_guid")?;
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     let actor = caller.actor_for(&user_id);
-    let command = InboxCommand { id, action, user_id, results, comment, may_change_all_tasks, groups, actor };
+    let account = caller.token_account().map(Box::new);
+    let command =
+        InboxCommand { id, action, user_id, results, comment, colleague, may_change_all_tasks, groups, actor, account };
     match frontend.propose(&shard, caller, command::Kind::Inbox(command)).await {
         Ok(_) => Ok(EncodedFrames::EMPTY),
         // Older servers and machine versions do not know the command. Clients keep the answers and send them again.
@@ -134,7 +137,8 @@ async fn propose(
         Request::Save(request) => caller.actor_for(&request.user_id),
         _ => String::new(),
     };
-    let command = command::Kind::UserTask(UserTaskCommand { request: Some(request), actor });
+    let account = caller.token_account().map(Box::new);
+    let command = command::Kind::UserTask(UserTaskCommand { request: Some(request), actor, account });
     match frontend.propose(&shard, caller, command).await? {
         Reply::Done => Ok(EncodedFrames::EMPTY),
         Reply::UserTaskRun(task) => Ok(EncodedFrames::encode(task.as_ref())),

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{repeats, set_variable::accept};
+use super::{forced_changes, repeats, set_variable::accept};
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{
@@ -26,13 +26,14 @@ use crate::{
             self, VariableWriter,
             moment::{self, Moment},
             rename::rename,
+            signed_values,
         },
         start, timestamp,
     },
     trace,
     version::{
         CLEANUP_CHECK, COMPENSATION_CHECK, REPAIR_OPTIONS, REPLAYED_FIXES, RERUN_KEYS, RERUN_TAKEOVER,
-        RERUNS_KEEP_OTHER_WORK, RUN_DESCRIPTIONS, SPLIT_DECISIONS, UNFINISHED_EVENTS, VARIABLE_HISTORY,
+        RERUNS_KEEP_OTHER_WORK, RUN_DESCRIPTIONS, SIGNED_VALUES, SPLIT_DECISIONS, UNFINISHED_EVENTS, VARIABLE_HISTORY,
         WITHDRAWN_ATTEMPTS,
     },
 };
@@ -78,16 +79,19 @@ impl CommandBehavior for internal::RerunWfRun {
         }
         let (step, moment, kept_keys) = restore(state, old, self, version)?;
         let values = accept_variables(self, state, tenant, old, (step.thread, &moment), version)?;
-        let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
-        let record = rename(&moment.record, (id, old.history.incarnation), (&new_id, incarnation));
-        let record = record.ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
-        let mut run = Box::new(state.bind(&new_key, record, 0).map_err(|error| damaged(error.0))?);
-        run.stored = StoreState::default();
+        let mut run = copy(state, old, &moment, (&new_id, incarnation))?;
         if let Some(start) = &mut run.history.start {
             start.kept_keys = kept_keys;
         }
-        (run.reported_status, run.history.incarnation) = (None, incarnation);
         inherit_start(&mut run, old, version);
+        let mut forced = Vec::new();
+        if version.is_at_least(SIGNED_VALUES)
+            && let Some(mut signed) = signed_values::of_rerun(old, &moment.record.nodes)
+        {
+            forced = forced_changes::of_rerun(state, (old, &moment.record), self, &values, stamp)?;
+            signed.forced_changes.extend_from_slice(&forced);
+            run.history.signed_values = Some(signed);
+        }
         if self.uses_latest && version.is_at_least(REPLAYED_FIXES) {
             rescue_thread_run::replayed::begin_rerun(&mut run, old, !self.avoids_repeats, state, stamp)?;
         }
@@ -111,6 +115,7 @@ impl CommandBehavior for internal::RerunWfRun {
             node_name: moment.node_name.clone(),
         });
         link_to_origin(state, &mut run, id, version);
+        forced_changes::record(state, tenant, id, &forced);
         let mut context = state.context(stamp, effects);
         for (variable, value) in values {
             let writer = VariableWriter::Client(self.principal.clone());
@@ -124,6 +129,23 @@ impl CommandBehavior for internal::RerunWfRun {
         state.put_back(run, related_runs);
         Ok(reply)
     }
+}
+
+/// Returns a run as it was at a moment, with another id and incarnation.
+fn copy(
+    state: &State,
+    old: &Run,
+    moment: &Moment,
+    (new_id, incarnation): (&pb::WfRunId, u64),
+) -> Result<Box<Run>, Rejection> {
+    let damaged = |text: String| Rejection::new(RejectionCode::Internal, text);
+    let record = rename(&moment.record, (&old.id(), old.history.incarnation), (new_id, incarnation));
+    let record = record.ok_or_else(|| damaged("The run cannot be copied.".to_owned()))?;
+    let bound = state.bind(&key::run(&old.tenant, new_id), record, 0);
+    let mut run = Box::new(bound.map_err(|error| damaged(error.0))?);
+    run.stored = StoreState::default();
+    (run.reported_status, run.history.incarnation) = (None, incarnation);
+    Ok(run)
 }
 
 /// Tells the old run and its relatives of a rerun, which takes the place of a failed run.
@@ -141,11 +163,12 @@ fn link_to_origin(state: &mut State, run: &mut Run, origin: &pb::WfRunId, versio
     }
 }
 
-/// Gives a rerun what its original knows about its start: the schedule, the input and the unfinished events.
+/// Gives a rerun what its original knows about its start: the starter, the schedule, the input and the unfinished events.
 fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled.clone_from(&old.history.scheduled);
+    run.history.starter.clone_from(&old.history.starter);
     if version.is_at_least(UNFINISHED_EVENTS) {
         activation::unfinished_events::inherit(run, &old.history);
     }

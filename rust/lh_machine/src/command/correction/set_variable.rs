@@ -1,6 +1,7 @@
 //! Executes SetVariable: replaces the value of a variable of a run that has failed, was stopped or is running
 //! (03/E-750).
 
+use super::forced_changes;
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command, stop_wf_run},
@@ -40,19 +41,21 @@ impl CommandBehavior for internal::SetVariable {
         let is_there = |run: &&Run| !run.is_being_deleted() && run.thread(self.thread_run_number).is_some();
         let definitions = state.definitions.of(tenant);
         let version = MachineVersion::from_stamp(stamp);
-        let value =
-            state.run(&run_key).filter(is_there).map(|run| check(run, self, &definitions, version)).transpose()?;
+        let found = state.run(&run_key).filter(is_there);
+        let value = found.map(|run| check(run, self, &definitions, version)).transpose()?.unwrap_or_default();
+        let forced = found.map(|run| forced_changes::of_correction(state, run, self, &value, stamp)).transpose()?;
         let mut run = stop_wf_run::take(state, tenant, self.wf_run_id.as_ref(), self.thread_run_number)?;
         let id = run.id();
         let mut context = state.context_with_ancestors(tenant, &id, stamp, effects);
         let variable = (0, self.thread_run_number, self.name.clone());
         let writer = VariableWriter::Client(self.principal.clone());
-        edge::write(&mut run, writer, variable, value.unwrap_or_default(), &mut context);
+        edge::write(&mut run, writer, variable, value, &mut context);
         activation::control::on_corrected(&mut run, self.thread_run_number, &self.name);
         let run = limits::counting::on_corrected(run, self.thread_run_number, &self.name, &mut context);
         let run = advance::advance(run, &mut context);
         let related_runs = context.related_runs;
         state.put_back(run, related_runs);
+        forced_changes::record(state, tenant, &id, &forced.unwrap_or_default());
         if version.is_at_least(CORRECTED_INPUTS) {
             corrected_inputs::correct_tree(state, stamp, (tenant, &id), (self.thread_run_number, &self.name), effects);
         }

@@ -9,6 +9,7 @@ use super::{confinement, failed_precondition, rescue_children, rescue_failed, ta
 use crate::{
     Effects, MachineVersion, Rejection, Reply, Stamp, State,
     admin::{ReplayReport, ReplayRequest, ReplayStatus, replay_status},
+    command::correction::forced_changes,
     internal::{ChildRun, ContinueRescue, EndedChild, ReplayedRepair},
     key,
     pb::{self, LhStatus},
@@ -57,7 +58,8 @@ pub(super) fn begin_rescue(
     if request.skip_current_node && !request.supplied_result.is_empty() {
         let reopened = forced::reopen(owner);
         let failed = reopened.as_ref().unwrap_or(owner);
-        supplied_result::accept(failed, request, &state.definitions, version)?;
+        let result = supplied_result::accept(failed, request, &state.definitions, version)?;
+        forced_changes::of_result(state, owner, request, &result, stamp)?;
     }
     let id = owner.id();
     let mut repair = new_repair(owner, moves.iter().map(|(id, _)| id.clone()).collect(), stamp);

@@ -308,6 +308,7 @@ fn start(
         unsampled_trace: command.unsampled_trace.clone().map(Box::new),
         key: if earlier.is_some() { key_of(request).to_owned() } else { String::new() },
         delay_ms: request.delay_ms,
+        starter: command.starter.clone().map(Box::new),
         // A refusal could not undo the rest of the command.
         is_never_refused: earlier.is_some() || request.event.is_some(),
         ..Default::default()

@@ -6,14 +6,18 @@ use super::{
 };
 use crate::{
     Effects, MachineVersion, Rejection, RejectionCode, Reply, Stamp, State,
+    admin::HandOver,
     command::{AdmissionClass, CommandBehavior, CommandProperties, empty_command},
     internal::{InboxCommand, inbox_command::Action, user_task_command::Request},
-    node::user_task::{self, is_blank},
+    node::user_task::{self, is_blank, owners, signers::RequestSender},
     pb::{self, UserTaskRunStatus},
     run::{NodeRunRef, Run},
     state::Context,
-    version::{INBOXES, PARTIAL_REPEATED_ANSWERS},
+    version::{HAND_OVERS, INBOXES, PARTIAL_REPEATED_ANSWERS},
 };
+
+/// Maximum length of the name of a colleague: that of a mail address.
+const NAME_CHARS_MAX: usize = 320;
 
 impl CommandBehavior for InboxCommand {
     fn properties(&self) -> CommandProperties<'_> {
@@ -26,7 +30,8 @@ impl CommandBehavior for InboxCommand {
     }
 
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
-        if MachineVersion::from_stamp(stamp).is_before(INBOXES) {
+        let version = MachineVersion::from_stamp(stamp);
+        if version.is_before(INBOXES) || (self.action() == Action::HandOver && version.is_before(HAND_OVERS)) {
             return Err(empty_command());
         }
         let id = self.id.as_ref().ok_or_else(|| Rejection::invalid("Missing required field id."))?;
@@ -53,32 +58,56 @@ fn work(
     } else {
         command.results == task.results
     };
-    let requests = requests(command, task, is_repeated)?;
+    let hand_over = owners::hand_over(run, node_ref);
+    require_access(command, task, hand_over)?;
+    let is_sender = hand_over.is_some_and(|hand_over| hand_over.sender == command.user_id);
+    let requests = requests(command, task, is_repeated, is_sender)?;
+    let sender = RequestSender::new(&command.actor, command.account.as_deref(), context);
     for request in &requests {
         check_request(request)?;
         check_size(run, node_ref, request)?;
-        check_signer(run, node_ref, request, &command.actor)?;
+        check_signer(run, node_ref, request, sender)?;
     }
     // The form shows the draft, so a field that the user has emptied must not get its saved value back.
     let task = user_task::user_task_mut(run, node_ref).filter(|_| matches!(requests[..], [Request::Complete(_)]));
     let draft = task.map(|task| std::mem::take(&mut task.results));
     // Only the first request can be rejected: a claim has passed its checks, and nothing prevents saving after it.
-    let outcome =
-        requests.iter().try_for_each(|request| perform(run, node_ref, request, &command.actor, context).map(drop));
+    let outcome = requests.iter().try_for_each(|request| perform(run, node_ref, request, sender, context).map(drop));
     if let (Err(_), Some(draft), Some(task)) = (&outcome, draft, user_task::user_task_mut(run, node_ref)) {
         task.results = draft;
+    }
+    if outcome.is_ok() && command.action() == Action::HandOver {
+        let hand_over = HandOver { sender: command.user_id.clone(), recipient: command.colleague.clone() };
+        owners::set_hand_over(run, node_ref, Some(hand_over));
     }
     outcome
 }
 
-/// Returns the requests of the contract that the command stands for; none if it has had its effect already.
-fn requests(command: &InboxCommand, task: &pb::UserTaskRun, is_repeated: bool) -> Result<Vec<Request>, Rejection> {
-    let is_own = task.user_id.as_ref() == Some(&command.user_id);
+/// Checks that the task is the user's or that of a group of the user. A hand-over gives its recipient no right, because
+/// the server cannot know the groups of a person who is not calling it (06/E-5751).
+fn require_access(
+    command: &InboxCommand,
+    task: &pb::UserTaskRun,
+    hand_over: Option<&HandOver>,
+) -> Result<(), Rejection> {
+    let holder = hand_over.map(|hand_over| &hand_over.sender).or(task.user_id.as_ref());
     let is_of_group = task.user_group.as_ref().is_some_and(|group| command.groups.contains(group));
-    if !(command.may_change_all_tasks || is_own || is_of_group) {
-        let text = format!("The user task belongs neither to {} nor to a group of this user.", command.user_id);
-        return Err(Rejection::new(RejectionCode::PermissionDenied, text));
+    if command.may_change_all_tasks || holder == Some(&command.user_id) || is_of_group {
+        return Ok(());
     }
+    let text = format!("The user task belongs neither to {} nor to a group of this user.", command.user_id);
+    Err(Rejection::new(RejectionCode::PermissionDenied, text))
+}
+
+/// Returns the requests of the contract that the command stands for; none if it has had its effect already.
+/// `is_sender`: the user has handed the task to the colleague who has it.
+fn requests(
+    command: &InboxCommand,
+    task: &pb::UserTaskRun,
+    is_repeated: bool,
+    is_sender: bool,
+) -> Result<Vec<Request>, Rejection> {
+    let is_own = task.user_id.as_ref() == Some(&command.user_id);
     let (user_task_run_id, user_id) = (command.id.clone(), command.user_id.clone());
     let assign = |user_id| {
         let (user_task_run_id, user_group) = (command.id.clone(), task.user_group.clone());
@@ -93,6 +122,8 @@ fn requests(command: &InboxCommand, task: &pb::UserTaskRun, is_repeated: bool) -
             Ok(vec![Request::PutComment(pb::PutUserTaskRunCommentRequest { user_task_run_id, user_id, comment })])
         }
         Action::Complete if is_own && task.status() == UserTaskRunStatus::Done && is_repeated => Ok(Vec::new()),
+        Action::Claim if is_sender => Ok(claim.into_iter().collect()),
+        Action::HandOver if is_sender && task.user_id() == command.colleague => Ok(Vec::new()),
         _ if !user_task::is_open(task) || task.user_id.is_some() && !is_own => Err(unavailable(task)),
         Action::Claim => Ok(claim.into_iter().collect()),
         Action::Release if !is_own => Ok(Vec::new()),
@@ -100,6 +131,16 @@ fn requests(command: &InboxCommand, task: &pb::UserTaskRun, is_repeated: bool) -
             Err(failed_precondition("The user task has no group to which it could return."))
         }
         Action::Release => Ok(vec![assign(None)]),
+        Action::HandOver if is_blank(&command.colleague) || command.colleague == user_id => {
+            Err(Rejection::invalid("Name the colleague who gets the user task."))
+        }
+        Action::HandOver if command.colleague.chars().count() > NAME_CHARS_MAX => {
+            Err(Rejection::invalid(format!("The name of a colleague can have {NAME_CHARS_MAX} characters.")))
+        }
+        Action::HandOver if task.user_group.is_none() => {
+            Err(failed_precondition("The user task has no group, so no colleague may answer it."))
+        }
+        Action::HandOver => Ok(claim.into_iter().chain([assign(Some(command.colleague.clone()))]).collect()),
         Action::Save => {
             let save = pb::SaveUserTaskRunProgressRequest { user_task_run_id, results, user_id, policy: 0 };
             Ok(claim.into_iter().chain([Request::Save(save)]).collect())

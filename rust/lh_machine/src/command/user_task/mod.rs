@@ -9,7 +9,11 @@ use crate::{
     internal::{UserTaskCommand, user_task_command::Request},
     key,
     missing_records::{ancestor_records, spilled_node_record},
-    node::user_task::{self, assign, complete, is_blank, is_open, signers, trigger},
+    node::user_task::{
+        self, assign, complete, is_blank, is_open,
+        signers::{self, RequestSender},
+        trigger,
+    },
     pb::{self, save_user_task_run_progress_request::SaveUserTaskRunAssignmentPolicy, user_task_event::Event},
     request_size,
     run::{NodeRunRef, Run, advance, edge},
@@ -41,8 +45,9 @@ impl CommandBehavior for UserTaskCommand {
         let id = id_of(request).ok_or_else(|| Rejection::invalid("Missing required field user_task_run_id."))?;
         with_task(state, stamp, (tenant, id), effects, |run, node_ref, context| {
             check_size(run, node_ref, request)?;
-            check_signer(run, node_ref, request, &self.actor)?;
-            perform(run, node_ref, request, &self.actor, context)
+            let sender = RequestSender::new(&self.actor, self.account.as_deref(), context);
+            check_signer(run, node_ref, request, sender)?;
+            perform(run, node_ref, request, sender, context)
         })
     }
 }
@@ -187,7 +192,12 @@ fn check_results(task: &pb::UserTaskRun, request: &Request) -> Result<(), Reject
 }
 
 /// Checks that a signed form is for the person who would hold it, fill it in or answer it (06/E-4701).
-fn check_signer(run: &Run, node_ref: NodeRunRef, request: &Request, actor: &str) -> Result<(), Rejection> {
+fn check_signer(
+    run: &Run,
+    node_ref: NodeRunRef,
+    request: &Request,
+    sender: RequestSender<'_>,
+) -> Result<(), Rejection> {
     let is_signed = signers::signing(run, node_ref).is_some();
     let Some(task) = user_task::user_task(run, node_ref).filter(|_| is_signed) else { return Ok(()) };
     match request {
@@ -199,13 +209,13 @@ fn check_signer(run: &Run, node_ref: NodeRunRef, request: &Request, actor: &str)
             if is_repeated { Ok(()) } else { Err(unavailable(task)) }
         }
         Request::Complete(answer) => {
-            signers::require_eligible(run, node_ref, &answer.user_id, actor)?;
+            signers::require_eligible(run, node_ref, &answer.user_id, sender)?;
             let is_free = task.user_id.as_ref().is_none_or(|holder| *holder == answer.user_id);
             if is_free { Ok(()) } else { Err(unavailable(task)) }
         }
         Request::Save(pb::SaveUserTaskRunProgressRequest { user_id, .. })
         | Request::Assign(pb::AssignUserTaskRunRequest { user_id: Some(user_id), .. }) => {
-            signers::require_eligible(run, node_ref, user_id, actor)
+            signers::require_eligible(run, node_ref, user_id, sender)
         }
         _ => Ok(()),
     }
@@ -216,12 +226,12 @@ fn perform(
     run: &mut Run,
     node_ref: NodeRunRef,
     request: &Request,
-    actor: &str,
+    sender: RequestSender<'_>,
     context: &mut Context<'_>,
 ) -> Result<Reply, Rejection> {
     match request {
         Request::Assign(request) => assign(run, node_ref, request, context)?,
-        Request::Complete(request) => complete::complete(run, node_ref, request, actor, context)?,
+        Request::Complete(request) => complete::complete(run, node_ref, request, sender, context)?,
         Request::Cancel(_) => cancel(run, node_ref, context)?,
         Request::Save(request) => return save(run, node_ref, request, context.now_ms),
         Request::PutComment(request) => return comment::put(run, node_ref, request, context.now_ms),
@@ -260,6 +270,7 @@ fn assign(
     if !is_open(task) {
         return Err(failed_precondition(format!("The user task is {} already.", task.status().as_str_name())));
     }
+    user_task::owners::set_hand_over(run, node_ref, None);
     let owner = assign::Assignee { user_id: request.user_id.clone(), user_group: request.user_group.clone() };
     if assign::assign(run, node_ref, owner, context.now_ms) {
         trigger::on_assigned(run, node_ref, context);

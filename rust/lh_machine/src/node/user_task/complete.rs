@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{assign, is_blank, is_open, log, trigger, user_task};
+use super::{
+    assign, is_blank, is_open, log,
+    signers::{self, RequestSender},
+    trigger, user_task,
+};
 use crate::{
     Rejection, RejectionCode,
-    admin::FormSignature,
     internal::UserTaskState,
     mutants::{self, Mutant},
     pb::{self, UserTaskRunStatus, user_task_event::Event, variable_value::Value},
@@ -26,8 +29,8 @@ pub fn complete(
     run: &mut Run,
     node_ref: NodeRunRef,
     request: &pb::CompleteUserTaskRunRequest,
-    actor: &str,
-    context: &Context<'_>,
+    sender: RequestSender<'_>,
+    context: &mut Context<'_>,
 ) -> Result<(), Rejection> {
     let Some(task) = user_task(run, node_ref).filter(|task| may_complete(task)) else { return Ok(()) };
     if is_blank(&request.user_id) {
@@ -70,15 +73,8 @@ pub fn complete(
         task.set_status(UserTaskRunStatus::Done);
         log(task, context.now_ms, Event::Completed(pb::user_task_event::UteCompleted {}));
     }
-    if let Some(signing) = record.signing.as_deref_mut() {
-        signing.signature = Some(FormSignature {
-            user: request.user_id.clone(),
-            actor: actor.to_owned(),
-            time_ms: context.now_ms,
-            distinct: signing.rules.as_ref().map(|rules| rules.distinct.clone()).unwrap_or_default(),
-        });
-    }
     record.user_task_state = Some(UserTaskState { output: Some(output), failure: None });
+    signers::sign(run, node_ref, &request.user_id, sender, context);
     trigger::clear_deadlines(run, node_ref);
     Ok(())
 }

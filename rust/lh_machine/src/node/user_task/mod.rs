@@ -3,10 +3,11 @@
 //! The UserTaskRun of a halted thread stays open and usable; the thread evaluates the outcome when it resumes
 //! (03/E-471).
 //! `assign` = user and group · `complete` = result · `trigger` = reminders, reassignment and cancellation by time ·
-//! `signers` = who may answer.
+//! `signers` = who may answer · `owners` = hand-overs and refused answers.
 
 pub mod assign;
 pub mod complete;
+pub mod owners;
 pub mod signers;
 pub mod trigger;
 
@@ -17,7 +18,7 @@ use std::borrow::Cow;
 use super::NodeProgress;
 use crate::run::activation::{arguments, rescue};
 use crate::{
-    internal::{Signing, UserTaskState},
+    internal::UserTaskState,
     pb::{self, LhStatus, UserTaskRunStatus, node::Node, node_run::NodeType, user_task_event::Event},
     run::{
         NodeRunRef, Run, failure, halt, is_terminal, milliseconds,
@@ -27,7 +28,7 @@ use crate::{
     spec::CompiledWfSpec,
     state::{Context, RECORD_BYTES_MAX},
     value::{self, VarSubError},
-    version::{HALTED_FORM_CANCELLATION, MASKED_PREFILLS, SIGNED_FORMS},
+    version::{HALTED_FORM_CANCELLATION, LARGE_PREFILLS, MASKED_PREFILLS, SIGNED_FORMS},
 };
 
 /// Failure name of a cancelled user task whose node defines no exception (06/U-53).
@@ -56,14 +57,13 @@ pub(super) fn arrive(
     let node_run_id = run.node_run_id(node_ref);
     let id = pb::UserTaskRunId { wf_run_id: Some(run.id()), user_task_guid: run.with_generation(guid(node_ref)) };
     let prefill = arguments::prefill(run, node_ref);
-    if let Some(rules) = prefill.signing.filter(|_| context.machine_version.is_at_least(SIGNED_FORMS))
-        && let Some(record) = run.nodes.get_mut(&node_ref)
-    {
-        record.signing = Some(Box::new(Signing { rules: Some(rules), signature: None }));
+    if let Some(rules) = prefill.signing.filter(|_| context.machine_version.is_at_least(SIGNED_FORMS)) {
+        signers::begin(run, node_ref, rules, context);
     }
     let owner = signers::eligible_owner(run, node_ref, &owner).map_err(|refusal| {
         failure::technical("VAR_ERROR", format!("{} It has no group that could answer instead.", refusal.message))
     })?;
+    let owner = owners::returned_to(run, node_ref, prefill.refused, owner, context.machine_version);
     let user_task_run = pb::UserTaskRun {
         id: Some(id.clone()),
         user_task_def_id: Some(pb::UserTaskDefId { name: name.clone(), version: user_task_def.version }),
@@ -74,9 +74,10 @@ pub(super) fn arrive(
         ..pb::UserTaskRun::default()
     };
     let bytes = user_task_run.encoded_len() + owner.bytes();
-    if bytes > RECORD_BYTES_MAX {
-        let text =
-            format!("RESOURCE_EXHAUSTED: the UserTaskRun would have {bytes} bytes, the limit is {RECORD_BYTES_MAX}.");
+    let is_large = !user_task_run.results.is_empty() && context.machine_version.is_at_least(LARGE_PREFILLS);
+    let bytes_max = if is_large { value::bytes_max() } else { RECORD_BYTES_MAX };
+    if bytes > bytes_max {
+        let text = format!("RESOURCE_EXHAUSTED: the UserTaskRun would have {bytes} bytes, the limit is {bytes_max}.");
         return Err(unresolved(VarSubError::new(text)));
     }
     let is_masked = masking::is_marked(run, node_ref)
@@ -88,6 +89,7 @@ pub(super) fn arrive(
     }
     record.user_task_run = Some(Box::new(user_task_run));
     record.user_task_state = Some(UserTaskState::default());
+    signers::protect_values(run, node_ref, context);
     assign::assign(run, node_ref, owner, context.now_ms);
     if user_task(run, node_ref).is_some_and(|task| task.user_id.is_some()) {
         trigger::on_assigned(run, node_ref, context);

@@ -1,4 +1,4 @@
-//! Decides who may hold and answer a signed form (06/E-4701 to E-4703).
+//! Decides who may hold and answer a signed form (06/E-4701 to E-4703, E-5700, E-5701).
 //!
 //! The NodeRuns are the only record of who has signed, so rescues and reruns keep exactly the signatures of the answers
 //! that they keep. `python/littlehorse/definitions/signers.py` has the same rules for inboxes and tests.
@@ -6,10 +6,12 @@
 use super::assign::Assignee;
 use crate::{
     Rejection, RejectionCode,
-    admin::SigningRules,
+    admin::{Account, FormSignature, SigningRules},
     internal::{NodeRecord, Signing},
     pb::UserTaskRunStatus,
-    run::{NodeRunRef, Run},
+    run::{NodeRunRef, Run, history::signed_values},
+    state::Context,
+    version::SIGNED_VALUES,
 };
 
 /// Name of a caller without an identity.
@@ -40,6 +42,76 @@ impl Person {
     }
 }
 
+/// The caller that sends a request for a user.
+#[derive(Clone, Copy, Default)]
+pub struct RequestSender<'a> {
+    /// Its name if it acts on behalf of that user; otherwise empty.
+    pub actor: &'a str,
+    /// Set if its token has a subject.
+    pub account: Option<&'a Account>,
+}
+
+impl<'a> RequestSender<'a> {
+    /// Creates the sender from the fields of a command.
+    pub fn new(actor: &'a str, account: Option<&'a Account>, context: &Context<'_>) -> Self {
+        Self { actor, account: account.filter(|_| context.machine_version.is_at_least(SIGNED_VALUES)) }
+    }
+}
+
+/// Returns whether both have the same subject, and not from two different issuers.
+fn is_same_account(first: &Account, second: &Account) -> bool {
+    let may_share_issuer = first.issuer == second.issuer || first.issuer.is_empty() || second.issuer.is_empty();
+    !first.subject.is_empty() && first.subject == second.subject && may_share_issuer
+}
+
+/// Makes the form of a NodeRun a signed one, which is about to open.
+pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, rules: SigningRules, context: &Context<'_>) {
+    let mut signing = Signing::default();
+    if context.machine_version.is_at_least(SIGNED_VALUES) {
+        signing.shown = Some(signed_values::shown_values(run));
+        for account in signed_values::known_accounts(run, &context.related_runs).filter(|it| !it.subject.is_empty()) {
+            // The workflow has the name from the server, in this spelling.
+            if rules.excluded.contains(&account.name) && !signing.excluded_accounts.contains(account) {
+                signing.excluded_accounts.push(account.clone());
+            }
+        }
+    }
+    signing.rules = Some(rules);
+    if let Some(record) = run.nodes.get_mut(&node_ref) {
+        record.signing = Some(Box::new(signing));
+    }
+}
+
+/// Tells the run and its ancestors of a NodeRun if it is a signed form.
+pub(super) fn protect_values(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
+    if signing(run, node_ref).is_some() && context.machine_version.is_at_least(SIGNED_VALUES) {
+        signed_values::record_form(run, node_ref, &mut context.related_runs);
+    }
+}
+
+/// Records the signature of a form that a user has answered, if it is a signed one.
+pub(super) fn sign(
+    run: &mut Run,
+    node_ref: NodeRunRef,
+    user: &str,
+    sender: RequestSender<'_>,
+    context: &mut Context<'_>,
+) {
+    let Some(signing) = run.nodes.get_mut(&node_ref).and_then(|record| record.signing.as_deref_mut()) else { return };
+    signing.signature = Some(FormSignature {
+        user: user.to_owned(),
+        actor: sender.actor.to_owned(),
+        time_ms: context.now_ms,
+        distinct: signing.rules.as_ref().map(|rules| rules.distinct.clone()).unwrap_or_default(),
+        account: sender.account.cloned(),
+    });
+    // The form may have opened before the upgrade.
+    protect_values(run, node_ref, context);
+    if let Some(account) = sender.account {
+        signed_values::record_signer(run, account, &mut context.related_runs);
+    }
+}
+
 /// Returns the rules and the signature of a NodeRun; `None` unless it is a signed form.
 pub fn signing(run: &Run, node_ref: NodeRunRef) -> Option<&Signing> {
     run.nodes.get(&node_ref)?.signing.as_deref()
@@ -55,13 +127,17 @@ pub fn restricts_other_forms(record: &NodeRecord) -> bool {
     signature.is_some_and(|signature| !signature.distinct.is_empty())
 }
 
-/// Returns why a person may not hold or answer a form.
-fn refusal(run: &Run, node_ref: NodeRunRef, rules: &SigningRules, name: &str) -> Option<String> {
+/// Returns why a person, whose account may be known, may not hold or answer a form.
+fn refusal(run: &Run, node_ref: NodeRunRef, name: &str, account: Option<&Account>) -> Option<String> {
+    let own = signing(run, node_ref)?;
+    let rules = own.rules.as_ref()?;
+    let has_account = |other: &Account| account.is_some_and(|account| is_same_account(account, other));
     let person = Person::from_name(name);
     if person.account.is_empty() || person.account == ANONYMOUS {
         return Some("This form needs an answer from a known person.".to_owned());
     }
-    if rules.excluded.iter().any(|excluded| person.has_name(excluded)) {
+    if rules.excluded.iter().any(|excluded| person.has_name(excluded)) || own.excluded_accounts.iter().any(has_account)
+    {
         return Some(format!("{name} is excluded from this form."));
     }
     if rules.distinct.is_empty() {
@@ -70,8 +146,10 @@ fn refusal(run: &Run, node_ref: NodeRunRef, rules: &SigningRules, name: &str) ->
     let is_related = |record: &NodeRecord| rules_of(record).is_some_and(|other| other.distinct == rules.distinct);
     for (_, record) in run.nodes.iter().filter(|(at, record)| **at != node_ref && is_related(record)) {
         let signature = record.signing.iter().flat_map(|signing| &signing.signature);
-        let mut signers = signature.flat_map(|signature| [&signature.user, &signature.actor]);
-        if signers.any(|signer| person.has_name(signer) && !rules.earlier_signers.contains(signer)) {
+        let names = signature.clone().flat_map(|signature| [&signature.user, &signature.actor]);
+        let accounts = signature.flat_map(|signature| &signature.account).filter(|other| has_account(other));
+        let mut signers = names.filter(|signer| person.has_name(signer)).chain(accounts.map(|other| &other.name));
+        if signers.any(|signer| !rules.earlier_signers.contains(signer)) {
             return Some(format!("{name} has answered a related form, so this form needs another person."));
         }
         let held = record.user_task_run.as_deref().filter(|task| task.status() == UserTaskRunStatus::Assigned);
@@ -82,14 +160,18 @@ fn refusal(run: &Run, node_ref: NodeRunRef, rules: &SigningRules, name: &str) ->
     None
 }
 
-/// Checks a user, and the caller that acts on behalf of that user unless `actor` is empty.
+/// Checks a user, and the sender if that acts on behalf of the user.
 ///
 /// # Errors
 /// `PERMISSION_DENIED` if the form is signed, and is not for both of them.
-pub fn require_eligible(run: &Run, node_ref: NodeRunRef, user: &str, actor: &str) -> Result<(), Rejection> {
-    let Some(rules) = run.nodes.get(&node_ref).and_then(|record| rules_of(record)) else { return Ok(()) };
-    let mut names = std::iter::once(user).chain((!actor.is_empty()).then_some(actor));
-    let reason = names.find_map(|name| refusal(run, node_ref, rules, name));
+pub fn require_eligible(
+    run: &Run,
+    node_ref: NodeRunRef,
+    user: &str,
+    sender: RequestSender<'_>,
+) -> Result<(), Rejection> {
+    let mut names = std::iter::once(user).chain((!sender.actor.is_empty()).then_some(sender.actor));
+    let reason = names.find_map(|name| refusal(run, node_ref, name, sender.account.filter(|it| it.name == name)));
     reason.map_or(Ok(()), |reason| Err(Rejection::new(RejectionCode::PermissionDenied, reason)))
 }
 
@@ -98,7 +180,11 @@ pub fn require_eligible(run: &Run, node_ref: NodeRunRef, user: &str, actor: &str
 /// # Errors
 /// The user may not answer, and there is no group.
 pub(super) fn eligible_owner(run: &Run, node_ref: NodeRunRef, owner: &Assignee) -> Result<Assignee, Rejection> {
-    match owner.user_id.as_deref().map_or(Ok(()), |user| require_eligible(run, node_ref, user, "")) {
+    match owner
+        .user_id
+        .as_deref()
+        .map_or(Ok(()), |user| require_eligible(run, node_ref, user, RequestSender::default()))
+    {
         Ok(()) => Ok(owner.clone()),
         Err(_) if owner.user_group.is_some() => Ok(Assignee { user_id: None, user_group: owner.user_group.clone() }),
         Err(rejection) => Err(rejection),

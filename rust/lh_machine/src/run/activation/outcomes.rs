@@ -11,7 +11,7 @@ use crate::{
     admin::{ActivationFailure, BranchStep, OperationOutcome, operation_outcome::Kind},
     extensions::{self, GUARDED, RENEWING, REPEATED},
     internal::PendingOutcome,
-    node::user_task::signers,
+    node::user_task::{owners, signers},
     pb::{self, TaskStatus, node::Node, node_run::NodeType, variable_value::Value},
     run::{
         NodeRunRef, Run, advance, cause,
@@ -21,7 +21,10 @@ use crate::{
     },
     state::{Context, Definitions},
     value::{self, mask},
-    version::{BLOCKED_TASKS, EVENT_ARRIVAL_ORDER, REPLAYED_FIXES, STANDALONE_CHILD_FAILURES, UNREAD_EVENT_RELEASE},
+    version::{
+        BLOCKED_TASKS, EVENT_ARRIVAL_ORDER, REPLAYED_FIXES, RETURNED_ANSWERS, STANDALONE_CHILD_FAILURES,
+        UNREAD_EVENT_RELEASE,
+    },
 };
 
 /// Returns whether the server may continue after a NodeRun without an activation.
@@ -55,6 +58,9 @@ pub(in crate::run) fn on_finished(
         pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(UNREAD_EVENT_RELEASE))
     {
         outcome.event = unfinished_events::of_node(run, node_ref).unwrap_or_default();
+    }
+    if let Some(outcome) = pending.outcome.as_mut().filter(|_| context.machine_version.is_at_least(RETURNED_ANSWERS)) {
+        outcome.author = owners::author(run, node_ref).map(Box::new);
     }
     add(run, node_ref, pending, context);
     if has_mark(run, node_ref, REPEATED) {

@@ -16,6 +16,7 @@ use crate::{
         self, NodeRunRef, Run,
         control::{abandonment, cancellation},
         events,
+        history::signed_values,
         scope::masking,
         start, timestamp,
     },
@@ -95,6 +96,8 @@ pub fn next_generation(mut old: Box<Run>, renewal: Renewal, context: &mut Contex
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
     run.history.scheduled = old.history.scheduled.take();
+    run.history.starter = old.history.starter.take();
+    run.history.signed_values = signed_values::of_next_generation(&old);
     run.history.is_watched_by_schedule = old.history.is_watched_by_schedule;
     run.history.key = std::mem::take(&mut old.history.key);
     run.adopt(std::mem::take(&mut old.children));

@@ -48,6 +48,7 @@ pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
                     key,
                     event,
                     signature: it.signature.clone(),
+                    author: it.author.clone(),
                     happened_ms: None,
                     linked_operations: Vec::new(),
                     ..*it

@@ -123,7 +123,10 @@ pub(super) fn record_cancellation(run: &mut Run, operation: u64) {
 /// Keeps owner and draft of a user task that is about to be cancelled, if a rescue may start it again (03/E-1575).
 pub(super) fn keep_user_task(run: &mut Run, node_ref: NodeRunRef, context: &Context<'_>) {
     let Some(task) = user_task::user_task(run, node_ref).filter(|task| user_task::is_open(task)) else { return };
-    let (user_id, user_group, results) = (task.user_id.clone(), task.user_group.clone(), task.results.clone());
+    // The new task has no hand-over, so its recipient would need no group.
+    let sender = user_task::owners::hand_over(run, node_ref).map(|hand_over| hand_over.sender.clone());
+    let user_id = sender.or_else(|| task.user_id.clone());
+    let (user_group, results) = (task.user_group.clone(), task.results.clone());
     let operation = outcomes::outcome(run, node_ref, Kind::Cancelled).operation;
     let activations = activations_mut(run);
     if passed_savepoints::recording(activations).is_some()

@@ -12,6 +12,7 @@ mod open_nodes;
 pub(super) mod outcome;
 pub mod rename;
 pub(crate) mod rerun_start;
+pub(crate) mod signed_values;
 pub mod title;
 
 use super::{NodeRunRef, Run, VariableRef, related_runs};

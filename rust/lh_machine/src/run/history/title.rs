@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum number of variables and fields in a title. More do not fit into a line of a list.
-const PARTS_MAX: usize = 4;
+pub(super) const PARTS_MAX: usize = 4;
 /// Maximum number of the values of one record or list.
 const VALUES_MAX: usize = 3;
 /// Maximum length of a value, in characters. Names and subjects fit; a whole letter does not.

@@ -23,13 +23,14 @@ use crate::frontend::{
 
 /// Handles `SetVariable`; returns the Variable. Errors: those of 03/E-750.
 pub async fn set_variable(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let SetVariableRequest { wf_run_id, thread_run_number, name, value } = decode("SetVariable", request)?;
+    let SetVariableRequest { wf_run_id, thread_run_number, name, value, is_forced } = decode("SetVariable", request)?;
     let id = required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?.clone();
     required_text(&name, "name")?;
     let shard = frontend.shard_of_tree(&caller.tenant, placement::root_id(&id)).clone();
     let principal = client_name(caller);
     let variable = pb::VariableId { wf_run_id: Some(id), thread_run_number, name: name.clone() };
-    let command = SetVariable { wf_run_id, thread_run_number, name, value, principal };
+    let overrider = caller.overrider(is_forced);
+    let command = SetVariable { wf_run_id, thread_run_number, name, value, principal, is_forced, overrider };
     match frontend.propose(&shard, caller, command::Kind::SetVariable(command)).await? {
         Reply::Done => {
             Ok(EncodedFrames::from_serialized(&frontend.read(&shard, caller, Read::Variable(variable)).await?))
@@ -53,8 +54,16 @@ pub async fn cancel_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes)
 
 /// Handles `RerunWfRun`; returns the new WfRun. Errors: those of 03/E-755.
 pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
-    let RerunWfRunRequest { wf_run_id, thread_run_number, position, variables, avoids_repeats, uses_latest, is_dry } =
-        decode("RerunWfRun", request)?;
+    let RerunWfRunRequest {
+        wf_run_id,
+        thread_run_number,
+        position,
+        variables,
+        avoids_repeats,
+        uses_latest,
+        is_dry,
+        is_forced,
+    } = decode("RerunWfRun", request)?;
     let root = placement::root_id(required_wf_run_id(wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     // The new run is made of the data of the old one, and may take over its key.
@@ -75,6 +84,8 @@ pub async fn rerun_wf_run(frontend: &Frontend, caller: &Caller, request: Bytes) 
         avoids_repeats,
         uses_latest,
         is_dry,
+        is_forced,
+        overrider: caller.overrider(is_forced),
     };
     match frontend.propose(&shard, caller, command::Kind::RerunWfRun(command)).await? {
         Reply::WfRun(wf_run) => Ok(EncodedFrames::encode(wf_run.as_ref())),

@@ -1,0 +1,209 @@
+//! Refuses to change values once a signed form has opened, and records the changes that are forced (06/E-5710 to E-5713).
+
+use std::collections::BTreeMap;
+
+use crate::{
+    MachineVersion, Rejection, RejectionCode, Stamp, State,
+    admin::{ForcedChange, forced_change::Kind},
+    internal::{self, RunRecord},
+    key, pb,
+    read::{public_variable, response_size::shorten_values},
+    run::{
+        Run, VariableRef,
+        history::signed_values::{has_signed_form, lineage_ids},
+    },
+    version::SIGNED_VALUES,
+};
+
+/// Maximum number of the forced changes in a tree of runs. None is ever dropped, and each form shows them all.
+const CHANGES_MAX: usize = 100;
+
+/// Size above which a value in a forced change is shortened, in bytes. All changes then fit into a response.
+const VALUE_BYTES_MAX: usize = 4 << 10;
+
+/// The reason of the refusals, for programs.
+const REASON: &str = "SIGNED_VALUES";
+
+/// Whether a client forces a change, and its name if it has the right to.
+#[derive(Clone, Copy)]
+struct Forcing<'a> {
+    is_forced: bool,
+    overrider: &'a str,
+}
+
+/// Yields a run and its ancestors, as far as they exist.
+fn lineage<'a>(state: &'a State, run: &'a Run) -> impl Iterator<Item = &'a Run> {
+    run.wf_run.id.iter().flat_map(lineage_ids).filter_map(|id| state.run(&key::run(&run.tenant, id)))
+}
+
+fn is_protected(state: &State, run: &Run, stamp: &Stamp) -> bool {
+    MachineVersion::from_stamp(stamp).is_at_least(SIGNED_VALUES) && lineage(state, run).any(has_signed_form)
+}
+
+fn refusal(run: &Run, code: RejectionCode, advice: &str) -> Rejection {
+    let id = key::path(&run.id()).join("_");
+    let text = format!("A signed form covers the values of WfRun {id}. {advice}");
+    Rejection::new(code, text).because(REASON, &[("run", &id)])
+}
+
+/// Returns the changes with their operator and time, unless they are not forced, or not allowed.
+fn authorize(
+    state: &State,
+    run: &Run,
+    forcing: Forcing<'_>,
+    changes: Vec<ForcedChange>,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    if !forcing.is_forced {
+        let advice = "Rerun from before the signed forms, so that people are asked again, or force the change.";
+        return Err(refusal(run, RejectionCode::FailedPrecondition, advice));
+    }
+    if forcing.overrider.is_empty() {
+        return Err(refusal(
+            run,
+            RejectionCode::PermissionDenied,
+            "Changing them needs the right override-signatures.",
+        ));
+    }
+    let recorded = lineage(state, run).filter_map(|run| run.history.signed_values.as_ref());
+    if recorded.map(|signed| signed.forced_changes.len()).max().unwrap_or(0) + changes.len() > CHANGES_MAX {
+        let advice = format!("At most {CHANGES_MAX} changes can be forced. Rerun from before the signed forms.");
+        return Err(refusal(run, RejectionCode::ResourceExhausted, &advice));
+    }
+    let complete = |change| ForcedChange { time_ms: stamp.now_ms, principal: forcing.overrider.to_owned(), ..change };
+    Ok(changes.into_iter().map(complete).collect())
+}
+
+/// Returns a value as clients may see it.
+fn shown(value: Option<&pb::VariableValue>, masked: bool) -> Option<pb::VariableValue> {
+    let variable = pb::Variable { value: Some(value.cloned().unwrap_or_default()), masked, ..Default::default() };
+    shorten_values(public_variable(variable), VALUE_BYTES_MAX).value
+}
+
+/// Describes the change of a variable of `run`, whose mask applies to both values.
+fn variable_change(
+    kind: Kind,
+    run: &Run,
+    variable: &VariableRef,
+    before: Option<&pb::VariableValue>,
+    value: Option<&pb::VariableValue>,
+) -> ForcedChange {
+    let masked = run.variables.get(variable).is_some_and(|variable| variable.masked);
+    ForcedChange {
+        kind: kind.into(),
+        wf_run_id: Some(run.id()),
+        name: variable.name.clone(),
+        before: shown(before, masked),
+        value: shown(value, masked),
+        ..Default::default()
+    }
+}
+
+/// Checks a correction. Returns what [`record`] must get once it is applied.
+pub(super) fn of_correction(
+    state: &State,
+    run: &Run,
+    command: &internal::SetVariable,
+    value: &pb::VariableValue,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    if !is_protected(state, run, stamp) {
+        return Ok(Vec::new());
+    }
+    let variable = VariableRef::new(command.thread_run_number, &command.name);
+    let before = run.variables.get(&variable).and_then(|variable| variable.value.as_ref());
+    let change = variable_change(Kind::Correction, run, &variable, before, Some(value));
+    let forcing = Forcing { is_forced: command.is_forced, overrider: &command.overrider };
+    authorize(state, run, forcing, vec![change], stamp)
+}
+
+/// Does the same for a rerun that keeps a signed form. It begins with `restored`, and then gets `values`. A correction
+/// that it undoes is a change too.
+pub(super) fn of_rerun(
+    state: &State,
+    (old, restored): (&Run, &RunRecord),
+    command: &internal::RerunWfRun,
+    values: &BTreeMap<VariableRef, pb::VariableValue>,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    let restored_value = |wanted: &VariableRef| {
+        let is_wanted = |id: &pb::VariableId| id.thread_run_number == wanted.thread && id.name == wanted.name;
+        restored.variables.iter().find(|variable| variable.id.as_ref().is_some_and(is_wanted))?.value.as_ref()
+    };
+    let kept_arrivals = restored.history.as_ref().map_or(0, |history| history.arrivals);
+    let mut pairs = BTreeMap::new();
+    for undone in old.history.changes.iter().filter(|it| it.value.is_some() && it.arrivals > kept_arrivals) {
+        let variable = VariableRef::new(undone.thread_run_number, &undone.name);
+        pairs.insert(variable.clone(), (undone.value.as_ref(), restored_value(&variable)));
+    }
+    for (variable, value) in values {
+        pairs.entry(variable.clone()).or_insert((restored_value(variable), None)).1 = Some(value);
+    }
+    let new_id = pb::WfRunId { id: command.id.clone(), parent_wf_run_id: None };
+    let change = |(variable, (before, value))| ForcedChange {
+        wf_run_id: Some(new_id.clone()),
+        ..variable_change(Kind::Rerun, old, &variable, before, value)
+    };
+    let changes: Vec<_> = pairs.into_iter().map(change).collect();
+    if changes.is_empty() {
+        return Ok(changes);
+    }
+    authorize(state, old, Forcing { is_forced: command.is_forced, overrider: &command.overrider }, changes, stamp)
+}
+
+/// Does the same for the result that a rescue supplies.
+pub(crate) fn of_result(
+    state: &State,
+    run: &Run,
+    request: &pb::RescueThreadRunRequest,
+    result: &internal::SuppliedResult,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    if !is_protected(state, run, stamp) {
+        return Ok(Vec::new());
+    }
+    // Whether the result will be masked is decided only when its task begins again.
+    let task_def = state.definitions.task_def(&run.tenant, &result.task_def);
+    let is_masked_type = task_def.is_some_and(|task_def| {
+        task_def.return_type.as_ref().and_then(|it| it.return_type.as_ref()).is_some_and(|it| it.masked)
+    });
+    let may_be_masked = is_masked_type || run.variables.values().any(|variable| variable.masked);
+    let change = ForcedChange {
+        kind: Kind::SuppliedResult.into(),
+        wf_run_id: Some(run.id()),
+        name: result.task_def.clone(),
+        value: shown(result.value.as_ref(), may_be_masked),
+        ..Default::default()
+    };
+    let forcing = Forcing { is_forced: request.is_forced, overrider: &request.overrider };
+    authorize(state, run, forcing, vec![change], stamp)
+}
+
+/// Checks that a migration overwrites no variable of a protected run. Its request cannot be forced.
+pub(crate) fn check_migration(
+    state: &State,
+    run: &Run,
+    request: &pb::ApplyWorkflowMigrationPlanRequest,
+    stamp: &Stamp,
+) -> Result<(), Rejection> {
+    let mut names = request.migration_vars_by_thread.values().flat_map(|it| it.var_assignment_by_var_name.keys());
+    match names.find(|name| run.variables.keys().any(|variable| variable.name == **name)) {
+        Some(name) if is_protected(state, run, stamp) => {
+            let advice = format!("A migration cannot set its variable {name}: force a correction instead.");
+            Err(refusal(run, RejectionCode::FailedPrecondition, &advice))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Adds forced changes to a run and to its ancestors.
+pub(crate) fn record(state: &mut State, tenant: &str, id: &pb::WfRunId, changes: &[ForcedChange]) {
+    if changes.is_empty() {
+        return;
+    }
+    for id in lineage_ids(id) {
+        let Some(mut run) = state.take_run(&key::run(tenant, id)) else { continue };
+        run.history.signed_values.get_or_insert_default().forced_changes.extend_from_slice(changes);
+        state.put_run(run);
+    }
+}

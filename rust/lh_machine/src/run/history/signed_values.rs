@@ -1,0 +1,142 @@
+//! Records that a signed form has opened, what it has shown, and which accounts have signed (06/E-5701, E-5705, E-5710).
+//!
+//! A parent may pay what its child has had signed, and the reverse. So each fact is written to the run and to all its
+//! ancestors, and is looked up in the same runs, which every command has in memory.
+
+use std::collections::BTreeMap;
+
+use super::title;
+use crate::{
+    admin::Account,
+    internal::{NodeRecord, ShownValues, SignedValues},
+    key,
+    node::user_task::{is_open, signers},
+    pb,
+    read::{public_variable, response_size::shorten_values},
+    run::{NodeRunRef, Run, VariableRef, encoding::large_values::LARGE_VALUE_BYTES, related_runs::RelatedRuns},
+};
+
+/// Maximum number of the signers that a run keeps, as many as a form can exclude. Earlier ones are known only by name.
+const SIGNERS_MAX: usize = 1_000;
+
+/// The place of a form that no rerun can precede.
+const BEFORE_START: NodeRunRef = NodeRunRef { thread: 0, position: 0 };
+
+/// Yields an id, and then those of its ancestors.
+pub fn lineage_ids(id: &pb::WfRunId) -> impl Iterator<Item = &pb::WfRunId> {
+    std::iter::successors(Some(id), |below| below.parent_wf_run_id.as_deref())
+}
+
+/// Yields a run, and then those of its ancestors that exist.
+fn lineage<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a Run> {
+    let above = run.wf_run.id.iter().flat_map(lineage_ids).skip(1);
+    std::iter::once(run).chain(above.filter_map(|id| related_runs.get(&key::run(&run.tenant, id))))
+}
+
+/// Returns whether a signed form has opened in a run, below it, or before its start.
+pub fn has_signed_form(run: &Run) -> bool {
+    // Of the forms from before machine version 21, only these are in the record of the run on every replica.
+    let is_resident_form = |record: &NodeRecord| {
+        signers::restricts_other_forms(record)
+            || record.signing.is_some() && record.user_task_run.as_deref().is_some_and(is_open)
+    };
+    run.history.signed_values.is_some()
+        || run.spec.uses_user_tasks && run.nodes.values().any(|record| is_resident_form(record))
+}
+
+/// Returns whether a run that this run starts now may get signed values as its inputs.
+pub fn follows_signed_form(run: &Run, related_runs: &RelatedRuns) -> bool {
+    lineage(run, related_runs).any(|run| run.history.signed_values.is_some())
+}
+
+/// Records that a signed form has opened before a run began.
+pub fn record_earlier_form(run: &mut Run) {
+    record_place(run, BEFORE_START);
+}
+
+/// Records the signed form at a NodeRun, and in each ancestor the NodeRun that has led to it.
+pub fn record_form(run: &mut Run, node_ref: NodeRunRef, related_runs: &mut RelatedRuns) {
+    record_place(run, node_ref);
+    let mut place = place_in_parent(run);
+    for id in lineage_ids(&run.id()).skip(1) {
+        let Some(ancestor) = related_runs.get_mut(key::run(&run.tenant, id)) else {
+            place = BEFORE_START;
+            continue;
+        };
+        record_place(ancestor, place);
+        place = place_in_parent(ancestor);
+    }
+}
+
+fn place_in_parent(run: &Run) -> NodeRunRef {
+    let start = run.wf_run.parent_trigger.as_ref().and_then(|trigger| trigger.triggering_node_run.as_ref());
+    start.map_or(BEFORE_START, |start| NodeRunRef::new(start.thread_run_number, start.position))
+}
+
+fn record_place(run: &mut Run, place: NodeRunRef) {
+    let first_positions = &mut run.history.signed_values.get_or_insert_default().first_positions;
+    let first = first_positions.entry(place.thread).or_insert(place.position);
+    *first = place.position.min(*first);
+}
+
+/// Records the account that has answered a signed form.
+pub fn record_signer(run: &mut Run, account: &Account, related_runs: &mut RelatedRuns) {
+    let add = |run: &mut Run| {
+        let signers = &mut run.history.signed_values.get_or_insert_default().signers;
+        signers.retain(|known| known != account);
+        if signers.len() == SIGNERS_MAX {
+            signers.remove(0);
+        }
+        signers.push(account.clone());
+    };
+    add(run);
+    for id in lineage_ids(&run.id()).skip(1) {
+        related_runs.get_mut(key::run(&run.tenant, id)).into_iter().for_each(add);
+    }
+}
+
+/// Yields the accounts that have started or signed a run or one of its ancestors, possibly several times.
+pub fn known_accounts<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a Account> {
+    lineage(run, related_runs).flat_map(|run| {
+        let signers = run.history.signed_values.iter().flat_map(|signed| &signed.signers);
+        run.history.starter.as_deref().into_iter().chain(signers)
+    })
+}
+
+/// Returns what the next generation of a run keeps. The forced changes go with the forms that they concern.
+pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
+    let signers = old.history.signed_values.as_ref()?.signers.clone();
+    let first_positions = [(BEFORE_START.thread, BEFORE_START.position)].into();
+    Some(Box::new(SignedValues { first_positions, signers, forced_changes: Vec::new() }))
+}
+
+/// Returns what a rerun with these NodeRuns keeps; `None` if it begins before all signed forms.
+pub fn of_rerun(old: &Run, kept_nodes: &[NodeRecord]) -> Option<Box<SignedValues>> {
+    let mut signed = old.history.signed_values.clone().unwrap_or_default();
+    let mut first_positions = BTreeMap::new();
+    for record in kept_nodes {
+        let Some(id) = record.node_run.as_ref().and_then(|node_run| node_run.id.as_ref()) else { continue };
+        if record.signing.is_some() || signed.first_positions.get(&id.thread_run_number) == Some(&id.position) {
+            first_positions.entry(id.thread_run_number).or_insert(id.position);
+        }
+    }
+    signed.first_positions = first_positions;
+    signed.forced_changes.retain(|change| change.wf_run_id.as_ref().is_none_or(|id| !old.history.reruns.contains(id)));
+    (!signed.first_positions.is_empty()).then_some(signed)
+}
+
+/// Returns the present values that an inbox shows with the forms of a run (`server/search/inbox/title_values.py`).
+pub fn shown_values(run: &Run) -> ShownValues {
+    let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name);
+    let all = thread.map_or(&[][..], |thread| &thread.variable_defs);
+    let has_searchable = all.iter().any(|definition| definition.searchable);
+    let chosen = all.iter().filter(|it| if has_searchable { it.searchable } else { it.required });
+    let variables = chosen.filter_map(|definition| {
+        let name = &definition.var_def.as_ref()?.name;
+        let variable = public_variable(run.variables.get(&VariableRef::new(0, name))?.clone());
+        let value = shorten_values(variable, LARGE_VALUE_BYTES).value.filter(|value| value.value.is_some())?;
+        Some((name.clone(), value))
+    });
+    let title = run.history.title.as_ref().filter(|title| title.parts.iter().any(|part| !part.field.is_empty()));
+    ShownValues { variables: variables.take(title::PARTS_MAX).collect(), title: title.cloned() }
+}

@@ -1,0 +1,12 @@
+//! Versions how forms move between people, and how large they can be.
+
+use super::BehaviorChange;
+
+/// A user can hand a task to a colleague (06/E-5750).
+pub const HAND_OVERS: BehaviorChange = BehaviorChange::since(21);
+
+/// An answer that a validator refuses returns to its author. Before version 21, it went to the first owner (06/E-5755).
+pub const RETURNED_ANSWERS: BehaviorChange = BehaviorChange::since(21);
+
+/// A form can begin with as many bytes as a value can have, instead of 1,047,000 (06/E-5742).
+pub const LARGE_PREFILLS: BehaviorChange = BehaviorChange::since(21);
