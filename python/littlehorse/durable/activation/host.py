@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from types import CodeType, TracebackType
 from typing import Any
 
+from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
 from littlehorse.connection.admin.workflow_activation_pb2 import ActivationRequest
 from littlehorse.durable.activation.masks import Masks
@@ -47,6 +48,7 @@ class RunHost:
         self.known_lines = program.known_lines
         self.received: list[tuple[int, Any]] = []
         self.masked_answers: list[Any] = []
+        self.answer_authors: list[tuple[object, AnswerAuthor]] = []
         self.sent_changes: SentChanges | None = None
         self.has_unreadable_event = False
         self.log: TaskLog | None = None
@@ -66,6 +68,11 @@ class RunHost:
     def scheduled(self) -> ScheduledTime | None:
         """See `Host`."""
         return self._request.scheduled if self._request.HasField("scheduled") else None
+
+    @property
+    def starter(self) -> str:
+        """See `Host`."""
+        return self._request.starter
 
     def request(self, call: Call) -> Request:
         """See `Host`."""

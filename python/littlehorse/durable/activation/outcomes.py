@@ -323,6 +323,8 @@ class Delivery:
                 operation.set_result(answers)
             if outcome.is_masked:
                 scope.host.masked_answers.append(answers)
+            if outcome.HasField("author"):
+                scope.host.answer_authors.append((answers, outcome.author))
         else:
             operation.set_result(None)
 

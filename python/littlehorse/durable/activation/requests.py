@@ -9,6 +9,7 @@ import math
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
+from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse.connection.admin.workflow_activation_pb2 import UserTaskPrefill
 from littlehorse.definitions.calls import BINDING_INPUT, PLAIN_CALLS
 from littlehorse.definitions.spec_extensions import REPLY_PREFIX
@@ -51,6 +52,7 @@ class RequestContext(Protocol):
     plan: VersionPlan
     masks: Masks
     masked_answers: list[Any]
+    answer_authors: list[tuple[object, AnswerAuthor]]
     sent_changes: SentChanges | None
 
 
@@ -199,6 +201,9 @@ def _ask(call: Call, context: RequestContext) -> Request:
     else:
         prefill = UserTaskPrefill(results=prefilled_results(call.target, answers))
         prefill.is_masked = bool(prefill.results) and context.masks.hides_argument(name, "prefill", answers)
+    for given, author in context.answer_authors:
+        if given is answers:  # only `ask` itself has this object, and passes it when a validator has refused it
+            prefill.refused.CopyFrom(author)
     options = {"user": user, "group": group, "notes": notes, "reassign_to": reassign_to}
     texts = {
         option: argument(_text(text, option), context.masks.hides_argument(name, option, text))

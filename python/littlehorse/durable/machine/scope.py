@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 if TYPE_CHECKING:
     from types import CodeType, TracebackType
 
+    from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
     from littlehorse.connection.admin.schedule_options_pb2 import ScheduledTime
     from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
     from littlehorse.durable.machine.frames import Frame
@@ -58,11 +59,17 @@ class Host(Protocol):
     def scheduled(self) -> ScheduledTime | None:
         """Set if a schedule has started the run."""
 
+    @property
+    def starter(self) -> str:
+        """The name of the authenticated caller that has started the run; otherwise empty."""
+
     received: list[tuple[int, Any]]
     """The operations that have received events in this activation, with the contents."""
 
     masked_answers: list[Any]
     """The masked answers that have arrived in this activation."""
+    answer_authors: list[tuple[object, AnswerAuthor]]
+    """The answers that have arrived in this activation, with their authors."""
     sent_changes: list[Any] | None
     """The database rows in the latest request for a task, with their changes (03/E-2215)."""
     has_unreadable_event: bool

@@ -55,6 +55,11 @@ def signing_rules_in(arguments: Node) -> SigningRules | None:
     return extension.signing if extension.HasField("signing") else None
 
 
+def refused_author_in(arguments: Node) -> str:
+    """Returns the user to whom a form returns because a validator has refused an answer; otherwise nothing."""
+    return UserTaskPrefill.FromString(arguments.SerializeToString()).refused.user
+
+
 def signed_result(answers: object, signature: FormSignature, rules: SigningRules) -> tuple[object, ...] | None:
     """Returns the result of that operation; None if a repair supplies an answer that breaks the rules (06/E-4705)."""
     refusal = SignedForm(rules).restriction().refusal(signature.user, signature.actor)

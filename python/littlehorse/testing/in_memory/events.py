@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from littlehorse.connection.admin.inbox_pb2 import AnswerAuthor
 from littlehorse.connection.admin.workflow_activation_pb2 import OperationOutcome
 from littlehorse.durable.format.nodes import ASK, HANDLE, RECEIVE
 from littlehorse.durable.memory.calls import OpenCall, value_of
@@ -89,7 +90,9 @@ class Mailboxes:
             del run.unclaimed[sequence]
             label = "" if key or event.is_answer else f"{event.name}/{sequence}"
             signature = run.signed_forms.sign(call, event.key, event.actor) if call in run.signed_forms else None
-            run.finish(call, OperationOutcome.FINISHED, event.content, key=key, event=label, signature=signature)
+            author = AnswerAuthor(user=signature.user) if signature else None
+            fields = {"key": key, "event": label, "signature": signature, "author": author}
+            run.finish(call, OperationOutcome.FINISHED, event.content, **fields)
             run.put_in_order(sequence)
             if call.kind != HANDLE:
                 return

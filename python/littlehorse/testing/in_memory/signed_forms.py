@@ -7,7 +7,7 @@ from collections.abc import Callable
 from littlehorse.connection.admin.signed_forms_pb2 import FormSignature
 from littlehorse.definitions.signers import SignedForm
 from littlehorse.durable.memory.calls import OpenCall, value_of
-from littlehorse.durable.values.user_tasks import signing_rules_in
+from littlehorse.durable.values.user_tasks import refused_author_in, signing_rules_in
 
 
 class SignedForms:
@@ -31,6 +31,9 @@ class SignedForms:
         form = self._forms[call] = SignedForm(rules)
         task = call.node.user_task
         refusal = form.assign(value_of(task.user_id).str, value_of(task.user_group).str, self._forms.values())
+        author = refused_author_in(call.node)
+        if author and not refusal and not self.refusal(call, author, ""):  # 06/E-5755
+            form.holder = author
         if task.actions and (form.holder or task.actions[0].reassign.HasField("user_id")):
             self._reassignments[call] = self._now_ms() + 1000 * value_of(task.actions[0].delay_seconds).int
         return refusal
