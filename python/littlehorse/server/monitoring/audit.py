@@ -44,7 +44,7 @@ REFUSALS = ("PERMISSION_DENIED", "UNAUTHENTICATED")
 # Request fields that are logged: they identify objects and callers. All others may contain values of workflows.
 AUDITED_FIELDS = frozenset([
     "id", "name", "wf_run_id", "wfRun_id", "thread_run_number", "skip_current_node", "bulk_delete_wf_run",
-    "user_task_run_id", "user_id", "user_group", "override_claim", "action",
+    "user_task_run_id", "user_id", "user_group", "override_claim", "action", "colleague",
     "tenant", "principal", "global_acls", "per_tenant_acls", "overwrite", "write_requests_per_second",
     "output_topic_config", "wf_spec_name", "major_version", "revision", "old_wf_spec", "old_wfSpec", "allowed_updates",
     "parent_wf_run_id", "cron_expression", "task_def_id", "task_def_name", "external_event_def_id",
@@ -55,6 +55,7 @@ AUDITED_ADMIN_FIELDS = frozenset([
     "directory", "server", "shard", "copies", "address", "name", "task", "workflow",
     "id", "wf_spec", "wf_spec_id", "force", "does", "node", "failure", "skips", "rate", "state",
     "cron", "every_ms", "is_paused", "run_id", "delayed", "application", "kind", "is_dry", "opens", "resets",
+    "isForced",
 ])  # fmt: skip
 
 

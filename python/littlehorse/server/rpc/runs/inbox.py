@@ -19,6 +19,7 @@ from littlehorse.server.errors import Code, RpcError, invalid, missing_permissio
 from littlehorse.server.search.inbox import listing
 from littlehorse.server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
 from littlehorse.server.search.inbox.rows import TaskReader
+from littlehorse.server.search.inbox.title_values import hide_other_values
 from littlehorse.server.search.store_views import open_stores
 from littlehorse.server.search.tree_lookup import shards_of_tree
 from littlehorse.server.services import Services
@@ -33,6 +34,10 @@ GROUPS_MAX = 1000
 """Maximum number of groups in a response, the largest ones. It keeps the response below the size of a message."""
 # A task's place in a list begins with two times; bytes compare like them. A bookmark is the place of the next task.
 TIMES = struct.Struct(">QQ")
+_LISTS_OF_OWN_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.MINE)
+_LISTS_OF_FREE_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.AVAILABLE)
+_TASK_BYTES_MAX = (4 << 20) - (64 << 10)
+"""A task must fit into a message."""
 
 InboxPosition = tuple[bytes, FoundEntry]
 
@@ -50,12 +55,13 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
 
         def summarize(found: list[FoundEntry]) -> list[tuple[FoundEntry, Summary]]:
             summaries = listing.summaries(reader, services.inbox_summaries, found)
-            return [(entry, summary) for entry, summary in summaries if summary.is_offered_to(user)]
+            return [(entry, summary) for entry, summary in summaries if summary.is_offered_to(user, profile.account)]
 
         def matching(tasks: list[tuple[FoundEntry, Summary]], owner: str) -> list[tuple[FoundEntry, Summary]]:
             return [it for it in tasks if text.matches(it[1], with_title=_may_see_title(profile, owner, it[1].group))]
 
         mine = summarize(listing.entries(reader, ASSIGNED, "user", users))
+        mine = [it for it in mine if profile.may_read_all_tasks or not it[1].sender or it[1].group in profile.groups]
         scope = ("all", [""]) if profile.may_read_all_tasks else ("group", list(profile.groups))
         offered = summarize(listing.entries(reader, UNASSIGNED, *scope))
         groups = set(request.groups)
@@ -65,8 +71,11 @@ def search(services: Services, call: Call, request: SearchInboxRequest) -> Searc
             done = [entry for entry, _ in matching(summarize(done), user)] if text.words else done
             positions = [(TIMES.pack(0, TIME_MS_MAX - it.position.time_ms) + it.position.id, it) for it in done]
         else:
-            tasks = [] if request.list == SearchInboxRequest.AVAILABLE else matching(mine, user)
-            tasks += [] if request.list == SearchInboxRequest.MINE else matching(available, "")
+            tasks = matching(mine, user) if request.list in _LISTS_OF_OWN_TASKS else []
+            tasks += matching(available, "") if request.list in _LISTS_OF_FREE_TASKS else []
+            if request.list == SearchInboxRequest.HANDED_OVER and user:
+                held = listing.summaries(reader, services.inbox_summaries, listing.entries(reader, ASSIGNED, *scope))
+                tasks = matching([it for it in held if it[1].sender == user], user)
             positions = [
                 (TIMES.pack(summary.due_ms, it.position.time_ms) + it.position.id, it) for it, summary in tasks
             ]
@@ -94,7 +103,7 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
             row = None if stored is None else reader.read(shard, id, stored, with_schema=True)
         if row is not None:
             if row.restriction is not None and call.profile.user_id:
-                row.task.refusal = row.restriction.refusal(call.profile.user_id)
+                row.task.refusal = row.restriction.refusal(call.profile.user_id, caller=call.profile.account)
             return _for_caller(row.task, reader, call.profile)
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
 
@@ -144,18 +153,33 @@ def _add_page(
 def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> InboxTask:
     """Checks that the caller may see a task, removes what it may not see, and adds the form."""
     task = row.task
-    if not profile.may_read_all_tasks and not _is_in_inbox(profile, task.user_id, task.user_group):
+    holder = row.hand_over.sender or task.user_id  # a hand-over gives its recipient no right (06/E-5751)
+    if not profile.may_read_all_tasks and not _is_in_inbox(profile, holder, task.user_group):
         text = f"The user task belongs neither to {profile.user_id} nor to a group of this user."
         raise RpcError(Code.PERMISSION_DENIED, text)
-    if not _may_see_title(profile, task.user_id, task.user_group):
+    if not _may_see_title(profile, holder, task.user_group):
         row.ClearField("title_values")
+        row.ClearField("changed_values")
+    if not profile.may_read_runs:
+        hide_other_values(row)
     docstring = row.form.description
     row.ClearField("form")
     if (form := reader.form(task.user_task_def_id)) is not None:
         row.form.CopyFrom(form)
         if docstring and not form.description:
             row.form.description = docstring
+    if row.ByteSize() > _TASK_BYTES_MAX:
+        _fit_into_message(row)
     return row
+
+
+def _fit_into_message(row: InboxTask) -> None:
+    """Removes earlier drafts from a task with large files, and then if necessary the oldest signatures."""
+    for event in row.task.events:
+        if event.HasField("saved"):
+            event.saved.ClearField("results")
+    while row.earlier_forms and row.ByteSize() > _TASK_BYTES_MAX:
+        del row.earlier_forms[0]
 
 
 def _shorten(row: InboxTask) -> None:

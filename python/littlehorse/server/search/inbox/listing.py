@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from google.protobuf.json_format import MessageToDict
 
 from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.admin.signed_forms_pb2 import Account
 from littlehorse.definitions.signers import Restriction
 from littlehorse.model import UserTaskDefId, UserTaskRunId, VariableValue
 from littlehorse.server.cluster.transfer.remote_views import get_many
@@ -40,10 +41,12 @@ class Summary(NamedTuple):
     text: str
     title_text: str
     restriction: Restriction | None
+    sender: str
+    """The user who has handed the task to its present user, if any."""
 
-    def is_offered_to(self, user: str) -> bool:
+    def is_offered_to(self, user: str, caller: Account) -> bool:
         """Returns whether the list of this user has the task. A list without a user has all tasks (06/E-4704)."""
-        return not user or self.restriction is None or not self.restriction.refusal(user)
+        return not user or self.restriction is None or not self.restriction.refusal(user, caller=caller)
 
 
 class SummaryCache:
@@ -138,6 +141,7 @@ def _summarize(row: InboxTask, restriction: Restriction | None, id_text: str) ->
         folded(f"{form.name} {task.user_group} {run_id} {task.notes[:TEXT_CHARS_MAX]}"),
         folded(title_text),
         restriction,
+        row.hand_over.sender,
     )
 
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, TitleValue, WfSpecSource
-from littlehorse.connection.admin.run_title_pb2 import TitlePart
+from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, WfSpecSource
 from littlehorse.definitions.signers import Restriction, SignedForm
 from littlehorse.definitions.spec_schemas import schemas_of
 from littlehorse.model import (
@@ -25,18 +24,25 @@ from littlehorse.model import (
     WfSpec,
 )
 from littlehorse.runs.fallback.names import named_variables
+from littlehorse.runs.fallback.titles import text_in_title
 from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
+from littlehorse.server.search.inbox import related_forms
+from littlehorse.server.search.inbox.title_values import (
+    MASK,
+    TITLE_VALUES_MAX,
+    changed_values,
+    recorded_values,
+    title_values,
+)
 from littlehorse.server.search.run_index import RunIndex, whole_record
 from littlehorse.shard.scan import FORMAT, View
 from littlehorse.values.notes.secrets import has_secret_notes
 
-TITLE_VALUES_MAX = 4
-"""More do not fit into a row of a list."""
 # Well below the size from which rows shorten a value.
 _SIMPLE_BYTES_MAX = 16 << 10
-_MASK = VariableValue(str="*****")
+_RESULT_TEXT_BYTES_MAX = 80
 
 Variables = Mapping[str, VariableValue]
 
@@ -86,7 +92,7 @@ class TaskReader:
             """Returns these variables as a row has them. A row has no other thread's variables."""
             found = [it for it in run.variables if it.id.name in names and it.id.thread_run_number == thread == 0]
             if all(_is_simple(variable) for variable in found):
-                return {it.id.name: _MASK if it.masked and it.HasField("value") else it.value for it in found}
+                return {it.id.name: MASK if it.masked and it.HasField("value") else it.value for it in found}
             # Decodes the record again, because only its row has masks within values, and shortens long ones.
             row = keys.run_row(stored)
             return {it.id.name: it.value for it in map(Variable.FromString, row[1] if row else [])}
@@ -96,23 +102,51 @@ class TaskReader:
         schemas = schemas_of(wf_spec).get("forms", {}) if with_schema else {}
         schema = schemas.get(node.user_task_run.user_task_def_id.name)
         names = self._title_names(shard, run)
-        values = variables_of(0, names)
-        titles = [
-            TitleValue(name=it, value=values[it]) for it in names if it in values and values[it].WhichOneof("value")
-        ]
-        if any(part.field for part in run.history.title.parts):
-            titles = [_title_value(part) for part in run.history.title.parts]
         form = node.user_task_run.user_task_def_id.name
         task = InboxTask(
             form=UserTaskDef(description=self._form_descriptions(wf_spec).get(form)),
             task=_masked(node.user_task_run) if node.has_masked_answer else node.user_task_run,
             deadline=min(deadlines, key=lambda deadline: deadline.due_ms, default=None),
-            title_values=titles[:TITLE_VALUES_MAX],
+            title_values=title_values(names, variables_of(0, names), run.history.title),
             wf_spec_name=run.wf_run.wf_spec_id.name,
             form_schema="" if schema is None else json.dumps(schema),
             signature=node.signing.signature if node.signing.HasField("signature") else None,
+            hand_over=related_forms.hand_over_of(node),
+            refused_answer=related_forms.refused_answer(node),
+            repeated_as=related_forms.repeated_as(run, node),
+            is_unchecked=related_forms.is_unchecked(run, node),
+            earlier_forms=self._earlier_forms(run, node, schemas) if with_schema else (),
+            result_texts=() if with_schema or node.has_masked_answer else _result_texts(node.user_task_run),
         )
+        if node.signing.HasField("shown"):
+            _use_recorded_values(task, names, run, node)
+        if with_schema and node.HasField("signing"):
+            task.forced_changes.extend(self._topmost_run(shard, run).history.signed_values.forced_changes)
         return TaskRow(task, _restriction(run, node))
+
+    def _topmost_run(self, shard: int, run: RunRecord) -> RunRecord:
+        """Returns the highest ancestor of a run that has forced changes, or else the run."""
+        id = run.wf_run.id
+        while id.HasField("parent_wf_run_id"):
+            id = id.parent_wf_run_id
+            stored = self.index.run_record(shard, id)
+            key = self._services.keys.run_key(self._tenant, id.SerializeToString())
+            message = None if stored is None else self._services.keys.message_in(key, stored)
+            ancestor = RunRecord.FromString(message[1] if message else b"")
+            if ancestor.history.signed_values.forced_changes:
+                run = ancestor
+        return run
+
+    def _earlier_forms(self, run: RunRecord, node: NodeRecord, schemas: Mapping[str, object]) -> Iterator[InboxTask]:
+        for earlier in related_forms.earlier_forms(run, node):
+            task = related_forms.shortened(earlier.user_task_run)
+            schema = schemas.get(task.user_task_def_id.name)
+            yield InboxTask(
+                task=_masked(task) if earlier.has_masked_answer else task,
+                form=self.form(task.user_task_def_id),
+                form_schema="" if schema is None else json.dumps(schema),
+                signature=earlier.signing.signature,
+            )
 
     def _form_descriptions(self, wf_spec: WfSpec) -> Mapping[str, str]:
         """Returns the docstrings of the forms of a Python workflow, which are in its source (06/E-2620)."""
@@ -153,6 +187,17 @@ class TaskReader:
         return self._specs[shard, uid]
 
 
+def _use_recorded_values(task: InboxTask, names: Sequence[str], run: RunRecord, node: NodeRecord) -> None:
+    """Replaces the present title values of a signed form by those with which it has opened (06/E-5705)."""
+    masked = {it.id.name for it in run.variables if it.masked and it.id.thread_run_number == 0}
+    recorded = recorded_values(names, node.signing.shown, masked)
+    if task.task.status in (ASSIGNED, UNASSIGNED):
+        task.changed_values.extend(changed_values(recorded, task.title_values))
+    task.ClearField("title_values")
+    task.title_values.extend(recorded)
+    task.has_recorded_values = True
+
+
 def _restriction(run: RunRecord, node: NodeRecord) -> Restriction | None:
     if not node.HasField("signing") or node.user_task_run.status not in (ASSIGNED, UNASSIGNED):
         return None
@@ -163,7 +208,7 @@ def _restriction(run: RunRecord, node: NodeRecord) -> Restriction | None:
 
 def _signed_form(node: NodeRecord) -> SignedForm:
     holder = node.user_task_run.user_id if node.user_task_run.status == ASSIGNED else ""
-    return SignedForm(node.signing.rules, holder, node.signing.signature)
+    return SignedForm(node.signing.rules, holder, node.signing.signature, node.signing.excluded_accounts)
 
 
 def _masked(task: UserTaskRun) -> UserTaskRun:
@@ -171,8 +216,16 @@ def _masked(task: UserTaskRun) -> UserTaskRun:
     drafts = [event.saved.results for event in task.events]
     for results in drafts if task.status in (UNASSIGNED, ASSIGNED) else [*drafts, task.results]:
         for value in results.values():
-            value.CopyFrom(_MASK)
+            value.CopyFrom(MASK)
     return task
+
+
+def _result_texts(task: UserTaskRun) -> list[str]:
+    """Returns the first short texts and numbers in a form, which tell it from similar ones (06/E-5753)."""
+    values = (value for _, value in sorted(task.results.items()) if value.ByteSize() <= _RESULT_TEXT_BYTES_MAX)
+    texts = (text_in_title(value) for value in values if value.WhichOneof("value") in ("str", "int", "double"))
+    # A field with a record or a list has JSON (03/E-1271).
+    return [text for text in texts if text and text[0] not in "[{"][:TITLE_VALUES_MAX]
 
 
 def _is_simple(variable: Variable) -> bool:
@@ -230,8 +283,3 @@ def _name(assignment: VariableAssignment, variables: Variables) -> str | None:
     if value is None or assignment.WhichOneof("path") or value.WhichOneof("value") not in (None, "str"):
         return ""
     return value.str if value.str.strip() else None
-
-
-def _title_value(part: TitlePart) -> TitleValue:
-    name = f"{part.variable}.{part.field}" if part.field else part.variable
-    return TitleValue(name=name, value=VariableValue(str=part.text))
