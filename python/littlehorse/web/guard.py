@@ -26,7 +26,10 @@ logger = logging.getLogger(__name__)
 
 API_PATH = "/v1"
 BODY_BYTES_MAX = 1 << 20
-# Enough for the largest body at 400 kbit/s.
+# The answer to a user task may have files in base64 (06/E-5740).
+ANSWER_BYTES_MAX = 3 << 20
+_ANSWER_PATHS = ("/api/form/CompleteUserTaskRun", "/api/form/SaveUserTaskRunProgress")
+# For each MiB of a body, which is enough at 400 kbit/s.
 BODY_SECONDS = 20.0
 # Of the bodies of all requests in progress. Parsed, they take several times as much.
 BODIES_BYTES_MAX = 32 << 20
@@ -111,9 +114,13 @@ class Guard:
         # Files of the page are the same for all, and the page must load to report an outage.
         if scope["path"].startswith(("/api/", API_PATH, "/login")):
             await self._server.require_authenticating_server()
-        reserved = self._reserve(headers)
+        bytes_max = ANSWER_BYTES_MAX if scope["path"] in _ANSWER_PATHS else BODY_BYTES_MAX
+        reserved = self._reserve(headers, bytes_max)
+        seconds = BODY_SECONDS * max(1, reserved / BODY_BYTES_MAX)
         try:
-            pending = [{"type": "http.request", "body": await _read_body(receive), "more_body": False}]
+            pending = [
+                {"type": "http.request", "body": await _read_body(receive, bytes_max, seconds), "more_body": False}
+            ]
 
             async def receive_body() -> Message:
                 return pending.pop() if pending else await receive()
@@ -122,10 +129,10 @@ class Guard:
         finally:
             self._body_bytes -= reserved
 
-    def _reserve(self, headers: Headers) -> int:
+    def _reserve(self, headers: Headers, bytes_max: int) -> int:
         """Reserves memory for the body; returns its bytes. Raises RequestError."""
         length = BODY_BYTES_MAX if "transfer-encoding" in headers else int(headers.get("content-length", 0))
-        _check_size(length)
+        _check_size(length, bytes_max)
         if length <= SMALL_BODY_BYTES:
             return 0
         if self._body_bytes + length > BODIES_BYTES_MAX:
@@ -134,18 +141,18 @@ class Guard:
         return length
 
 
-async def _read_body(receive: Receive) -> bytes:
+async def _read_body(receive: Receive, bytes_max: int, seconds: float) -> bytes:
     """Returns the whole body. Raises RequestError or ClientDisconnect."""
     body = bytearray()
     try:
-        async with asyncio.timeout(BODY_SECONDS):
+        async with asyncio.timeout(seconds):
             while (message := await receive())["type"] == "http.request":
                 body += message.get("body", b"")
-                _check_size(len(body))
+                _check_size(len(body), bytes_max)
                 if not message.get("more_body"):
                     return bytes(body)
     except TimeoutError as error:
-        raise RequestError(408, "too slow", f"The body did not arrive within {BODY_SECONDS:.0f} seconds.") from error
+        raise RequestError(408, "too slow", f"The body did not arrive within {seconds:.0f} seconds.") from error
     raise ClientDisconnect
 
 
@@ -153,9 +160,9 @@ def _is_for_api(scope: Scope) -> bool:
     return f"{scope['path']}/".startswith(f"{API_PATH}/")
 
 
-def _check_size(length: int) -> None:
-    if length > BODY_BYTES_MAX:
-        raise RequestError(413, "too large", f"The body of a request may have at most {BODY_BYTES_MAX >> 20} MiB.")
+def _check_size(length: int, bytes_max: int) -> None:
+    if length > bytes_max:
+        raise RequestError(413, "too large", f"The body of a request may have at most {bytes_max >> 20} MiB.")
 
 
 @lru_cache(maxsize=1)

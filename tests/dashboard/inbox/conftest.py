@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.dashboard.inbox.office import Office, Team, open_office
+from tests.dashboard.inbox.staff import Company, open_company
 
 
 @pytest.fixture(scope="module")
@@ -24,3 +25,10 @@ def team(office: Office, running: Any) -> Iterator[Team]:
     yield team
     team.close()
     assert not team.problems
+
+
+@pytest.fixture(scope="package")
+def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
+    """Another server, with the workflows of `invoices.py` and their workers."""
+    with open_company(tmp_path_factory.mktemp("company")) as opened:
+        yield opened

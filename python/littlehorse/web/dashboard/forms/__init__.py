@@ -10,6 +10,9 @@ that the page shortened or formatted is never written back.
 | `display.py` | these fields and their values for the page |
 | `reading.py` | values from the texts of the page, or the problem of each field |
 | `switching.py` | the same input as JSON, or in fields |
+| `files.py` | the files in the form of a user task |
+| `markdown.py` | its notes |
+| `signatures.py` | the signatures before it, and the values that have changed |
 """
 
 from __future__ import annotations
@@ -45,6 +48,7 @@ from littlehorse.values.readers.durations import interval_ms
 from littlehorse.web.dashboard.forms.agent_forms import UNCHANGED, shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.fields import FormField
+from littlehorse.web.dashboard.forms.files import check_file_sizes
 from littlehorse.web.dashboard.forms.reading import FormInput, Reading
 from littlehorse.web.dashboard.forms.sources import (
     CONTENT,
@@ -232,6 +236,7 @@ def _answer(client: ServerClient, rpc: str, request: Any, given: FormInput) -> A
     if not is_open:  # a repeated answer must not change the items of a list a second time
         given = replace(given, texts={path: it for path, it in given.texts.items() if path in form.fields})
     reading = Reading(form, given, saved, is_complete and is_open)
+    check_file_sizes(form.fields, reading.contents, given.texts)
     answers = {name: value for name, value in reading.values.items() if value is not UNCHANGED}
     change = ChangeInboxTaskRequest(
         id=request.user_task_run_id,

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.model import VariableValue
+from littlehorse.model import UserTaskRun, VariableValue
 from littlehorse.text.agent_notes import parse_call, parse_question
 from littlehorse.values.converter.json_schema import Schema, record_schema
 from littlehorse.values.readers.json_text import read_json, write_json
@@ -40,6 +40,11 @@ def shown_task(task: InboxTask) -> ShownTask:
     if kind == ("approval", "approved", "reason", "arguments") and not task.form_schema:
         return _approval(plain)
     return _question(plain) if kind == ("question", "answer") and not task.form_schema else plain
+
+
+def has_literal_notes(task: UserTaskRun) -> bool:
+    """Returns whether the notes are a call, whose approver must see every character of the arguments."""
+    return task.user_task_def_id.name.endswith("-approval") and parse_call(task.notes) is not None
 
 
 def _approval(plain: ShownTask) -> ShownTask:

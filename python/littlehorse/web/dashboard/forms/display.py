@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.json_values import duration_of
 from littlehorse.values.readers.json_text import write_json
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
+from littlehorse.web.dashboard.forms.files import FILES_BYTES_MAX, describe_file, file_data
 from littlehorse.web.dashboard.forms.sources import Form
 from littlehorse.web.dashboard.json_view import value_text
 
@@ -24,12 +26,23 @@ class _Mismatch(Exception):
     """The fields cannot show a value."""
 
 
-def describe_fields(form: Form, values: Mapping[str, VariableValue]) -> list[dict[str, Any]]:
-    """Returns the fields with these saved values."""
+def describe_fields(
+    form: Form, values: Mapping[str, VariableValue], *, has_files: bool = False
+) -> list[dict[str, Any]]:
+    """Returns the fields with these saved values. With `has_files`, bytes are files, whose content is left out."""
     return [
-        _describe_with(field, form.content_of(name, values[name]) if name in values else ABSENT)
+        _describe_with(
+            _with_files(field) if has_files else field,
+            form.content_of(name, values[name]) if name in values else ABSENT,
+        )
         for name, field in form.fields.items()
     ]
+
+
+def _with_files(field: FormField) -> FormField:
+    if field.type == "BYTES":
+        return replace(field, type="FILE")
+    return field if field.parts is None else replace(field, parts=tuple(map(_with_files, field.parts)))
 
 
 def _describe_with(field: FormField, content: Any) -> dict[str, Any]:
@@ -57,6 +70,8 @@ def _describe(field: FormField) -> dict[str, Any]:
         except _Mismatch:
             described |= {"type": "JSON", "default": {"type": "JSON", "text": write_json(field.default)}}
             return described
+    if field.type == "FILE":
+        described["bytesMax"] = FILES_BYTES_MAX
     if field.choices:
         described["choices"] = list(field.choices)
     if field.parts is not None:
@@ -70,6 +85,8 @@ def _shown(field: FormField, content: Any) -> dict[str, Any] | None:
         return None
     if content is None:
         return {"type": "null", "text": ""}
+    if field.type == "FILE" and (data := file_data(content)):
+        return {"type": "FILE", "text": describe_file(data), "bytes": len(data)}
     if field.parts is None:
         return {"type": field.type, "text": text_of(field, content)}
     contents = field.split(content)

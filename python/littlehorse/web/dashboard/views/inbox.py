@@ -17,9 +17,11 @@ from littlehorse.connection.admin.admin_pb2 import (
 )
 from littlehorse.model import ACLResource, Principal, UserTaskRun, UserTaskRunId, UserTaskRunStatus
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.forms.agent_forms import shown_task
+from littlehorse.web.dashboard.forms.agent_forms import has_literal_notes, shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
-from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds
+from littlehorse.web.dashboard.forms.markdown import Element, parse_markdown, plain_text
+from littlehorse.web.dashboard.forms.signatures import changed_values, comments_of, earlier_signatures, forced_changes
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.rows import title_value
@@ -32,7 +34,10 @@ _LISTS = {
     "mine": SearchInboxRequest.MINE,
     "free": SearchInboxRequest.AVAILABLE,
     "done": SearchInboxRequest.DONE,
+    "handed": SearchInboxRequest.HANDED_OVER,
 }
+# `ask` appends a paragraph that begins with these words to the notes of a form that opens again.
+_REFUSAL_START = "The previous answer"
 
 
 def view_profile(client: ServerClient, _query: Query) -> dict[str, Any]:
@@ -78,10 +83,18 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     found: InboxTask = client.call_admin("GetInboxTask", id)
     task = found.task
     shown = shown_task(found)
+    notes, reason = _notes_and_reason(found, shown.notes)
     return _task(found) | {
         "notes": shown.notes,
-        "fields": describe_fields(shown.form, shown.saved),
-        "comments": _comments(task),
+        "markdown": [Element(tag="p", parts=[notes])] if has_literal_notes(task) else parse_markdown(notes),
+        "reason": reason,
+        "fields": describe_fields(shown.form, shown.saved, has_files=True),
+        "comments": comments_of(task),
+        "signedAt": found.signature.time_ms or None,
+        "hasRecordedValues": found.has_recorded_values,
+        "signatures": list(earlier_signatures(found)),
+        "changedValues": list(changed_values(found)),
+        "forcedChanges": list(forced_changes(found)),
         "refusal": found.refusal,
         "actor": found.signature.actor,
         "history": _history(task),
@@ -109,6 +122,8 @@ def _search(client: ServerClient, query: Query, name: str, after: str) -> Search
 
 def _task(found: InboxTask) -> dict[str, Any]:
     task = found.task
+    notes, _ = _notes_and_reason(found, task.notes[: 4 * LIST_TEXT_MAX])
+    hint = notes if has_literal_notes(task) else plain_text(notes)
     return {
         "run": run_name(task.id.wf_run_id),
         "task": task.id.user_task_guid,
@@ -119,33 +134,28 @@ def _task(found: InboxTask) -> dict[str, Any]:
         "group": task.user_group,
         "since": to_milliseconds(task.scheduled_time),
         "deadline": _deadline(found.deadline) if found.HasField("deadline") else None,
-        "hint": task.notes if len(task.notes) <= LIST_TEXT_MAX else f"{task.notes[:LIST_TEXT_MAX]}…",
-        "about": [title_value(it.name, it.value) for it in found.title_values],
+        "hint": hint if len(hint) <= LIST_TEXT_MAX else f"{hint[:LIST_TEXT_MAX]}…",
+        "about": [title_value(it.name, it.value) for it in found.title_values if not it.value.HasField("bytes")],
+        "resultTexts": list(found.result_texts),
+        "sender": found.hand_over.sender,
+        "refusedAuthor": found.refused_answer.user,
+        "repeatedAs": found.repeated_as,
+        "isUnchecked": found.is_unchecked,
     }
+
+
+def _notes_and_reason(found: InboxTask, notes: str) -> tuple[str, str]:
+    """Separates the notes of the workflow from the reason for which a validator has refused the previous answer."""
+    if not found.HasField("refused_answer"):
+        return notes, ""
+    own, start, reason = f"\n\n{notes}".partition(f"\n\n{_REFUSAL_START}")
+    return own.removeprefix("\n\n"), (start + reason).strip()
 
 
 def _deadline(deadline: InboxDeadline) -> dict[str, Any]:
     """Returns the time of a deadline, and what the task does then."""
     passes = f"goes to {deadline.next_owner}" if deadline.next_owner else "passes to another person"
     return {"at": deadline.due_ms, "what": "is cancelled" if deadline.cancels else passes}
-
-
-def _comments(task: UserTaskRun) -> list[dict[str, Any]]:
-    """Returns the present comments. The server stores only the events that changed them (06/U-45)."""
-    comments: dict[int, dict[str, Any]] = {}
-    for event in task.events:
-        case = event.WhichOneof("event")
-        if case == "comment_deleted":
-            comments.pop(event.comment_deleted.user_comment_id, None)
-        elif case in ("comment_added", "comment_edited"):
-            comment = getattr(event, case)
-            comments[comment.user_comment_id] = {
-                "by": comment.user_id,
-                "text": to_json_value(comment.comment),
-                "time": to_milliseconds(event.time),
-                "isEdited": case == "comment_edited",
-            }
-    return list(comments.values())
 
 
 def _history(task: UserTaskRun) -> list[dict[str, Any]]:

@@ -3,13 +3,14 @@
 import { useId, useRef } from "preact/hooks";
 import type { Draft } from "./drafts";
 import { Container, isContainer } from "./forms/containers";
+import { FileField } from "./forms/file";
 import { Icon } from "./icons";
 import type { QueryFields } from "./server";
 import type { Value } from "./shapes";
 import { dateForm, decimalMark, inputTime, zone, zoneName } from "./text";
 
-/** The value of a container also has those of its parts, by name or position. */
-export interface FieldValue extends Value { parts?: Record<string, FieldValue> }
+/** The value of a container also has those of its parts, by name or position. A file has its description and its size. */
+export interface FieldValue extends Value { parts?: Record<string, FieldValue>; bytes?: number }
 
 /** A field of a form (see `dashboard/forms/fields.py`). `value` is the saved value, or null if it has none. */
 export interface FieldSpec {
@@ -17,6 +18,8 @@ export interface FieldSpec {
   default?: FieldValue | null; choices?: string[]; parts?: FieldSpec[];
   /** Whether null is a value of its own, because an empty field means something else. */
   offersNull?: boolean;
+  /** The maximum size of a file. */
+  bytesMax?: number;
 }
 
 const HINTS: Record<string, string> = {
@@ -66,6 +69,7 @@ export function Field(placed: Placed) {
   zone.use();
   const { field, path, draft, isLocked } = placed;
   if (isContainer(field)) return <Container {...placed} />;
+  if (field.type === "FILE") return <FileField {...placed} />;
   const saved = savedText(field);
   const texts = isLocked ? {} : draft.texts;
   const isNull = field.offersNull && (`${path}/` in texts || (field.value?.type === "null" && !(path in texts)));

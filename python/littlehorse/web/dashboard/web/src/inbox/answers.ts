@@ -2,10 +2,10 @@
 
 import { read } from "../address";
 import { lastingKey, replaceDraft, type Texts } from "../drafts";
-import { apiAddress, ApiError, currentLogin, isConnectionError, isLoginError, post, refreshViews, runId, useLogin } from "../server";
+import { apiAddress, ApiError, currentLogin, find, isConnectionError, isLoginError, post, refreshViews, runId, useLogin } from "../server";
 import { stored } from "../stored";
 import { decimalMark, firstInDate, zoneName } from "../text";
-import type { TaskId } from "./shapes";
+import type { TaskDetails, TaskId } from "./shapes";
 import { keyOf } from "./words";
 
 /**
@@ -19,6 +19,10 @@ export interface Answer extends TaskId {
 // An answer without a response within this time is queued, and the user continues with the next task.
 const PATIENCE_MS = 4000;
 const RETRY_MS = 3000;
+// An answer with a file gets as much more time as it needs at 1 Mbit/s.
+const UPLOAD_BYTES_PER_MS = 125;
+// The page asks after each of these pauses whether the workflow has accepted an answer. Then it opens the next task.
+const CHECK_PAUSES_MS = [100, 200, 500, 1200];
 // The statuses with which the dashboard refuses an answer itself. After any other, the same answer may be accepted later.
 const REFUSALS = [400, 403, 404, 409, 413];
 const queue = stored("answers", "[]");
@@ -99,8 +103,26 @@ async function send(answer: Answer): Promise<void> {
 }
 
 /** Returns the result of a request, or `otherwise` if the user would have to wait too long for it. */
-export function unlessSlow<T>(request: Promise<T>, otherwise: T): Promise<T> {
-  return Promise.race([request, new Promise<T>((resolve) => setTimeout(() => resolve(otherwise), PATIENCE_MS))]);
+export function unlessSlow<T>(request: Promise<T>, otherwise: T, extraMs = 0): Promise<T> {
+  return Promise.race([request, new Promise<T>((resolve) => setTimeout(() => resolve(otherwise), PATIENCE_MS + extraMs))]);
+}
+
+/** Returns an answered task; undefined if it does not arrive in time. Each `attempt` gets past the dashboard's cache. */
+export function fetchAnswered({ run, task }: TaskId, attempt?: string): Promise<TaskDetails | undefined> {
+  return unlessSlow(find<TaskDetails>("piece-of-work", { run, task, attempt }).catch(() => undefined), undefined);
+}
+
+/** Returns an answered task once its workflow has read the answer, or as it is after a short wait. */
+export async function waitForCheck(answered: TaskDetails): Promise<TaskDetails> {
+  let task = answered;
+  for (const [attempt, pauseMs] of CHECK_PAUSES_MS.entries()) {
+    if (!task.isUnchecked) break;
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    const later = await fetchAnswered(task, String(attempt));
+    if (!later) break;
+    task = later;
+  }
+  return task;
 }
 
 /** Returns whether an error says nothing about an answer: there is no connection, or the login has expired. */
@@ -111,7 +133,7 @@ function isOutage(error: unknown): boolean {
 /** Sends an answer, or queues it during an outage. Returns whether the server has accepted it. Throws its error. */
 export async function complete(answer: Omit<Answer, "tenant" | "zone">): Promise<boolean> {
   const whole = { ...answer, login: currentLogin().name, tenant: read().tenant, zone: zoneName(), mark: decimalMark(), firstInDate: firstInDate() };
-  const isSent = await unlessSlow(send(whole).then(() => true), false).catch((error: unknown) => {
+  const isSent = await unlessSlow(send(whole).then(() => true), false, JSON.stringify(answer.texts).length / UPLOAD_BYTES_PER_MS).catch((error: unknown) => {
     if (isOutage(error)) return false;
     throw error;
   });

@@ -7,12 +7,15 @@ import { count } from "../text";
 import type { ListName, Task } from "./shapes";
 import { keyOf, subjectOf, title } from "./words";
 
-const TABS: [name: ListName, title: string][] = [["open", "To do"], ["mine", "Mine"], ["done", "Done"]];
+const TABS: [name: ListName, title: string][] = [["open", "To do"], ["mine", "Mine"], ["handed", "Handed over"], ["done", "Done"]];
 const NOTHING: Record<ListName, string> = {
   open: "No tasks for you.", mine: "No task is assigned to you.", free: "No task is waiting to be taken.", done: "No finished tasks yet.",
+  handed: "No colleague has an open task from you.",
 };
 // A search follows when the user has not typed for this time.
 const PAUSE_MS = 300;
+// A card on a phone shows at least this much of the notes.
+const VISIBLE_LENGTH = 60;
 const UNCHOSEN = { after: undefined, run: undefined, task: undefined };
 
 /** Returns the list that an address names. No tab has the unassigned tasks alone; they are part of "To do". */
@@ -78,7 +81,7 @@ export function TaskList({ tasks, list, fields, total, next, isCertain }: {
       <p class={tasks.length ? "soft size" : "empty"} role="status">
         {tasks.length ? `${tasks.length < total ? `${tasks.length} of ` : ""}${size}${isLater ? ", continued" : total < 2 ? "" : list === "done" ? ", newest first" : ", most urgent first"}` : nothing}
       </p>
-      {tasks.length > 0 && <ul class="tasks">{tasks.map((task) => <TaskItem key={keyOf(task)} task={task} list={list} isChosen={keyOf(task) === chosen} />)}</ul>}
+      {tasks.length > 0 && <ul class="tasks">{tasks.map((task) => <TaskItem key={keyOf(task)} task={task} list={list} detail={detailOf(task, tasks)} isChosen={keyOf(task) === chosen} />)}</ul>}
       {(isLater || next) && (
         <nav class="pager" aria-label="Pages of tasks" onClick={() => scrollTo(0, 0)}>
           {isLater && <a class="button" href={linkTo({ after: undefined })}>First page</a>}
@@ -89,16 +92,42 @@ export function TaskList({ tasks, list, fields, total, next, isCertain }: {
   );
 }
 
-function TaskItem({ task, list, isChosen }: { task: Task; list: ListName; isChosen: boolean }) {
+/** Returns what a card says below the values of its run. If another card of the run would say the same, it says more. */
+function detailOf(task: Task, all: Task[]): string {
+  const hint = subjectOf(task) && task.hint !== subjectOf(task) ? task.hint : "";
+  const alike = all.filter((other) => other !== task && other.run === task.run && other.title === task.title && other.hint.slice(0, VISIBLE_LENGTH) === task.hint.slice(0, VISIBLE_LENGTH));
+  if (!alike.length) return hint;
+  const own = task.resultTexts.filter((text) => !alike.every((other) => other.resultTexts.includes(text)));
+  const hasTwin = alike.some((other) => other.group === task.group && other.resultTexts.join() === task.resultTexts.join());
+  return [hasTwin && `No. ${task.task}`, ...own, hint].filter(Boolean).join(" · ");
+}
+
+function Badges({ task, list }: { task: Task; list: ListName }) {
+  const isOpen = task.status !== "DONE";
+  const isFree = list === "open" && !task.user;
+  return (
+    <>
+      {isOpen && task.refusedAuthor && <span class="status bad">returned</span>}
+      {task.repeatedAs && <span class="status bad">not accepted</span>}
+      {task.isUnchecked && <span class="status wait">not checked yet</span>}
+      {list === "open" && task.user && <span class="status busy">yours</span>}
+      {task.sender && <bdi class="status">{list === "handed" ? `with ${task.user}` : `from ${task.sender}`}</bdi>}
+      {task.group && <bdi class={isFree ? "status" : "group"}>{task.group}{!isFree && ","}</bdi>}
+    </>
+  );
+}
+
+function TaskItem({ task, list, detail, isChosen }: { task: Task; list: ListName; detail: string; isChosen: boolean }) {
   return (
     <li>
       <a href={linkTo({ run: task.run, task: task.task })} aria-current={isChosen ? "true" : undefined} data-row>
         <strong><bdi>{title(task.title)}</bdi></strong>
         <span class="soft age">
-          {list === "open" && (task.user ? <span class="status busy">yours</span> : <bdi class="status">{task.group}</bdi>)} created <Ago at={task.since} />
+          <Badges task={task} list={list} /> created <Ago at={task.since} />
         </span>
         {task.deadline && <span class="due"><bdi>{task.deadline.what}</bdi> <Until at={task.deadline.at} /></span>}
         <bdi class="about">{subjectOf(task) || task.hint}</bdi>
+        {detail && <bdi class="detail">{detail}</bdi>}
       </a>
     </li>
   );

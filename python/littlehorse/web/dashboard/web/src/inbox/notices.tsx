@@ -1,11 +1,13 @@
 // What the inbox says above its tasks: outages, answers that have not arrived, and what became of the last one.
 
 import { change, to } from "../address";
-import { OFFLINE, useConnection } from "../server";
+import { OFFLINE, useConnection, useView } from "../server";
 import { clock, count, zone } from "../text";
 import { type Answer, isAccepted, isQueueStored, isRefused, withdraw } from "./answers";
-import type { Task } from "./shapes";
+import type { Task, TaskDetails } from "./shapes";
 import { keyOf, subjectOf, TaskName } from "./words";
+
+const CHECK_SECONDS = 2;
 
 /** A task that the user has just finished, with its saved values, and the task that was opened then. */
 export interface Completion { task: Task; summary: string[]; next: Task | undefined }
@@ -66,12 +68,20 @@ function remainderText({ tasks, isCertain, group }: Remainder): string {
 
 /** Says what became of the previous task, and what is left. `answer` is that of the task while it is in the queue. */
 export function Confirmation({ of: { task, summary, next }, answer, left }: { of: Completion; answer: Answer | undefined; left: Remainder }) {
-  // A refused answer has its own notice, until the user withdraws it.
+  // The workflow may not have read the answer yet, above all one that has waited in the queue.
+  const isFinal = task.status === "DONE" && !task.isUnchecked;
+  const { data } = useView<TaskDetails>(isFinal || answer ? "" : "piece-of-work", { run: task.run, task: task.task }, CHECK_SECONDS);
+  const { status, isUnchecked, repeatedAs } = data ?? task;
+  // An answer that the server has refused has its own notice, until the user withdraws it.
   if (answer ? answer.error : !isAccepted(task)) return null;
+  if (repeatedAs) {
+    return <p class="trouble"><TaskName form={task.title} subject={subjectOf(task)} /> was not accepted. <a href={to("inbox", { run: task.run, task: repeatedAs })}>Open it</a></p>;
+  }
+  const state = isUnchecked ? "is sent, but not checked yet. If it is refused, it returns to you." : status === "DONE" ? "is done." : "is sent.";
   return (
-    <p class={answer ? "saved queued" : "saved"}>
+    <p class={answer || isUnchecked ? "saved queued" : "saved"}>
       <a href={to("inbox", { list: "done", run: task.run, task: task.task })}><TaskName form={task.title} subject={subjectOf(task)} /></a>
-      {" "}{!answer ? "is done." : isQueueStored() ? "is saved on this device." : "is not sent yet."}
+      {" "}{!answer ? state : isQueueStored() ? "is saved on this device." : "is not sent yet."}
       {summary.length > 0 && <> Saved: <bdi>{summary.join(" · ")}</bdi></>}
       <span class="next">{next ? <>Next: <TaskName form={next.title} subject={subjectOf(next)} /></> : remainderText(left)}</span>
     </p>

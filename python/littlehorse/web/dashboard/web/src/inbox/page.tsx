@@ -52,7 +52,7 @@ function Desk({ fields, profile, user, groups, editUser }: { fields: URLSearchPa
   const open = known ? known.counts.mine + known.counts.free - answered.length : 0;
   const size = (tasks: number) => (tasks > 0 ? `${tasks.toLocaleString("en")}${known?.isPartial ? "+" : ""}` : undefined);
   const isCertain = data !== undefined && !data.isPartial && !trouble && !error;
-  usePreloading(list === "done" ? [] : tasks);
+  usePreloading(list === "done" || list === "handed" ? [] : tasks);
 
   const chosen = fields.get("task") ? { run: fields.get("run") ?? "", task: fields.get("task")! } : undefined;
   const [last, setLast] = useState<Completion>();
@@ -63,7 +63,7 @@ function Desk({ fields, profile, user, groups, editUser }: { fields: URLSearchPa
   }, [chosen && keyOf(chosen)]);
   /** Opens the most urgent remaining task. The list on the page may be some seconds old, so it is loaded again. */
   const openNext = async (task: Task, summary: string[], isSent: boolean) => {
-    const nextList = list === "done" ? "open" : list;
+    const nextList = list === "done" || list === "handed" ? "open" : list;
     const fresh = isSent ? await unlessSlow(find<Inbox>("inbox", { ...query, list: nextList }).catch(() => undefined), undefined) : undefined;
     const candidates = fresh?.[nextList] ?? tasks.filter((one) => one.status !== "DONE" && isCached("piece-of-work", { run: one.run, task: one.task }));
     const next = candidates.find((one) => keyOf(one) !== keyOf(task) && !isAnswered(one));

@@ -13,16 +13,30 @@ export interface TaskId { run: string; task: string }
 export interface Task extends TaskId {
   title: string; description: string; status: string; user: string; group: string;
   since: number; deadline: { at: number; what: string } | null; hint: string; about: Named[];
+  /** The first short values in its form. Only lists have them. */
+  resultTexts: string[];
+  /** Who has handed it to `user`, whose refused answer it has, and the task that has opened because its own answer was refused. All are usually empty. */
+  sender: string; refusedAuthor: string; repeatedAs: string;
+  /** It is answered, and the workflow may still refuse the answer. */
+  isUnchecked: boolean;
 }
+export interface Markdown { tag: string; parts: (Markdown | string)[]; href?: string; number?: number }
+export interface Comment { by: string; text: string; time: number; isEdited: boolean }
+export interface Signature { user: string; actor: string; time: number; title: string; group: string; hint: string; fields: FieldSpec[]; comments: Comment[] }
+export interface ValueChange { name: string; before: string | null; after: string | null }
 export interface TaskDetails extends Task {
-  notes: string; fields: FieldSpec[];
+  markdown: Markdown[]; fields: FieldSpec[];
+  /** Why the previous answer was refused. */
+  reason: string;
+  signedAt: number | null; hasRecordedValues: boolean; signatures: Signature[];
+  changedValues: ValueChange[]; forcedChanges: (ValueChange & { by: string; how: string; time: number })[];
   /** Why the user may not answer, and who has answered on behalf of `user`. Both are usually empty. */
   refusal: string; actor: string;
-  comments: { by: string; text: string; time: number; isEdited: boolean }[];
+  comments: Comment[];
   history: { time: number; text: string }[];
 }
 
-export type ListName = "open" | "mine" | "free" | "done";
+export type ListName = "open" | "mine" | "free" | "done" | "handed";
 /** One page of the requested list. `counts` ignores the search, `matches` does not. `isPartial`: some tasks cannot be read. */
 export interface Inbox extends Partial<Record<ListName, Task[]>> {
   counts: { mine: number; free: number }; matches: number; next: string; groups: string[]; isPartial: boolean;

@@ -1,15 +1,19 @@
 // One task of the inbox: what it is about, its form, its comments and its history.
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { to } from "../address";
+import { change, read, to } from "../address";
 import { type Draft, useDraftAt } from "../drafts";
-import { answerText, Fields, savedText } from "../fields";
+import { answerText, Fields, type FieldSpec, savedText } from "../fields";
 import { isContainer } from "../forms/containers";
-import { Action, Ago, Moment, Until, Waiting } from "../parts";
+import { describeUpload, FileOwner } from "../forms/file";
+import { Action, Moment, Until, Waiting } from "../parts";
 import { ApiError, find, isConnectionError, runId, submit, useView, write } from "../server";
-import { type Answer, complete, draftKey, isRefused, unlessSlow } from "./answers";
+import { type Answer, complete, draftKey, fetchAnswered, isRefused, waitForCheck } from "./answers";
+import { HandedOver, HandOverForm } from "./hand-over";
 import { linkTo } from "./list";
+import { Notes } from "./notes";
 import type { Profile, Task, TaskDetails, TaskId } from "./shapes";
+import { ChangedValues, CommentList, EarlierSignatures } from "./signatures";
 import { subjectOf, summaryOf, title } from "./words";
 
 const REFRESH_SECONDS = 5;
@@ -30,8 +34,8 @@ function messageOf({ run, task }: TaskId): object {
   return { wfRunId: runId(run), userTaskGuid: task };
 }
 
-function changeTask(id: TaskId, userId: string, action: "CLAIM" | "RELEASE" | "COMMENT", comment = ""): Promise<unknown> {
-  return write("ChangeInboxTask", { id: messageOf(id), action, userId, comment });
+function changeTask(id: TaskId, userId: string, action: "CLAIM" | "RELEASE" | "COMMENT" | "HAND_OVER", more: { comment?: string; colleague?: string } = {}): Promise<unknown> {
+  return write("ChangeInboxTask", { id: messageOf(id), action, userId, ...more });
 }
 
 export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
@@ -53,17 +57,23 @@ export function TaskPanel({ id, user, profile, answer, openNext }: Props) {
       {back}
       <h1 ref={heading} tabIndex={-1}><bdi>{title(data.title)}</bdi></h1>
       {data.description && <p class="description"><bdi>{data.description}</bdi></p>}
-      {data.notes && <p class="notes"><bdi>{data.notes}</bdi></p>}
+      <Returned task={data} user={user} />
+      <ChangedValues task={data} />
+      <Notes of={data.markdown} />
       {data.about.length > 0 && <dl class="values">{data.about.map(({ name, value }) => <div key={name}><dt><bdi>{title(name)}</bdi></dt><dd><bdi>{value.text}</bdi></dd></div>)}</dl>}
+      {data.signedAt && data.about.length > 0 && <p class="soft">{data.hasRecordedValues ? "These are the values that the signer saw." : "These are the present values. Those that the signer saw were not recorded."}</p>}
+      <EarlierSignatures task={data} />
       {data.deadline && <p class="due">If it is not done by <Moment at={data.deadline.at} /> (<Until at={data.deadline.at} />), it <bdi>{data.deadline.what}</bdi>.</p>}
       {error && !isConnectionError(error) && <p class="trouble" role="alert">{error.message}</p>}
       <State task={data} user={user} profile={profile} />
-      {isAvailable && !isQueued ? <TaskForm task={data} user={user} draft={draft} openNext={openNext} /> : (
-        <>
-          <UnsentInput fields={data.fields} draft={draft} isKept={isQueued} />
-          {!isQueued && !data.refusal && <form><Fields fields={data.fields} draft={draft} isLocked /></form>}
-        </>
-      )}
+      <FileOwner.Provider value={{ ...id }}>
+        {isAvailable && !isQueued ? <TaskForm task={data} user={user} draft={draft} openNext={openNext} /> : (
+          <>
+            <UnsentInput fields={data.fields} draft={draft} isKept={isQueued} />
+            {!isQueued && !data.refusal && <form><Fields fields={data.fields} draft={draft} isLocked /></form>}
+          </>
+        )}
+      </FileOwner.Provider>
       <Comments task={data} user={user} />
       <details>
         <summary>History</summary>
@@ -79,14 +89,26 @@ function Unloaded({ error }: { error: ApiError | undefined }) {
   return <><h1>This task cannot be opened now</h1><p>{isConnectionError(error) ? "It opens when the connection is back." : error.message}</p></>;
 }
 
-/** Says who has a task, or how it has ended, unless it is the user's. */
+/** Says why a form has opened again. */
+function Returned({ task, user }: { task: TaskDetails; user: string }) {
+  if (!task.refusedAuthor) return null;
+  const heading = task.refusedAuthor === user ? "Your answer was not accepted." : <>The answer of <bdi>{task.refusedAuthor}</bdi> was not accepted.</>;
+  if (task.status === "DONE") return <p class="soft">This form had returned. <bdi>{task.reason}</bdi></p>;
+  return <p class="trouble returned" role="alert"><strong>{heading}</strong>{"\n"}<bdi>{task.reason}</bdi></p>;
+}
+
+/** Says who has a task, or how it has ended, unless it is the user's own. */
 function State({ task, user, profile }: { task: TaskDetails; user: string; profile: Profile }) {
   if (task.status === "DONE") {
-    const signer = <p class="status good">Done by <bdi>{task.user === user ? "you" : task.user}</bdi></p>;
+    const name = <bdi>{task.user === user ? "you" : task.user}</bdi>;
+    const signer = task.repeatedAs ? <p class="trouble">This answer by {name} was not accepted. <a href={linkTo({ task: task.repeatedAs })}>Open the returned form</a></p>
+      : task.isUnchecked ? <p class="status wait"><span>Sent by {name}, not checked yet</span></p> : <p class="status good">Done by {name}</p>;
     return <>{signer}{task.actor && <p class="soft">Entered by <bdi>{task.actor}</bdi> on behalf of <bdi>{task.user}</bdi>.</p>}</>;
   }
   if (task.refusal) return <p role="status"><strong>A colleague must do this task.</strong> <bdi>{task.refusal}</bdi></p>;
   if (task.status === "CANCELLED") return <p class="notes">This task was cancelled. It needs no answer.</p>;
+  if (task.sender === user) return <HandedOver task={task} takeBack={() => changeTask(task, user, "CLAIM")} />;
+  if (task.sender && task.user === user) return <p><bdi>{task.sender}</bdi> has handed this task to you.</p>;
   if (task.status !== "ASSIGNED" || task.user === user) return null;
   const takeOver = () => write("AssignUserTaskRun", { userTaskRunId: messageOf(task), userId: user, overrideClaim: true, ...(task.group && { userGroup: task.group }) });
   return (
@@ -121,6 +143,7 @@ function submitOnEnter(event: KeyboardEvent & { currentTarget: HTMLFormElement }
 function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: Draft } & Pick<Props, "user" | "openNext">) {
   const id = { run: task.run, task: task.task };
   const [word, say] = useState("");
+  const [isHandingOver, showHandOver] = useState(false);
   useEffect(() => {
     if (Object.keys(draft.texts).length) say("");
   }, [draft.texts]);
@@ -132,9 +155,11 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
     const isSent = await draft.check(send());
     if (!isSent) return openNext(task, [], false);
     // The confirmation shows the values as the server has understood them, if they arrive in time.
-    const saved = await unlessSlow(find<TaskDetails>("piece-of-work", id).catch(() => undefined), undefined);
+    const answered = await fetchAnswered(id);
     draft.discard();
-    await openNext(task, summaryOf(saved?.fields ?? []), true);
+    const saved = answered && await waitForCheck(answered);
+    if (saved?.repeatedAs) return openReturned(saved);
+    await openNext(saved ?? task, summaryOf(saved?.fields ?? []), true);
   };
   const save = async () => {
     const { texts } = draft;
@@ -143,7 +168,12 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
     await find("piece-of-work", id);
     draft.discard(texts);
   };
-  return (
+  // The colleague gets what the user has entered.
+  const handOver = async (colleague: string) => {
+    if (Object.keys(draft.texts).length) await save();
+    await changeTask(id, user, "HAND_OVER", { colleague });
+  };
+  const form = (
     <form onSubmit={(event) => event.preventDefault()} onKeyDown={submitOnEnter}>
       <Fields fields={task.fields} draft={draft} />
       <p class="actions">
@@ -151,11 +181,28 @@ function TaskForm({ task, user, draft, openNext }: { task: TaskDetails; draft: D
         {task.fields.length > 0 && <Action act={save} done={() => say("Saved.")}>Save for later</Action>}
         {!task.user && <Action act={() => changeTask(id, user, "CLAIM")}>Take it</Action>}
         {task.user && task.group && <Action act={() => changeTask(id, user, "RELEASE")} ask={`Give it back to ${task.group}?`}>Give it back</Action>}
+        {task.group && <button type="button" aria-expanded={isHandingOver} onClick={() => showHandOver(!isHandingOver)}>Hand over</button>}
         <span role="status" class="soft">{word}</span>
       </p>
       {!task.user && <p class="soft">Anyone in the group <bdi>{task.group}</bdi> can do this task. If you need a while, take it so that no colleague starts it too.</p>}
     </form>
   );
+  return <>{form}{isHandingOver && <HandOverForm task={task} user={user} handOver={handOver} close={() => showHandOver(false)} />}</>;
+}
+
+/** Opens the form that has returned in place of a task, unless the user has opened something else meanwhile. */
+function openReturned({ run, task, repeatedAs }: Task): void {
+  const { page, fields } = read();
+  if (page !== "inbox" || fields.get("run") !== run || fields.get("task") !== task) return;
+  change({ task: repeatedAs });
+  scrollTo(0, 0);
+}
+
+/** Returns whether a path of a draft leads to a file. */
+function isFileAt(fields: FieldSpec[], path: string): boolean {
+  const [name, ...parts] = path.split("/");
+  const inner = (field: FieldSpec | undefined, part: string) => (field?.type === "LIST" ? field.parts?.[0] : field?.parts?.find((one) => one.name === part));
+  return parts.reduce(inner, fields.find((one) => one.name === name))?.type === "FILE";
 }
 
 /** What the user has entered in a form that cannot be sent any more, or that `isKept` in the queue. */
@@ -164,7 +211,7 @@ function UnsentInput({ fields, draft, isKept }: { fields: TaskDetails["fields"];
     const field = fields.find((one) => one.name === name);
     const isSaved = field && savedText(field) === text;
     const label = field?.title ?? name.split("/").filter((part) => !/^\d+$/.test(part)).map(title).join(": ");
-    return text === null || isSaved || name.endsWith("/") ? [] : [{ name, label, text: field ? answerText(field, text) : text }];
+    return text === null || isSaved || name.endsWith("/") ? [] : [{ name, label, text: isFileAt(fields, name) ? describeUpload(text) : field ? answerText(field, text) : text }];
   });
   if (!entries.length) return null;
   return (
@@ -180,17 +227,13 @@ function Comments({ task, user }: { task: TaskDetails; user: string }) {
   const send = async () => {
     const { texts } = draft;
     if (!texts.comment?.trim()) throw new Error("Write a comment first.");
-    await changeTask(task, user, "COMMENT", texts.comment);
+    await changeTask(task, user, "COMMENT", { comment: texts.comment });
     draft.discard(texts);
   };
   return (
     <section>
       <h2>Comments</h2>
-      <ul class="comments">
-        {task.comments.map((comment, index) => (
-          <li key={index}><p class="soft"><bdi>{comment.by}</bdi>, {comment.isEdited && "edited "}<Ago at={comment.time} /></p><p><bdi>{comment.text}</bdi></p></li>
-        ))}
-      </ul>
+      <CommentList of={task.comments} />
       <form onSubmit={(event) => event.preventDefault()}>
         <Fields draft={draft} fields={[{ name: "comment", title: "Your comment", help: "", type: "TEXT", isRequired: true }]} />
         <Action act={send}>Comment</Action>

@@ -1,0 +1,125 @@
+"""Describes what a signer must know besides the form: earlier signatures, and changed values (06/E-5748, E-5749)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, TypedDict
+
+from littlehorse.connection.admin.admin_pb2 import InboxTask
+from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
+from littlehorse.model import UserTaskRun, VariableValue
+from littlehorse.web.dashboard.forms.display import describe_fields
+from littlehorse.web.dashboard.forms.markdown import plain_text
+from littlehorse.web.dashboard.forms.sources import answer_form
+from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, truncate, value_text
+
+_CHANGED_TEXT_MAX = 1000
+_HOW = {
+    ForcedChange.CORRECTION: "changed",
+    ForcedChange.RERUN: "repeated the process and changed",
+    ForcedChange.SUPPLIED_RESULT: "set the result of",
+}
+
+
+class Comment(TypedDict):
+    """A comment as it is now."""
+
+    by: str
+    text: str
+    time: int
+    isEdited: bool
+
+
+class EarlierSignature(TypedDict):
+    """A related form with its answers. `hint` has its notes if it is the same kind of form with other notes."""
+
+    user: str
+    actor: str
+    time: int
+    title: str
+    group: str
+    hint: str
+    fields: list[Mapping[str, Any]]
+    comments: list[Comment]
+
+
+class ValueChange(TypedDict):
+    """The texts of a value before and after a change. Either is None if it is unknown or hidden from the user."""
+
+    name: str
+    before: str | None
+    after: str | None
+
+
+class ForcedValueChange(ValueChange):
+    """A change that an operator has forced."""
+
+    by: str
+    how: str
+    time: int
+
+
+def comments_of(task: UserTaskRun) -> list[Comment]:
+    """Returns the present comments. The server stores only the events that changed them (06/U-45)."""
+    comments: dict[int, Comment] = {}
+    for event in task.events:
+        case = event.WhichOneof("event")
+        if case == "comment_deleted":
+            comments.pop(event.comment_deleted.user_comment_id, None)
+        elif case in ("comment_added", "comment_edited"):
+            comment = getattr(event, case)
+            comments[comment.user_comment_id] = Comment(
+                by=comment.user_id,
+                text=to_json_value(comment.comment),
+                time=to_milliseconds(event.time),
+                isEdited=case == "comment_edited",
+            )
+    return list(comments.values())
+
+
+def earlier_signatures(found: InboxTask) -> Iterator[EarlierSignature]:
+    """Yields the signatures that came before this form, the oldest first."""
+    for earlier in found.earlier_forms:
+        task, signature = earlier.task, earlier.signature
+        is_same_form = task.user_task_def_id.name == found.task.user_task_def_id.name
+        has_other_notes = is_same_form and not found.task.notes.startswith(task.notes)
+        fields = describe_fields(answer_form(earlier), task.results, has_files=True)
+        yield EarlierSignature(
+            user=signature.user,
+            actor=signature.actor,
+            time=signature.time_ms,
+            title=task.user_task_def_id.name,
+            group=task.user_group,
+            hint=truncate(plain_text(task.notes), LIST_TEXT_MAX) if has_other_notes else "",
+            fields=[field for field in fields if field["value"]],
+            comments=comments_of(task),
+        )
+
+
+def changed_values(found: InboxTask) -> Iterator[ValueChange]:
+    """Yields the values of an open form that the run has changed since."""
+    shown = {title.name: title.value for title in found.title_values}
+    return (_change(title.name, shown.get(title.name), title.value) for title in found.changed_values)
+
+
+def forced_changes(found: InboxTask) -> Iterator[ForcedValueChange]:
+    """Yields the changes that operators have forced, the oldest first."""
+    for forced in found.forced_changes:
+        before = forced.before if forced.HasField("before") else None
+        change = _change(forced.name, before, forced.value if forced.HasField("value") else None)
+        yield ForcedValueChange(
+            **change, by=forced.principal, how=_HOW.get(forced.kind, "changed"), time=forced.time_ms
+        )
+
+
+def _change(name: str, before: VariableValue | None, after: VariableValue | None) -> ValueChange:
+    """Shows records as a whole, because the part that has changed may not be in their titles."""
+    return ValueChange(name=name, before=_text(before), after=_text(after))
+
+
+def _text(value: VariableValue | None) -> str | None:
+    if value is None:
+        return None
+    if value.WhichOneof("value") in (None, "bytes"):
+        return "a file" if value.HasField("bytes") else "nothing"
+    return truncate(" ".join(value_text(value).split()), _CHANGED_TEXT_MAX)

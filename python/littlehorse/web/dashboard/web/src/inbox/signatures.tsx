@@ -1,0 +1,65 @@
+// What a signer must know besides the form: who has signed before, and which values have changed.
+
+import { leafTexts } from "../forms/containers";
+import { Ago, Moment } from "../parts";
+import type { Comment, TaskDetails, ValueChange } from "./shapes";
+import { title } from "./words";
+
+export function CommentList({ of: comments }: { of: Comment[] }) {
+  return (
+    <ul class="comments">
+      {comments.map((comment, index) => (
+        <li key={index}><p class="soft"><bdi>{comment.by}</bdi>, {comment.isEdited && "edited "}<Ago at={comment.time} /></p><p><bdi>{comment.text}</bdi></p></li>
+      ))}
+    </ul>
+  );
+}
+
+export function EarlierSignatures({ task }: { task: TaskDetails }) {
+  if (!task.signatures.length) return null;
+  return (
+    <section class="signatures">
+      <h2>Earlier signatures</h2>
+      <ul>
+        {task.signatures.map(({ user, actor, group, time, hint, fields, comments, title: form }, index) => (
+          <li key={index}>
+            <p><strong>Signed by <bdi>{user}</bdi></strong>{group && <> for <bdi>{group}</bdi></>}</p>
+            <p class="soft"><bdi>{title(form)}</bdi>, <Moment at={time} />{actor && <>, entered by <bdi>{actor}</bdi></>}</p>
+            {hint && <p class="soft"><bdi>{hint}</bdi></p>}
+            <dl class="values">
+              {fields.map((field) => [field, leafTexts(field, field.value).join(", ")] as const).map(([field, text]) => text && (
+                <div key={field.name}><dt><bdi>{field.title}</bdi></dt><dd><bdi>{text}</bdi></dd></div>
+              ))}
+            </dl>
+            <CommentList of={comments} />
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}
+
+function Change({ of: { name, before, after } }: { of: ValueChange }) {
+  return <><bdi>{title(name)}</bdi>{before !== null && <> from <strong><bdi>{before}</bdi></strong></>}{after !== null && <> to <strong><bdi>{after}</bdi></strong></>}</>;
+}
+
+/** Warns that the workflow no longer has the values that this form, or an earlier one, has shown. */
+export function ChangedValues({ task }: { task: TaskDetails }) {
+  const { forcedChanges, changedValues, signedAt, signatures } = task;
+  if (!forcedChanges.length && !changedValues.length) return null;
+  const isChangedAfter = (time: number | null | undefined) => Boolean(time) && forcedChanges.some((change) => change.time >= time!);
+  const when = isChangedAfter(signedAt) ? "this signature" : isChangedAfter(signatures[0]?.time) ? "an earlier signature" : "the signing had begun";
+  return (
+    <div class="trouble changed-values" role="alert">
+      <p><strong>Values were changed after {when}.</strong></p>
+      <ul>
+        {forcedChanges.map((change, index) => (
+          <li key={index}><bdi>{change.by}</bdi> {change.how} <Change of={change} />, by force (<Moment at={change.time} />).</li>
+        ))}
+        {changedValues.map((change) => (
+          <li key={change.name}><bdi>{title(change.name)}</bdi> is now <strong><bdi>{change.after}</bdi></strong>. This form shows the value with which it opened.</li>
+        ))}
+      </ul>
+    </div>
+  );
+}

@@ -1,0 +1,90 @@
+"""Workflows in which staff submit and approve invoices."""
+
+import asyncio
+from dataclasses import dataclass, field
+
+from littlehorse.durable import ask, ask_signed, workflow
+
+NOTES = """## Invoice from Acme
+Compare it with [the order](https://shop.example/orders/7). It is due on **1 March**.
+
+| Item | Euros |
+|---|---|
+| Paper | 400 |
+| Toner | 500 |
+
+* Check the IBAN
+* See https://shop.example/rules."""
+
+
+@dataclass
+class Submission:
+    euros: int
+    invoice: bytes
+    receipts: list[bytes] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        if self.euros > 5000:
+            raise ValueError("more than 5,000 euros need an order number")
+
+
+@dataclass
+class Approval:
+    approved: bool
+    comment: str = ""
+    invoice: bytes | None = None
+
+    def __post_init__(self) -> None:
+        if not self.approved and not self.comment:
+            raise ValueError("a rejection needs a comment")
+
+
+@dataclass
+class Salary:
+    euros: int
+
+
+@dataclass
+class Correction:
+    vendor: str
+
+
+@workflow
+async def submit(number: str, group: str, notes: str = "") -> list[int]:
+    answer = await ask(Submission, group=group, notes=notes)
+    return [len(answer.invoice), *map(len, answer.receipts)]
+
+
+@workflow
+async def approve(number: str, euros: int, first: str, second: str, invoice: bytes) -> list[str]:
+    prefill = {"invoice": invoice}
+    one = await ask_signed(Approval, group=first, notes=NOTES, prefill=prefill, distinct="approvers")
+    two = await ask_signed(Approval, group=second, notes=NOTES, prefill=prefill, distinct="approvers")
+    return [one.user, two.user, str(euros)]
+
+
+@workflow
+async def approve_at_once(groups: list[str], invoice: bytes) -> int:
+    forms = (ask_signed(Approval, group=group, prefill={"invoice": invoice}, distinct="all") for group in groups)
+    return len(await asyncio.gather(*forms))
+
+
+@workflow
+async def hire(group: str, is_tied: bool) -> None:
+    salary = await ask_signed(Salary, group=group)
+    await ask_signed(Approval, group=group, exclude=[salary] if is_tied else [])
+
+
+@workflow
+async def personal(user: str) -> str:
+    return (await ask(Correction, user=user)).vendor
+
+
+@workflow
+async def correct(batch: str, group: str) -> None:
+    noted = [ask(Correction, group=group, notes=f"Check **{name}**") for name in ("D-1", "D-2")]
+    prefilled = [ask(Correction, group=group, prefill={"vendor": name}) for name in ("Acme", "Bolt", "Bolt")]
+    await asyncio.gather(*noted, *prefilled)
+
+
+ALL = [submit, approve, approve_at_once, hire, personal, correct]
