@@ -18,6 +18,7 @@ mod residence;
 mod scripted;
 mod scripts;
 mod seeds;
+mod signed_values;
 mod spilled_events;
 mod step_queues;
 mod too_large;

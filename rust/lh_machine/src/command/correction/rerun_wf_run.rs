@@ -86,7 +86,7 @@ impl CommandBehavior for internal::RerunWfRun {
         inherit_start(&mut run, old, version);
         let mut forced = Vec::new();
         if version.is_at_least(SIGNED_VALUES)
-            && let Some(mut signed) = signed_values::of_rerun(old, &moment.record.nodes)
+            && let Some(mut signed) = signed_values::of_rerun(old, &moment.record)
         {
             forced = forced_changes::of_rerun(state, (old, &moment.record), self, &values, stamp)?;
             signed.forced_changes.extend_from_slice(&forced);
@@ -292,7 +292,9 @@ fn restore(
     let spares_work = version.is_at_least(RERUNS_KEEP_OTHER_WORK);
     let failed = activation::rerun::failed_work(&nodes, step).filter(|_| spares_work && has_failed(run));
     let failing = failed.and_then(|failed| activation::rerun::failing_activation(run, &nodes, failed));
-    let first = failing.unwrap_or_else(|| activation::rerun::first_node(&nodes, step));
+    let has_values = !command.variables.is_empty() && version.is_at_least(SIGNED_VALUES);
+    let asking = has_values.then(|| activation::rerun::activation_of_signed_form(&nodes, step)).flatten();
+    let first = failing.or(asking).unwrap_or_else(|| activation::rerun::first_node(&nodes, step));
     if let Some(id) = open_child(state, run, &nodes, first, failing.is_some()).filter(|_| spares_work) {
         let id = key::path(&id).join("_");
         return Err(refused(run, &format!("Its child WfRun {id} has not ended. Wait for that, or cancel it first.")));

@@ -113,6 +113,26 @@ pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) ->
     found.map_or(step, |(at, _)| *at)
 }
 
+/// Returns the activation that has computed the notes of a signed form, unless it has chosen other work before the form.
+/// A rerun with other values begins there, so that the form shows them (06/E-5715).
+pub fn activation_of_signed_form(nodes: &BTreeMap<NodeRunRef, NodeRecord>, form: NodeRunRef) -> Option<NodeRunRef> {
+    let form_arrival = history::arrival(form, nodes.get(&form).filter(|record| record.signing.is_some())?);
+    let (activation, activation_arrival) = nodes.iter().find_map(|(at, record)| {
+        let decision = record.activation.as_ref().and(decisions(record).next())?;
+        let has_chosen = (decision.arrivals_before + 1..=decision.arrivals_after).contains(&form_arrival);
+        has_chosen.then(|| (*at, history::arrival(*at, record)))
+    })?;
+    let is_earlier_work = |(at, record): (&NodeRunRef, &NodeRecord)| {
+        let node_type = record.node_run.as_ref().and_then(|node_run| node_run.node_type.as_ref());
+        (activation_arrival + 1..form_arrival).contains(&history::arrival(*at, record))
+            && matches!(
+                node_type,
+                Some(NodeType::Task(_) | NodeType::RunChildWf(_) | NodeType::ThrowEvent(_) | NodeType::UserTask(_))
+            )
+    };
+    (!nodes.iter().any(is_earlier_work)).then_some(activation)
+}
+
 /// Returns the NodeRun at which a step has failed, if it is a task or a child run.
 pub fn failed_work(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) -> Option<NodeRunRef> {
     let node_run = |at: NodeRunRef| nodes.get(&at)?.node_run.as_ref();

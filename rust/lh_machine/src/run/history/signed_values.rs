@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use prost::Message;
+
 use super::title;
 use crate::{
-    admin::Account,
-    internal::{NodeRecord, ShownValues, SignedValues},
+    admin::{Account, UserTaskPrefill},
+    internal::{NodeRecord, RunRecord, ShownValues, SignedValues},
     key,
     node::user_task::{is_open, signers},
     pb,
@@ -110,11 +112,12 @@ pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
     Some(Box::new(SignedValues { first_positions, signers, forced_changes: Vec::new() }))
 }
 
-/// Returns what a rerun with these NodeRuns keeps; `None` if it begins before all signed forms.
-pub fn of_rerun(old: &Run, kept_nodes: &[NodeRecord]) -> Option<Box<SignedValues>> {
+/// Returns what a rerun with this record keeps; `None` if it begins before all signed forms, and before their notes
+/// were computed.
+pub fn of_rerun(old: &Run, restored: &RunRecord) -> Option<Box<SignedValues>> {
     let mut signed = old.history.signed_values.clone().unwrap_or_default();
     let mut first_positions = BTreeMap::new();
-    for record in kept_nodes {
+    for record in &restored.nodes {
         let Some(id) = record.node_run.as_ref().and_then(|node_run| node_run.id.as_ref()) else { continue };
         if record.signing.is_some() || signed.first_positions.get(&id.thread_run_number) == Some(&id.position) {
             first_positions.entry(id.thread_run_number).or_insert(id.position);
@@ -122,7 +125,14 @@ pub fn of_rerun(old: &Run, kept_nodes: &[NodeRecord]) -> Option<Box<SignedValues
     }
     signed.first_positions = first_positions;
     signed.forced_changes.retain(|change| change.wf_run_id.as_ref().is_none_or(|id| !old.history.reruns.contains(id)));
-    (!signed.first_positions.is_empty()).then_some(signed)
+    (!signed.first_positions.is_empty() || repeats_signed_form(restored)).then_some(signed)
+}
+
+/// Returns whether a rerun opens a signed form with the arguments that it has had in the old run.
+fn repeats_signed_form(restored: &RunRecord) -> bool {
+    let start = restored.history.as_ref().and_then(|history| history.start.as_deref());
+    let mut steps = start.into_iter().flat_map(|start| &start.steps).filter_map(|step| step.retry.as_ref());
+    steps.any(|step| UserTaskPrefill::decode(step.arguments.as_slice()).is_ok_and(|it| it.signing.is_some()))
 }
 
 /// Returns the present values that an inbox shows with the forms of a run (`server/search/inbox/title_values.py`).
