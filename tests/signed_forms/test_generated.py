@@ -1,4 +1,4 @@
-"""Random people answer three related forms. A server with certificates and a World must agree with a model."""
+"""Random people answer three related forms. Servers with certificates or tokens, and a World, agree with a model."""
 
 import os
 import random
@@ -15,7 +15,8 @@ from littlehorse.testing import World
 from littlehorse.worker import Workers
 from tests.security.certificates import Authority
 from tests.signed_forms.forms import open_form
-from tests.signed_forms.programs import GROUPS, Vote, board
+from tests.signed_forms.programs import GROUPS, Vote, board, own_board
+from tests.signed_forms.staff import ISSUER, Staff, staff_of
 from tests.support.driver import DEADLINE_SECONDS, ServerProcess
 
 SEEDS = int(os.environ.get("LH_SIGNER_SEEDS", "12"))
@@ -30,6 +31,12 @@ PEOPLE = [
     ("anna",),
 ]
 NAMELESS = ("anonymous", "Anonymous")
+# The issuer and subject of each name. Five accounts have two names each.
+ACCOUNTS = {
+    f"{address}{number}": account
+    for number, account in enumerate([(ISSUER, "1"), (ISSUER, "2"), (ISSUER, "a"), (ISSUER, "A"), (f"{ISSUER}/b", "1")])
+    for address in ("old", "new")
+}
 
 
 @pytest.fixture
@@ -49,9 +56,9 @@ def clients(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[st
             for name, value in (settings | {"CLIENT_CERT": certificate, "CLIENT_KEY": key}).items():
                 monkeypatch.setenv(f"LHC_{name}", str(value))
             clients[person[0]] = stack.enter_context(Client())
-        deploy(board)
+        deploy(board, own_board)
         portal = stack.enter_context(start_blocking_portal())
-        stack.enter_context(portal.wrap_async_context_manager(portal.call(Workers, [board])))
+        stack.enter_context(portal.wrap_async_context_manager(portal.call(Workers, [board, own_board])))
         yield clients
 
 
@@ -59,8 +66,13 @@ def play(chance: random.Random, clients: dict[str, Client], world: World) -> int
     """Takes one run to its end, and returns the number of refusals."""
     requester = chance.choice(PEOPLE)
     spelling = chance.choice(requester)
-    served = clients["ann"].start(board, spelling)
-    simulated = world.start(board, spelling)
+    if chance.random() < 0.5:
+        served = clients["ann"].start(board, spelling)
+        simulated = world.start(board, spelling)
+    else:
+        served = clients[requester[0]].start(own_board)
+        with world.signed_in(requester[0]):
+            simulated = world.start(own_board)
     barred = {NAMELESS, requester}
     signatures: dict[str, tuple[str, str | None]] = {}
     refusals = 0
@@ -88,7 +100,35 @@ def play(chance: random.Random, clients: dict[str, Client], world: World) -> int
 
 
 def test_no_person_signs_twice_under_any_spelling(clients: dict[str, Client]) -> None:
-    """06/E-4700, E-4701, E-4703."""
+    """06/E-4700, E-4701, E-4703, E-5720."""
     with World() as world:
         refusals = sum(play(random.Random(seed), clients, world) for seed in range(SEEDS))
+    assert refusals > SEEDS
+
+
+def play_with_tokens(chance: random.Random, staff: Staff) -> int:
+    """Does the same for accounts with several names. The inbox must predict each refusal."""
+    starter = chance.choice(list(ACCOUNTS))
+    run = staff.client(starter).start(own_board)
+    barred = {ACCOUNTS[starter]}
+    refusals = 0
+    for group in chance.sample(GROUPS, len(GROUPS)):
+        form = open_form(run, group)
+        while ACCOUNTS[name := chance.choice(list(ACCOUNTS))] in barred:
+            with pytest.raises(NotAllowed) as refused:
+                staff.answer(name, form, Vote(1))
+            assert str(refused.value) == staff.shown(name, form).refusal
+            refusals += 1
+        assert staff.shown(name, form).refusal == ""
+        staff.answer(name, form, Vote(1))
+        barred.add(ACCOUNTS[name])
+    return refusals
+
+
+def test_no_account_signs_twice_under_any_name(tmp_path: Path) -> None:
+    """06/E-5700, E-5701."""
+    with staff_of(tmp_path, own_board) as staff:
+        for name, (issuer, subject) in ACCOUNTS.items():
+            staff.register(name, subject, issuer)
+        refusals = sum(play_with_tokens(random.Random(seed), staff) for seed in range(SEEDS))
     assert refusals > SEEDS

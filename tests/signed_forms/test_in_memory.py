@@ -6,9 +6,21 @@ from typing import Any
 import pytest
 
 from littlehorse.client import NotAllowed, RunFailed
-from littlehorse.durable import DirectRun, ask_signed
+from littlehorse.durable import DirectRun, ask_signed, started_by
 from littlehorse.testing import World
-from tests.signed_forms.programs import DAY, Consent, Vote, board, chain, deputized, escalated, reminded
+from tests.signed_forms.programs import (
+    DAY,
+    Consent,
+    Vote,
+    board,
+    chain,
+    deputized,
+    escalated,
+    own_board,
+    reminded,
+    starter_name,
+    starter_names,
+)
 
 
 @pytest.fixture
@@ -47,6 +59,28 @@ def test_forms_pass_to_deputies_and_groups(world: World) -> None:
         assert run.result() == user
     with pytest.raises(RunFailed, match="no group"):
         world.run(deputized, "rita", None, "bob").result()
+
+
+def test_a_world_knows_who_has_started_a_run(world: World) -> None:
+    """06/E-5721."""
+    with world.signed_in("rita"):
+        assert world.run(starter_names).result()[:2] == ["rita", "rita"]
+    assert world.run(starter_name).result() == "anonymous"
+    assert [run.result() for run in world.runs(starter_name)] == ["rita", "rita", "anonymous"]
+
+
+@pytest.mark.anyio
+async def test_a_direct_run_knows_who_has_started_it() -> None:
+    """06/E-5721."""
+    run = DirectRun(starter_names(), started_by="rita")
+    assert [*(await run.result())[:2], await run.started[0].result()] == ["rita"] * 3
+    assert await starter_name() == "anonymous"
+    refusing = DirectRun(own_board(), started_by="rita")
+    refusing.answer(Vote(1), user="Rita")
+    with pytest.raises(PermissionError, match="Rita is excluded"):
+        await refusing.result()
+    with pytest.raises(RuntimeError, match="only in a workflow"):
+        started_by()
 
 
 @pytest.mark.anyio

@@ -12,13 +12,24 @@ from littlehorse.testing import Server
 from tests.durable.background_workers import served
 from tests.security.callers import Callers
 from tests.signed_forms.forms import open_form
-from tests.signed_forms.programs import GROUPS, Consent, Vote, board, chain, deputized, escalated, reminded, secret
+from tests.signed_forms.programs import (
+    GROUPS,
+    Consent,
+    Vote,
+    board,
+    chain,
+    deputized,
+    escalated,
+    reminded,
+    secret,
+    starter_name,
+)
 from tests.support.driver import DEADLINE_SECONDS
 
 
 @pytest.fixture(scope="module")
 def client(lh_server_of_session: Server) -> Iterator[Client]:
-    with served(lh_server_of_session, board, chain, deputized, escalated, reminded, secret) as client:
+    with served(lh_server_of_session, board, chain, deputized, escalated, reminded, secret, starter_name) as client:
         yield client
 
 
@@ -64,6 +75,14 @@ def test_a_person_holds_one_related_form_at_a_time(client: Client, lh_server_of_
     assert [offered(lh_server_of_session, run.id, user) for user in ("ann", "bob")] == [[], ["a", "c"]]
 
 
+def test_a_run_has_no_starter_without_authentication(client: Client, lh_server_of_session: Server) -> None:
+    """06/E-5720."""
+    run = client.start(starter_name)
+    assert run.result(timeout=DEADLINE_SECONDS) == "anonymous"
+    with Callers(lh_server_of_session.address) as callers:
+        assert not callers.call("rita", "GetWfRunHistory", run.wf_run_id).HasField("starter")
+
+
 def test_only_the_same_answer_can_be_repeated(client: Client, lh_server_of_session: Server) -> None:
     """06/E-4707."""
     run = client.start(chain)
@@ -85,6 +104,7 @@ def test_a_person_may_correct_an_answer_that_a_validator_has_refused(client: Cli
     open_form(run, "a").complete("ann", {"amount": -1})
     again = open_form(run, "a")
     assert "negative" in again.notes
+    again.assign(group="a")  # it has returned to Ann (06/E-5755)
     for form, user in ((again, "rita"), (open_form(run, "b"), "ann")):
         with pytest.raises(NotAllowed):
             form.complete(user, Vote(1))

@@ -1,15 +1,15 @@
-"""Decides who may answer a signed form (06/E-4701, E-4703), for inboxes and for tests without a server.
+"""Decides who may answer a signed form (06/E-4701, E-4703, E-5700), for inboxes and for tests without a server.
 
 The server enforces the same rules in `rust/lh_machine/src/node/user_task/signers.rs`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from littlehorse.connection.admin.signed_forms_pb2 import FormSignature, SigningRules
+from littlehorse.connection.admin.signed_forms_pb2 import Account, FormSignature, SigningRules
 
 _EXCLUDED = "is excluded from this form."
 _HAS_SIGNED = "has answered a related form, so this form needs another person."
@@ -37,19 +37,40 @@ class Person(NamedTuple):
         return self.account == other.account and len(domains) < 2
 
 
+class TokenSubject(NamedTuple):
+    """What identifies an account under all its names."""
+
+    issuer: str
+    subject: str
+
+    @classmethod
+    def from_account(cls, account: Account) -> TokenSubject:
+        """Drops the name."""
+        return cls(account.issuer, account.subject)
+
+    def may_be(self, other: TokenSubject) -> bool:
+        """Returns whether both have the same subject, and not from two different issuers."""
+        issuers = {self.issuer, other.issuer} - {""}
+        return self.subject == other.subject != "" and len(issuers) < 2
+
+
 class Restriction(NamedTuple):
     """The people who may not answer a form at present, each with the reason."""
 
-    barred: tuple[tuple[Person, str], ...]
+    barred: tuple[tuple[Person | TokenSubject, str], ...]
 
-    def refusal(self, user: str, actor: str = "") -> str:
-        """Returns why a user, or a caller on that user's behalf, may not answer; empty if both may."""
+    def refusal(self, user: str, actor: str = "", caller: Account | None = None) -> str:
+        """Returns why a user, or an actor on that user's behalf, may not answer; empty if both may.
+
+        The account of the `caller` counts for whichever of them has its name.
+        """
         for name in (user, actor) if actor else (user,):
             person = Person.from_name(name)
             if person.account in ("", "anonymous"):
                 return "This form needs an answer from a known person."
+            subject = TokenSubject.from_account(caller) if caller and caller.name == name else TokenSubject("", "")
             for other, reason in self.barred:
-                if person.may_be(other):
+                if person.may_be(other) if isinstance(other, Person) else subject.may_be(other):
                     return f"{name} {reason}"
         return ""
 
@@ -62,16 +83,22 @@ class SignedForm:
     holder: str = ""
     """The user to whom it is assigned, while it is open."""
     signature: FormSignature = field(default_factory=FormSignature)
+    excluded_accounts: Sequence[Account] = ()
+    """The accounts that the server knows under the excluded names."""
 
     def restriction(self, forms: Iterable[SignedForm] = ()) -> Restriction:
         """Returns who may not answer it, given the signed forms of its run."""
-        barred = [(name, _EXCLUDED) for name in self.rules.excluded]
+        barred: list[tuple[str | Account, str]] = [(it, _EXCLUDED) for it in self.rules.excluded]
+        barred += [(account, _EXCLUDED) for account in self.excluded_accounts]
         for other in forms if self.rules.distinct else ():
             if other is not self and other.rules.distinct == self.rules.distinct:
                 signers = other.signature.user, other.signature.actor
                 barred += [(name, _HAS_SIGNED) for name in signers if name not in self.rules.earlier_signers]
+                account = other.signature.account
+                if account.subject and account.name not in self.rules.earlier_signers:
+                    barred.append((account, _HAS_SIGNED))
                 barred.append((other.holder, _IS_ASSIGNED))
-        return Restriction(tuple((Person.from_name(name), reason) for name, reason in barred if name))
+        return Restriction(tuple((_comparable(person), reason) for person, reason in barred if person))
 
     def assign(self, user: str, group: str, forms: Iterable[SignedForm]) -> str:
         """Gives it to a user, or else to the group. Returns the reason if neither is possible (06/E-4702)."""
@@ -86,3 +113,7 @@ class SignedForm:
         self.holder = ""
         actor = "" if actor == user else actor
         self.signature = FormSignature(user=user, actor=actor, time_ms=time_ms, distinct=self.rules.distinct)
+
+
+def _comparable(person: str | Account) -> Person | TokenSubject:
+    return Person.from_name(person) if isinstance(person, str) else TokenSubject.from_account(person)

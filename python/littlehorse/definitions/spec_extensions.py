@@ -105,6 +105,9 @@ REQUEST_PREFIX = "request-"
 REPLY_PREFIX = "reply_"
 """Precedes that id in the guid of the reply, which is an object with `result` or `failure`; empty if there is none."""
 
+SIGNATURES_RIGHT = "signatures/override"
+"""The name in the ACL that grants the right `override-signatures` (06/E-5711)."""
+
 CODE_RIGHT = "code/"
 """Start of the name in an ACL that grants the right to deploy code; the name of the workflow follows (08/A-12)."""
 

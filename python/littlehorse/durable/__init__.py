@@ -62,6 +62,7 @@ from littlehorse.durable.primitives import (
     receive,
     send_event,
     shielded,
+    started_by,
     until,
 )
 from littlehorse.durable.schedule import Schedule
@@ -107,6 +108,7 @@ __all__ = [
     "send_event",
     "set_task_defaults",
     "shielded",
+    "started_by",
     "task",
     "until",
     "workflow",

@@ -181,8 +181,9 @@ class DirectAnswer(NamedTuple):
 class Mailbox:
     """What has been sent to a direct run and its children, and what they have emitted and started."""
 
-    def __init__(self, objects: Iterable[object] = (), resources: Any = None) -> None:
+    def __init__(self, objects: Iterable[object] = (), resources: Any = None, starter: str = "") -> None:
         self.objects, self.resources = list(objects), resources
+        self.starter = starter
         self.emitted: list[tuple[str, Any]] = []
         self.started: list[DirectRun[Any]] = []
         self.handlers: dict[str, tuple[Callable[[Any], object], contextvars.Context]] = {}
@@ -334,7 +335,9 @@ def start_directly(call: Callable[[], Coroutine[Any, Any, Any]], key: str | None
     if key is not None and key in mailboxes():
         return key
     mailbox = current_mailbox.get() or Mailbox()
-    run = contextvars.Context().run(DirectRun, call(), key=key, objects=mailbox.objects, resources=mailbox.resources)
+    run = contextvars.Context().run(
+        DirectRun, call(), key=key, objects=mailbox.objects, resources=mailbox.resources, started_by=mailbox.starter
+    )
     mailbox.started.append(run)
     return run.id
 
@@ -353,6 +356,7 @@ class DirectRun(Generic[R]):
         key: The key under which other direct runs can send events to it.
         objects: The instances for tasks that are methods, if the workflow calls them through their classes.
         resources: What tasks get as `context.resources`, in place of the value of a lifespan.
+        started_by: The name that `started_by()` returns.
     """
 
     def __init__(
@@ -362,10 +366,11 @@ class DirectRun(Generic[R]):
         key: Key | None = None,
         objects: Iterable[object] = (),
         resources: Any = None,
+        started_by: str = "anonymous",
     ) -> None:
         self.id = uuid.uuid4().hex if key is None else id_of_key(key)
         loop, context = asyncio.get_running_loop(), contextvars.copy_context()
-        self._mailbox = mailbox = _mailboxes[loop, self.id] = Mailbox(objects, resources)
+        self._mailbox = mailbox = _mailboxes[loop, self.id] = Mailbox(objects, resources, started_by)
         context.run(current_mailbox.set, mailbox)
         context.run(current_call.set, (self.id, "", None))
         self._task = loop.create_task(call, context=context)

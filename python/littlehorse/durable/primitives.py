@@ -142,6 +142,20 @@ def current_run() -> RunIdentity:
     return RunIdentity(call[0])
 
 
+def started_by() -> str:
+    """Returns the name under which the server has authenticated the person or program that started the run.
+
+        signed = await ask_signed(Approval, group="finance", exclude=started_by())
+
+    Child runs, reruns and the runs that a workflow starts have the same starter. The name is `anonymous` if the caller
+    was not authenticated, or if a schedule has started the run. Raises RuntimeError outside a workflow.
+    """
+    if current_call.get() is None:
+        raise RuntimeError("started_by() works only in a workflow. Pass its result to the task")
+    mailbox = current_mailbox.get()
+    return (mailbox and mailbox.starter) or "anonymous"
+
+
 async def send_event(
     name: str,
     content: object = None,
@@ -263,6 +277,7 @@ async def ask_signed(
         user: As in `ask`.
         group: As in `ask`.
         exclude: The people who may not answer: names, or earlier results, which stand for their user and actor.
+            `started_by()` is the name of the person who has started the run.
         distinct: Any name. The forms of a run that have the same name need different people.
         notes: As in `ask`.
         reassign_after: As in `ask`.

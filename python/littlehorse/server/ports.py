@@ -61,6 +61,9 @@ class TokenOwner(NamedTuple):
     """Groups and roles, ascending."""
     display_name: str
     has_omitted_groups: bool
+    issuer: str = ""
+    subject: str = ""
+    """With the issuer, it identifies the account under all its names. Either is empty if the token lacks it."""
 
 
 class IdentityProvider(Protocol):

@@ -101,7 +101,8 @@ def add_rescue_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="even if the run has executed steps since its failure, or has raised an exception of its own for it",
+        help="even if the run has executed steps since its failure, or has raised an exception of its own for it; "
+        "with --result, even if a signed form has opened",
     )
     parser.add_argument(
         "--migrate", action="store_true", help="continue with the latest version: its code, timeouts and retries"

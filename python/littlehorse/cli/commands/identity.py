@@ -11,7 +11,7 @@ from littlehorse.cli.access.connection import Connection, ConnectionSettings
 from littlehorse.cli.commands import limit
 from littlehorse.cli.display.output import Block, CommandResult, FieldList
 from littlehorse.cli.errors import CliError
-from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, code_acl, describe, inbox_acl
+from littlehorse.cli.input.acls import ACTIONS, EVERYTHING, RESOURCES, code_acl, describe, inbox_acl, override_acl
 from littlehorse.cli.lookup import find
 from littlehorse.cli.parser import add_command, whole_number
 from littlehorse.connection.trouble import common_name
@@ -64,6 +64,7 @@ def add_put_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
             "e.g. workflow:run, all:read, or workflow:run:order-* for names that begin with order-; repeatable. "
             "inbox, or inbox:GROUP, is the only right that staff need for their user tasks. "
             "code, or code:order-*, lets workers execute the stored code that a deployer has registered. "
+            "override-signatures lets operators force changes of signed values. "
             f"Resources: {', '.join(RESOURCES)}; actions: {', '.join(ACTIONS)}"
         ),
     )
@@ -86,6 +87,8 @@ def _acl(text: str) -> ServerACL:
     resource, _, rest = text.partition(":")
     if resource == "code":
         return code_acl(rest or "*")
+    if text == "override-signatures":
+        return override_acl()
     if resource == "inbox":
         if rest.endswith("*"):
             raise argparse.ArgumentTypeError("`inbox:` needs the exact name of a group")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from littlehorse.connection.admin.owners import APPLICATION_PREFIX, ON_CALL_PREFIX
-from littlehorse.definitions.spec_extensions import CODE_RIGHT
+from littlehorse.definitions.spec_extensions import CODE_RIGHT, SIGNATURES_RIGHT
 from littlehorse.model import (
     ACL_ALL_RESOURCES,
     ACL_TASK,
@@ -60,6 +60,11 @@ def code_acl(workflows: str) -> ServerACL:
     return acl
 
 
+def override_acl() -> ServerACL:
+    """Returns the right to force changes of the values that signed forms cover."""
+    return ServerACL(resources=[ACL_WORKFLOW], allowed_actions=[RUN], name=SIGNATURES_RIGHT)
+
+
 def deployer_acl(application: str) -> ServerACL:
     """Returns the right to check and deploy an application."""
     resources = [ACL_WORKFLOW, ACL_TASK, ACL_TASK_WORKER_GROUP]
@@ -86,6 +91,8 @@ def right_name(resource: str, action: str) -> str:
 def _in_words(acl: ServerACL) -> str:
     if acl == inbox_acl(group := acl.name.removeprefix(INBOX_NAME)):
         return f"work in the inbox of {f'the group {group}' if group else 'their own groups'}"
+    if acl == override_acl():
+        return "force changes of signed values"
     if acl == on_call_acl(application := acl.name.removeprefix(ON_CALL_PREFIX)):
         return f"read, cancel and rescue the runs of the application {application}"
     application = acl.name.removeprefix(APPLICATION_PREFIX)

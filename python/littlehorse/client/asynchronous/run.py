@@ -443,6 +443,7 @@ class AsyncRun(Generic[R]):
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
             result: The result with which the run continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
+                A `result` after a signed form needs it too, and the right `override-signatures`.
             migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
         """
         await self._connection.fetch_with(
@@ -450,7 +451,7 @@ class AsyncRun(Generic[R]):
         )
         self._may_be_replayed |= migrate
 
-    async def set_variable(self, name: str, value: Any) -> tuple[str, ...]:
+    async def set_variable(self, name: str, value: Any, *, force: bool = False) -> tuple[str, ...]:
         """Corrects a variable of a run that has failed, was stopped or is running.
 
         Later steps and attempts that no worker has yet use the new value, and a condition that waits for it is checked
@@ -460,9 +461,12 @@ class AsyncRun(Generic[R]):
         A failed run continues after `rescue`. The change appears in the history of the run, with the caller's name.
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
         has the wrong type, or if it is `*****` in place of a masked value.
+
+        Once a signed form has opened, it raises Conflict unless you pass `force`, which needs the right
+        `override-signatures`.
         """
         typed = await corrections(self._connection, self.wf_run_id, {name: value})
-        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name])
+        request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name], is_forced=force)
         await self._connection.fetch_with(lambda call: call("SetVariable", request))
         return await self._connection.fetch_with(partial(report_correction, wf_run_id=self.wf_run_id, name=name))
 
@@ -479,6 +483,7 @@ class AsyncRun(Generic[R]):
                 workflow.
             variables: New values to use from that step on.
             force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
+                A rerun with other values that keeps a signed form needs it too, and the right `override-signatures`.
             migrate: Whether the new run executes the latest version of the workflow, instead of that of this run.
         """
         try:
@@ -490,6 +495,7 @@ class AsyncRun(Generic[R]):
             thread_run_number=node.thread_run_number,
             position=node.position,
             avoids_repeats=not force,
+            is_forced=force,
             uses_latest=migrate,
             variables=await corrections(self._connection, self.wf_run_id, variables) if variables else None,
         )

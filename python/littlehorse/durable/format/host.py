@@ -122,6 +122,7 @@ class FrozenHost(Protocol):
     """`scope.host`."""
 
     run_id: str
+    starter: str
 
     def read_content(self, content: object, annotation: object, what: str) -> object:
         """Returns the JSON data of an event or a form as a value of a type. Raises SerdeException.

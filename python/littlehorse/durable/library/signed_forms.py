@@ -1,4 +1,4 @@
-"""Replaces `ask_signed`. It shares no loop with `ask`, whose frozen code is in the digests of released versions."""
+"""Replaces `ask_signed` and `started_by`. No loop is shared with `ask`, whose code is in released digests."""
 
 from __future__ import annotations
 
@@ -51,3 +51,7 @@ async def ask_signed(
     finally:
         if reminding is not None:
             reminding.cancel()
+
+
+def started_by() -> str:
+    return scope.host.starter or "anonymous"

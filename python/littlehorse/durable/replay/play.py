@@ -379,6 +379,7 @@ class Play(MemoryRun):
             self.moments.append(Moment(step_key, recorded, reaction, len(self._all_changes)))
         moment = self.moments[-1]
         fields: dict[str, Any] = {"key": request.key, "pausable": OPERATIONS_MAX if self.is_new else 0}
+        fields["starter"] = request.starter
         fields["scheduled"] = request.scheduled if request.HasField("scheduled") else None
         fields["paused_branches"] = () if resumes else self.last_state.notes.get("paused", ())
         corrected = {}

@@ -141,6 +141,8 @@ class RepairJob:
     own_workflows: list[str] = field(default_factory=list)
     # The type notes of `variables` in base64, because protobuf's JSON form omits them.
     type_notes: dict[str, str] = field(default_factory=dict)
+    # For a forced `rerun` with `variables`: its creator, if that may override signatures (06/E-5714).
+    overrider: str = ""
 
     @classmethod
     def from_json(cls, stored: StoredDefinition) -> RepairJob:
@@ -173,6 +175,7 @@ class RepairJob:
             "task",
             "preview",
             "has_masks",
+            "overrider",
         )
         content = {name: value for name, value in asdict(self).items() if name not in optional or value}
         content["told"] = content.pop("results")

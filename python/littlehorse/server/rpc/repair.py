@@ -74,6 +74,8 @@ CHOICES_SINCE = 18
 REPLAYS_SINCE = 19
 # First one whose servers know the operators of filters (07/E-5211).
 RANGES_SINCE = 21
+# First one that protects signed values (`SIGNED_VALUES`).
+SIGNED_VALUES_SINCE = 21
 
 _ACTIONS_OF_FIELDS = {
     "step": (RERUN,),
@@ -120,6 +122,7 @@ def create(services: Services, call: Call, request: CreateRepairRequest) -> Repa
         variables={name: MessageToDict(value) for name, value in request.variables.items()},
         type_notes=_type_notes(services, request),
         principal=call.principal if does == RERUN else "",
+        overrider=_overrider(services, call, request),
         migrates=request.migrates,
         cleanup=request.cleanup,
         task=_task(services, call, request),
@@ -168,6 +171,9 @@ def change(services: Services, call: Call, request: ChangeRepairRequest) -> Repa
         repair = RepairJob.from_json(stored)
         if repair.state == DONE:
             raise RpcError(Code.FAILED_PRECONDITION, f"Repair {repair.id!r} has already ended.")
+        if repair.overrider and state in (TRIAL, ACTIVE) and not call.profile.may_override_signatures:
+            text = "This repair may change signed values, so continuing it needs the right override-signatures."
+            raise RpcError(Code.PERMISSION_DENIED, text)
         repair.state, repair.rate = state or repair.state, _rate(request) or repair.rate
         repair.is_ended_early = repair.state == DONE
         update = MetadataChange(repair)
@@ -227,6 +233,14 @@ def _task(services: Services, call: Call, request: CreateRepairRequest) -> TaskS
     except ValueError as error:
         raise invalid(f"{error}.") from error
     return TaskSelection(task.name, task.since_ms, task.until_ms, list(task.where))
+
+
+def _overrider(services: Services, call: Call, request: CreateRepairRequest) -> str:
+    """Returns the caller's name if it forces new values, and may override signatures (06/E-5714)."""
+    is_overriding = request.force and bool(request.variables) and call.profile.may_override_signatures
+    if not is_overriding or earlier_members(services, SIGNED_VALUES_SINCE):
+        return ""
+    return call.profile.user_id or call.principal
 
 
 def _type_notes(services: Services, request: CreateRepairRequest) -> dict[str, str]:
@@ -310,7 +324,7 @@ def _to_message(repair: RepairJob) -> Repair:
         match.ClearField("value")
     fields = asdict(repair) | {"search": search, "variables": sorted(repair.variables)}
     del fields["parts"], fields["principal"], fields["rescues"], fields["has_masks"], fields["own_workflows"]
-    del fields["type_notes"]
+    del fields["type_notes"], fields["overrider"]
     fields |= {name: fields[name] or None for name in ("pending", "is_ended_early", "force", "migrates", "cleanup")}
     if repair.task is not None:
         del fields["task"]["where"]

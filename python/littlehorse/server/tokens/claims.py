@@ -25,12 +25,16 @@ def owner_of(claims: Claims, name: str, expires_at: int, groups_claims: Sequence
         raise rejected_token("Token cannot be used: the name of its owner is not valid Unicode")
     groups = {group for claim in groups_claims for group in _names(claim_at(claims, claim))}
     display_name = claims.get("name")
+    issuer = claims.get("iss")
+    subject = claims.get("sub")
     return TokenOwner(
         name,
         expires_at,
         sorted(groups - {""}),
         display_name if _is_text(display_name) else "",
         _has_omitted_groups(claims, groups_claims),
+        issuer.rstrip("/") if _is_text(issuer) else "",
+        subject if _is_text(subject) else "",
     )
 
 

@@ -50,13 +50,19 @@ class Engine:
         """The technical errors that no code has caught: those of runs without a parent, of cleanups and of handlers."""
 
     def start(
-        self, workflow: AnyWorkflow, inputs: Iterable[ActivationVariable], key: str, parent: ServedRun | None = None
+        self,
+        workflow: AnyWorkflow,
+        inputs: Iterable[ActivationVariable],
+        key: str,
+        starter: str,
+        parent: ServedRun | None = None,
     ) -> ServedRun:
         """Starts a run, unless its key has one."""
         name = key or f"{workflow.name}-{len(self.runs) + 1}".replace("_", "-")
         run_id = name if parent is None else f"{parent.id}_{name}"
         if run_id not in self.runs:
             self.runs[run_id] = ServedRun(self, self.catalog.version(workflow), run_id, parent)
+            self.runs[run_id].starter = starter
             self._call_workflow(self.runs[run_id], list(inputs))
         return self.runs[run_id]
 
@@ -86,6 +92,7 @@ class Engine:
         holdable = 0 if run.is_cancelled else _BLOCKED_OPERATIONS_MAX - len(run.blocked_operations)
         result = run.activate(
             self.now_ms,
+            starter=run.starter,
             is_rescued=run.is_rescued,
             cleans_up=run.is_abandoned,
             holdable=holdable,
@@ -240,13 +247,15 @@ class Engine:
             if run.depth + 1 >= _DEPTH_MAX:
                 run.fail(call, Failure.of_server("INTERNAL_ERROR", f"Runs can be nested {_DEPTH_MAX} deep", None))
                 return
-            run.children[number] = self.start(run.version.children[call.target], inputs_of(call.node), key, run)
+            run.children[number] = self.start(
+                run.version.children[call.target], inputs_of(call.node), key, run.starter, run
+            )
         run.children[number].parent_calls.append(call)
         self._report_to_parent(run.children[number], call)
 
     def _start_independent(self, run: ServedRun, call: OpenCall) -> None:
         key = call.node.run_child_wf.child_id.literal_value.str
-        started = self.start(run.version.children[call.target], inputs_of(call.node), key)
+        started = self.start(run.version.children[call.target], inputs_of(call.node), key, run.starter)
         if started.version.workflow.name == call.target:
             run.finish(call, _FINISHED, VariableValue(wf_run_id=run_id_of(started.id)))
         else:

@@ -55,6 +55,8 @@ class ServedRun(MemoryRun):
         self.version = version
         self.validated = version.validated
         self.parent = parent
+        self.starter = ""
+        """The name of the person who has started it, or the run that it derives from; empty if there is none."""
         self.parent_calls: list[OpenCall] = []
         """The calls of its parent that have waited for it. With a key, several can wait at once (03/E-5100)."""
         self.status: Status = "RUNNING"

@@ -40,6 +40,7 @@ class World:
 
     def __init__(self, _director: Director | None = None) -> None:
         self._attach(_director or Director(Engine(Catalog(), int(time.time()) * 1000)))
+        self._caller = ""
 
     def _attach(self, director: Director) -> None:
         self._director = director
@@ -116,6 +117,16 @@ class World:
 
     # ---- runs
 
+    @contextlib.contextmanager
+    def signed_in(self, user: str) -> Iterator[None]:
+        """Has a person start the runs within a `with` block, so that `started_by()` returns this name in them."""
+        outer_caller = self._caller
+        self._caller = user
+        try:
+            yield
+        finally:
+            self._caller = outer_caller
+
     def start(self, workflow: WorkflowDefinition[P, R], /, *args: P.args, **kwargs: P.kwargs) -> WorldRun[R]:
         """Starts a run, and executes it until it waits. `workflow.with_options(key=...)` gives it a key."""
         if not isinstance(workflow, WorkflowDefinition):
@@ -126,7 +137,7 @@ class World:
         variables = [ActivationVariable(name=name, value=value) for name, value in inputs.items()]
         if refusal := self._catalog.version(workflow).schemas.refusal_of_inputs(variables, is_from_workflow=False):
             raise InvalidRequest(refusal)
-        run = self._engine.start(workflow, variables, workflow.overrides.get("key") or "")
+        run = self._engine.start(workflow, variables, workflow.overrides.get("key") or "", self._caller)
         if run.version.workflow.name != workflow.name:
             raise Conflict(f"The key {run.id} belongs to a run of {run.version.workflow.name}")
         if run not in self._director.started:

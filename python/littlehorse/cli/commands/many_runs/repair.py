@@ -146,7 +146,9 @@ def _add_filters(parser: argparse.ArgumentParser, does: str) -> None:
             metavar="NAME=VALUE",
             help="a new value to use from that step on; repeatable (`--var` selects the runs)",
         )
-        parser.add_argument("--force", action="store_true", help="even if that repeats work that a run has completed")
+        parser.add_argument(
+            "--force", action="store_true", help="even if that repeats completed work, or changes signed values"
+        )
         parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
     unused = dict.fromkeys(("failure", "cause", "status", "step", "set"))
     parser.set_defaults(carry_out=create, does=does, skip=False, force=False, migrate=False, cleanup=False, **unused)

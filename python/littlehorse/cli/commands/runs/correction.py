@@ -63,6 +63,7 @@ def add_set_arguments(parser: argparse.ArgumentParser, output: argparse.Argument
     variable.add_argument(
         "--thread", type=whole_number, default=0, metavar="N", help="the thread that declares it (default: 0)"
     )
+    variable.add_argument("--force", action="store_true", help="even if a signed form has opened")
 
 
 def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
@@ -84,7 +85,9 @@ def add_rerun_arguments(parser: argparse.ArgumentParser) -> None:
         help="a new value to use from that step on; repeatable",
     )
     parser.add_argument(
-        "--force", action="store_true", help="even if that repeats other work, or keeps work that was undone"
+        "--force",
+        action="store_true",
+        help="even if that repeats other work, keeps work that was undone, or changes signed values",
     )
     parser.add_argument("--dry-run", action="store_true", help="only check it, and list the steps that would run again")
     parser.add_argument("--migrate", action="store_true", help="execute the latest version of the workflow")
@@ -104,6 +107,7 @@ def rerun(connection: Connection, arguments: argparse.Namespace) -> CommandResul
     repeats = describe_repeats(nodes, step.thread_run_number, step.position, has_failed=status in (ERROR, EXCEPTION))
     request = RerunWfRunRequest(wf_run_id=wf_run_id, thread_run_number=step.thread_run_number, position=step.position)
     request.avoids_repeats = not arguments.force
+    request.is_forced = arguments.force
     request.uses_latest = arguments.migrate
     declared = declared_variables(connection.call, wf_run_id, step.thread_run_number) if arguments.var else {}
     if arguments.var and step.thread_run_number:
@@ -156,6 +160,7 @@ def set_variable(connection: Connection, arguments: argparse.Namespace) -> Comma
     """Calls SetVariable, and says which tasks get the value, and how the run continues."""
     wf_run: WfRun = connection.call("GetWfRun", parse_wf_run_id(arguments.wf_run))
     request = SetVariableRequest(wf_run_id=wf_run.id, thread_run_number=arguments.thread, name=arguments.name)
+    request.is_forced = arguments.force
     request.value.CopyFrom(VariableValue() if arguments.null else _value(connection, wf_run, arguments))
     variable: Variable = connection.call_admin("SetVariable", request)
     note = "Steps that start from now on use the new value"

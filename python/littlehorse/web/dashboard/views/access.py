@@ -8,6 +8,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from littlehorse.connection.admin.owners import ON_CALL_PREFIX
 from littlehorse.connection.reads import if_permitted
+from littlehorse.definitions.spec_extensions import SIGNATURES_RIGHT
 from littlehorse.model import (
     ACLAction,
     ACLResource,
@@ -105,6 +106,8 @@ def _right(acl: ServerACL) -> str:
         return f"work in the inbox of {acl.name.removeprefix('inbox/') or 'their own groups'}"
     if (names, actions) == (["ACL_WORKFLOW"], ["READ", "RUN"]) and acl.name.startswith(ON_CALL_PREFIX):
         return f"see, cancel and rescue the runs of the application {acl.name.removeprefix(ON_CALL_PREFIX)}"
+    if (names, actions, acl.name) == (["ACL_WORKFLOW"], ["RUN"], SIGNATURES_RIGHT):
+        return "force changes of signed values"
     of_names = f" named {acl.name}" if acl.name else f" whose names begin with {acl.prefix}" if acl.prefix else ""
     if "ACL_ALL_RESOURCES" in names and "ALL_ACTIONS" in actions and not of_names:
         return "everything"

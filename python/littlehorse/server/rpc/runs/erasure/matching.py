@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 from google.protobuf.message import Message
 
+from littlehorse.connection.admin.signed_forms_pb2 import Account
 from littlehorse.model import Variable, VariableValue, VarNameAndVal
 from littlehorse.server.errors import invalid
-from littlehorse.server.internal.record_pb2 import ActivationRecord, VariableBefore, VariableChange
+from littlehorse.server.internal.record_pb2 import ActivationRecord, RunHistory, VariableBefore, VariableChange
 from littlehorse.server.rpc.runs.erasure import stored_objects
 from littlehorse.server.search.equal_scalars import equal_scalars
 from littlehorse.values.notes.format import notes_of
@@ -112,7 +113,12 @@ class Evidence:
             self._add_value(message.value, (message.var_name,), "the input of a task")
         elif isinstance(message, ActivationRecord):
             self._add_objects(stored_objects.text_of(message), "an object of the workflow")
+        elif isinstance(message, Account):
+            self._add_text(message.name, (), "the account of a signer or starter")
+            self._add_text(message.subject, (), "the account of a signer or starter")
         else:
+            if isinstance(message, RunHistory) and message.HasField("starter"):  # 06/E-5725
+                self._add_scalar(VariableValue(str=message.starter.name), ("started_by",), "its start", True)
             for field, content in message.ListFields():
                 if field.name not in _WITHOUT_DATA:
                     self._add_field(content, place, is_variable=(kind, field.name) in _VARIABLE_MAPS)
