@@ -1,12 +1,14 @@
 """The owners and the signatures that a release has stored still apply."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import grpc
 import pytest
 
-from littlehorse.client import Client, NotAllowed
+from littlehorse.cli.main import main
+from littlehorse.client import Client, Conflict, NotAllowed
 from littlehorse.config import LHConfig
 from littlehorse.workflow import Workflow
 from tests.released import copies
@@ -36,6 +38,28 @@ def test_the_second_signature_needs_another_person(client: Client) -> None:
     form.complete("counsel", program.SignOff(True))
     with serving(program.payout.task_functions()):
         assert client.run("payout").result(timeout=DEADLINE_SECONDS) == "controller and counsel"
+
+
+@pytest.mark.usefixtures("client")
+def test_the_export_has_a_stored_signature(capsys: pytest.CaptureFixture[str]) -> None:
+    """06/E-5770. It does not pass the present values off as those that the signer saw."""
+    for selection in (["payout"], ["--earliest", "2020-01-01"]):
+        with pytest.raises(SystemExit, match="0"):
+            main(["signatures", "export", *selection, "--output", "json"])
+        [signature] = json.loads(capsys.readouterr().out)["signatures"]
+        assert (signature["signer"], signature["answer"]) == ("controller", {"approved": True})
+        assert (signature["values"], signature["subject"], signature["changes"]) == (None, None, [])
+
+
+def test_a_stored_signature_protects_the_values_of_its_run(client: Client) -> None:
+    """06/E-5710."""
+    run = client.run("payout")
+    with pytest.raises(Conflict, match="A signed form covers"):
+        run.set_variable("requester", "somebody")
+    with pytest.raises(Conflict, match="A signed form covers"):
+        run.rerun(make.form_of(client, "legal").form, variables={"requester": "somebody"})
+    run.set_variable("requester", "somebody", force=True)
+    assert run.variable("requester") == "somebody"
 
 
 @pytest.mark.usefixtures("client")
