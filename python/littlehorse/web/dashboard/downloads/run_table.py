@@ -10,8 +10,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.connection.admin.admin_pb2 import WfRunRow
 from littlehorse.model import ERROR, EXCEPTION, LHStatus, VariableValue
+from littlehorse.text.csv_table import Cell, csv_table
 from littlehorse.text.run_ids import run_name
-from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
 from littlehorse.web.dashboard.json_view import to_milliseconds, value_text, version
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.rows import title_variables, wait_reason_rows
