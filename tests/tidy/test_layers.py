@@ -89,7 +89,12 @@ LAYERS: dict[str, Sequence[str]] = {
         "failover transport step_workers",
         "settings",
     ),
-    "runs.": ("display failed_handlers replays versions titles search", "calls", "story", "arguments fallback"),
+    "runs.": (
+        "display failed_handlers replays versions titles search signatures",
+        "calls",
+        "story",
+        "arguments fallback",
+    ),
     "values.": (
         "compat raised",
         "compiled",

@@ -50,6 +50,7 @@ COMMANDS = (
     Command("watch", "runs.waiting", "add_watch_arguments", "watch"),
     Command("result", "runs.waiting", function="result"),
     Command("logs", "runs.logs", function="logs"),
+    Command("export-signatures", "runs.signatures", function="export"),
     Command("schedule", "schedule", function="schedule"),
     Command("change-schedule", "schedule", "add_change_arguments"),
     Command("get", "get"),

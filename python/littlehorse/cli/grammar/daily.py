@@ -64,6 +64,10 @@ _USER_TASKS = Noun("user-tasks", "find, assign and complete work for people", (
     Verb("comment", "user-task comment", "add a comment to a user task", "order-1/0-3 --user clerk --text called"),
 ))
 
+_SIGNATURES = Noun("signatures", "export who has signed which values, for auditors", (
+    Verb("export", "export-signatures", "print the signatures of a run or a period as CSV or JSON", "--earliest 30d"),
+))
+
 _EVENTS = Noun("events", "send events to runs, and find them", (
     Verb("send", "post event", "send an event to one run", "order-1 paid 9.5"),
     Verb("list", "list external-events", "list the events that were sent to a run", "order-1"),
@@ -128,7 +132,10 @@ GROUPS: dict[str, tuple[Noun | Verb, ...]] = {
         Verb("dashboard", "dashboard", "serve the dashboard of a server"),
         Verb("mcp", "mcp", "offer workflows as tools to language-model assistants", "--workflow order"),
     ),
-    "Runs": (_RUNS, _STEPS, _VARIABLES, _TASKS, _USER_TASKS, _EVENTS, _CORRELATED_EVENTS, _WORKFLOW_EVENTS, _SCHEDULES),
+    "Runs": (
+        _RUNS, _STEPS, _VARIABLES, _TASKS, _USER_TASKS, _SIGNATURES, _EVENTS, _CORRELATED_EVENTS, _WORKFLOW_EVENTS,
+        _SCHEDULES,
+    ),
     "Many runs": (
         _REPAIRS,
         _BULK_JOBS,

@@ -11,4 +11,5 @@
 | `answers.py` | the form of a user task |
 | `catalog.py` | finds workflows on the server |
 | `descriptions.py` | runs and user tasks as JSON |
+| `signature_export.py` | signatures as JSON and as CSV, for auditors |
 """

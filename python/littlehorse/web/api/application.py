@@ -15,7 +15,18 @@ from starlette.types import Receive, Scope, Send
 
 from littlehorse.client.errors import ClientError, InvalidRequest
 from littlehorse.values.converter import ValueMismatch
-from littlehorse.web.api import events, lists, openapi, run_calls, run_search, runs, schedules, starts, user_tasks
+from littlehorse.web.api import (
+    events,
+    lists,
+    openapi,
+    run_calls,
+    run_search,
+    runs,
+    schedules,
+    signatures,
+    starts,
+    user_tasks,
+)
 from littlehorse.web.api.connection import Access
 from littlehorse.web.api.operation import Call, Operation, Services
 from littlehorse.web.api.responses import Problem, problem_of
@@ -32,6 +43,7 @@ OPERATIONS: list[Operation] = [
     *lists.OPERATIONS,
     *events.OPERATIONS,
     *user_tasks.OPERATIONS,
+    *signatures.OPERATIONS,
     *schedules.OPERATIONS,
     *deliveries.OPERATIONS,
     Operation(

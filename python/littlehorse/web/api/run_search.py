@@ -58,8 +58,8 @@ async def _read(call: Call, name: str, read: Callable[[AsyncRunSearch], Awaitabl
     async def search(workflow: WorkflowInterface | None) -> T:
         request = SearchWfRunRequest(
             wf_spec_name=name,
-            earliest_start=_timestamp(call.query.get("earliest")),
-            latest_start=_timestamp(call.query.get("latest")),
+            earliest_start=timestamp_of(call.query.get("earliest")),
+            latest_start=timestamp_of(call.query.get("latest")),
             variable_filters=_variable_filters(call, workflow),
         )
         request = with_statuses(request, call.query.get("status", ()))
@@ -78,7 +78,8 @@ async def _read(call: Call, name: str, read: Callable[[AsyncRunSearch], Awaitabl
     return await search(None)
 
 
-def _timestamp(text: str | None) -> Timestamp | None:
+def timestamp_of(text: str | None) -> Timestamp | None:
+    """Converts a parameter that was checked against `TIME`."""
     if text is None:
         return None
     # Times in the first and last hours of the calendar may be outside it in UTC.

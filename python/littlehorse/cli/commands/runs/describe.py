@@ -8,14 +8,15 @@ from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from littlehorse.cli.access.connection import Connection
-from littlehorse.cli.display.output import Block, CommandResult, FieldList, Table
+from littlehorse.cli.display.output import Block, CommandResult, FieldList, Sentences, Table
 from littlehorse.cli.display.repair_advice import repair_advice
 from littlehorse.cli.display.show import end_text, wf_spec_id
 from littlehorse.cli.display.source_listing import Listing, listings
 from littlehorse.cli.display.wait_reasons import reasons
 from littlehorse.cli.input.values import parse_wf_run_id, time_text, value_text
 from littlehorse.cli.parser import add_command
-from littlehorse.connection.admin.admin_pb2 import WfRunHistory
+from littlehorse.client.catalog.signature_export import answer_texts
+from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
 from littlehorse.connection.admin.scheduled_time import origin_text
 from littlehorse.connection.reads import ABSENT_CODES, UNIMPLEMENTED, find
 from littlehorse.definitions.spec_extensions import ACTIVATION_NODE
@@ -39,6 +40,7 @@ from littlehorse.runs.display.step_tree import short_value
 from littlehorse.runs.display.terminal import heading, one_line
 from littlehorse.runs.failed_handlers import advice_for, state_of
 from littlehorse.runs.fallback.names import node_title
+from littlehorse.runs.signatures import RunSignatures, change_text, read_run_signatures, signer_text
 from littlehorse.runs.story import ARCHIVED_THREADS, RunData, Story, describe_run, fetch_run_data
 from littlehorse.runs.story.checkpoints import fetch_checkpoints
 from littlehorse.runs.story.corrections import describe_tasks
@@ -47,6 +49,7 @@ from littlehorse.runs.story.inputs import RunInputs, fetch_inputs
 from littlehorse.runs.story.outcome import root_failure
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.readers.durations import duration_text
+from littlehorse.values.readers.timestamps import from_milliseconds
 
 LOG_ENTRIES_MAX = 10
 _HANDLERS_SHOWN = 5
@@ -93,7 +96,9 @@ def describe_wf_run(connection: Connection, arguments: argparse.Namespace) -> Co
     else:
         steps, notes = _threads(data, story, has_all_steps=arguments.all)
     notes = _notes(story, history, notes)
-    return CommandResult(_messages(data), [head, *source, *steps, *_corrections(history)], "\n".join(notes))
+    signatures = _signatures(story, read_run_signatures(connection.call, data.user_tasks, history))
+    blocks: list[Block] = [head, *source, *steps, *_corrections(history), *signatures]
+    return CommandResult(_messages(data), blocks, "\n".join(notes))
 
 
 def _in_python(value: VariableValue) -> str:
@@ -207,6 +212,30 @@ def _corrections(history: WfRunHistory) -> list[Table]:
         for it in history.corrections
     ]
     return [Table(["CORRECTED", "BEFORE", "NOW", "TIME", "BY"], rows)] if rows else []
+
+
+def _signatures(story: Story, found: RunSignatures) -> list[Block]:
+    """Returns who has signed the forms of the run, and the values that were changed after they had opened."""
+    rows = [_signature_row(signature.form) for signature in found.signatures]
+    table = Table(["SIGNED BY", "GROUP", "TIME", "ANSWER"], rows, complete=["SIGNED BY"])
+    blocks: list[Block] = [table] if rows else []
+    lines = [f"Earlier signatures are in: lh signatures export {run_name(story.id)}"] if found.has_more else []
+    if found.changes:
+        lines.append(f"{found.warning()}:")
+    for change in found.changes:
+        lines.append(f"{time_text(from_milliseconds(change.time_ms))}  {one_line(change_text(change))}")
+    return [*blocks, Sentences(lines)] if lines else blocks
+
+
+def _signature_row(form: InboxTask) -> list[str]:
+    answer = ", ".join(f"{name} = {text}" for name, text in answer_texts(form).items())
+    time = time_text(from_milliseconds(form.signature.time_ms))
+    return [
+        signer_text(form.signature),
+        form.task.user_group,
+        time,
+        f"refused: {answer}" if form.repeated_as else answer,
+    ]
 
 
 def _messages(data: RunData) -> dict[str, Message]:

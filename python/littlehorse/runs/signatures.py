@@ -1,0 +1,135 @@
+"""Reads the signatures of forms, and finds the values that were changed after each form had opened (06/E-5771)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from littlehorse.connection.admin.admin_pb2 import InboxTask, WfRunHistory
+from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange, FormSignature
+from littlehorse.connection.reads import ABSENT_CODES, Call, find, ignoring
+from littlehorse.model import DONE, UserTaskRun, UserTaskRunId, VariableValue, WfRunId
+from littlehorse.runs.story.run_data import without_rescue
+from littlehorse.text.run_ids import run_name
+from littlehorse.values.readers.variables import value_text
+
+SHOWN_FORMS_MAX = 20
+"""The description of a run reads only this many of its latest answered forms, because each costs a call."""
+_VALUE_LENGTH_MAX = 200
+"""Longer values are cut in sentences."""
+
+
+@dataclass(frozen=True, slots=True)
+class Signature:
+    """An answered signed form, with the history of its run and the changes since it opened, oldest first."""
+
+    form: InboxTask
+    history: WfRunHistory
+    changes: list[ForcedChange]
+
+    def precedes(self, change: ForcedChange) -> bool:
+        """Returns whether the signer cannot have known of a change."""
+        return self.form.signature.time_ms <= change.time_ms
+
+
+@dataclass(frozen=True, slots=True)
+class RunSignatures:
+    """What the description of a run shows. `has_more` is set if the run has more answered forms than were read."""
+
+    signatures: list[Signature]
+    changes: list[ForcedChange]
+    has_more: bool
+
+    def warning(self) -> str:
+        """Returns the sentence that introduces the changes, without a full stop; empty if there are none."""
+        if any(signature.precedes(change) for signature in self.signatures for change in signature.changes):
+            return "Values were changed after a signature"
+        return "Values were changed after a signed form had opened" if self.changes else ""
+
+
+def answer_time_ms(task: UserTaskRun) -> int:
+    """Returns when a form was answered, which is the time of its signature."""
+    answers = (event.time for event in task.events if event.HasField("completed"))
+    return next(answers, task.scheduled_time).ToMilliseconds()
+
+
+def read_signatures(call: Call, ids: Iterable[UserTaskRunId]) -> Iterator[Signature]:
+    """Yields the signatures of these forms. Skips the forms that have none, and those that were deleted meanwhile."""
+    histories: dict[str, WfRunHistory] = {}
+
+    def history_of(id: WfRunId) -> WfRunHistory:
+        name = run_name(id)
+        if name not in histories:
+            histories[name] = find(call, "GetWfRunHistory", without_rescue(id)) or WfRunHistory()
+        return histories[name]
+
+    for id in ids:
+        form: InboxTask | None = find(call, "GetInboxTask", id)
+        if form is None or not form.HasField("signature"):
+            continue
+        opened_ms = form.task.scheduled_time.ToMilliseconds()
+        changes = [change for change in form.forced_changes if change.time_ms >= opened_ms]
+        # Earlier releases have accepted corrections without force, so only the histories have those.
+        forced = {(change.time_ms, change.name) for change in changes}
+        for run in _with_ancestors(id.wf_run_id):
+            later = (change for change in _corrections(run, history_of(run)) if change.time_ms > opened_ms)
+            changes += (change for change in later if (change.time_ms, change.name) not in forced)
+        yield Signature(form, history_of(id.wf_run_id), _without_repetitions(changes))
+
+
+def read_run_signatures(call: Call, tasks: Iterable[UserTaskRun], history: WfRunHistory) -> RunSignatures:
+    """Returns the latest signatures among the user tasks of a run; none if the caller may not read them."""
+    answered = sorted((task for task in tasks if task.status == DONE), key=answer_time_ms)
+    signatures: list[Signature] = []
+    with ignoring(*ABSENT_CODES):
+        signatures += read_signatures(call, (task.id for task in answered[-SHOWN_FORMS_MAX:]))
+    changes = [*history.forced_changes, *(change for signature in signatures for change in signature.changes)]
+    has_more = bool(signatures) and len(answered) > SHOWN_FORMS_MAX
+    return RunSignatures(signatures, _without_repetitions(changes), has_more)
+
+
+def signer_text(signature: FormSignature) -> str:
+    """Names the signer, and the caller that has acted for the signer."""
+    return f"{signature.actor} on behalf of {signature.user}" if signature.actor else signature.user
+
+
+def change_text(change: ForcedChange) -> str:
+    """Describes a change in a sentence, without its time and without a full stop."""
+    value = _short(change.value)
+    if change.kind == ForcedChange.SUPPLIED_RESULT:
+        return f"{change.principal} supplied {value} as the result of {change.name}"
+    text = f"{change.principal} changed {change.name} from {_short(change.before)} to {value}"
+    return f"{text} in the rerun {run_name(change.wf_run_id)}" if change.kind == ForcedChange.RERUN else text
+
+
+def _short(value: VariableValue) -> str:
+    text = value_text(value) if value.WhichOneof("value") else "nothing"
+    return text if len(text) <= _VALUE_LENGTH_MAX else f"{text[:_VALUE_LENGTH_MAX]}…"
+
+
+def _with_ancestors(id: WfRunId) -> Iterator[WfRunId]:
+    yield id
+    while id.HasField("parent_wf_run_id"):
+        id = id.parent_wf_run_id
+        yield id
+
+
+def _corrections(id: WfRunId, history: WfRunHistory) -> Iterator[ForcedChange]:
+    for correction in history.corrections:
+        yield ForcedChange(
+            kind=ForcedChange.CORRECTION,
+            time_ms=correction.time.ToMilliseconds(),
+            principal=correction.principal,
+            wf_run_id=id,
+            name=correction.name,
+            before=correction.before,
+            value=correction.value,
+        )
+
+
+def _without_repetitions(changes: Iterable[ForcedChange]) -> list[ForcedChange]:
+    """Orders changes by time. Of several reports of one change, it keeps the first."""
+    found: dict[tuple[int, str, str], ForcedChange] = {}
+    for change in changes:
+        found.setdefault((change.time_ms, change.name, run_name(change.wf_run_id)), change)
+    return sorted(found.values(), key=lambda change: change.time_ms)
