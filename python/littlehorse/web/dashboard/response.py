@@ -70,4 +70,8 @@ def server_error_response(error: grpc.RpcError) -> Response:
         message = f"The server cannot be reached: {message}"
     elif (reason := refusal_reason(error)).code == "NOT_FOUND" and reason.parameters.get("kind") == "WfRun":
         message = f"There is no run {reason.parameters.get('id', 'with this id')}."
+    elif reason.code == "SIGNED_VALUES":
+        message = message.replace("WfRun ", "the run ", 1)
+        if code is grpc.StatusCode.FAILED_PRECONDITION:  # the page then offers to force the change
+            return error_response(_STATUS[code], reason.code, message)
     return error_response(_STATUS.get(code, 502), code.name, message)

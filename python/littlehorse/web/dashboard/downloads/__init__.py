@@ -10,10 +10,15 @@ from datetime import UTC, datetime
 from google.protobuf import json_format
 from google.protobuf.message import Message
 
+from littlehorse.client.catalog.signature_export import csv_parts, json_parts
+from littlehorse.model import WfRunId
 from littlehorse.runs.story import fetch_run_data
+from littlehorse.text.csv_table import BYTE_ORDER_MARK
 from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.downloads.csv_table import Cell, csv_table
+from littlehorse.web.dashboard.downloads.form_file import download_form_file
 from littlehorse.web.dashboard.downloads.run_table import create_run_table
+from littlehorse.web.dashboard.downloads.signatures import signature_pages
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import Response
 from littlehorse.web.dashboard.run_pages import run_counts
@@ -46,8 +51,7 @@ def download_run(client: ServerClient, query: Query) -> Response:
         else json_format.MessageToDict(found)
         for name, found in messages.items()
     }
-    name = _UNSAFE.sub("-", run_name(data.run.id))[:_NAME_LENGTH_MAX]
-    return _file(f"run-{name}.json", json.dumps(content, ensure_ascii=False, indent=2))
+    return _file(f"run-{_safe_name(data.run.id)}.json", json.dumps(content, ensure_ascii=False, indent=2))
 
 
 def download_numbers(client: ServerClient, _query: Query) -> Response:
@@ -69,8 +73,24 @@ def download_numbers(client: ServerClient, _query: Query) -> Response:
 
 def download_runs(client: ServerClient, query: Query) -> Response:
     """Returns the list of runs with the filters of the page, as CSV for spreadsheets."""
-    # Some spreadsheets read UTF-8 only after this mark.
-    return _file("runs.csv", "\ufeff" + create_run_table(client, query))
+    return _file("runs.csv", BYTE_ORDER_MARK + create_run_table(client, query))
+
+
+def download_signatures_csv(client: ServerClient, query: Query) -> Response:
+    """Returns the signatures of the run `id` and its descendants, as CSV for spreadsheets."""
+    id = query.run_id()
+    table = "".join(csv_parts(signature_pages(client, id)))
+    return _file(f"signatures-{_safe_name(id)}.csv", BYTE_ORDER_MARK + table)
+
+
+def download_signatures_json(client: ServerClient, query: Query) -> Response:
+    """Returns the same signatures as JSON."""
+    id = query.run_id()
+    return _file(f"signatures-{_safe_name(id)}.json", "".join(json_parts(signature_pages(client, id))))
+
+
+def _safe_name(id: WfRunId) -> str:
+    return _UNSAFE.sub("-", run_name(id))[:_NAME_LENGTH_MAX]
 
 
 def _file(name: str, text: str) -> Response:
@@ -79,7 +99,10 @@ def _file(name: str, text: str) -> Response:
 
 
 DOWNLOADS: dict[str, Callable[[ServerClient, Query], Response]] = {
+    "form-file": download_form_file,
     "run": download_run,
     "runs": download_runs,
     "numbers": download_numbers,
+    "signatures.csv": download_signatures_csv,
+    "signatures.json": download_signatures_json,
 }

@@ -44,6 +44,7 @@ _VIEWS: dict[str, View] = {
     "log": calls.view_log,
     "step": run.view_step,
     "moment": run_history.view_moment,
+    "signatures": run_history.view_signatures,
     "text": run.view_text,
     "diagram": diagram.view,
     "timeline": timeline.view,

@@ -7,6 +7,7 @@ from typing import Any
 
 from littlehorse.client.repairs import pending_cleanup
 from littlehorse.model import (
+    DONE,
     ERROR,
     NodeRun,
     NodeRunId,
@@ -87,6 +88,7 @@ def view(client: ServerClient, query: Query) -> dict[str, Any]:
         ],
         "traceback": to_json_value(failure_traceback(client.call, story), DETAIL_TEXT_MAX),
         "events": to_json_value(story.unclaimed_events, LIST_TEXT_MAX),
+        "answeredForms": sum(task.status == DONE for task in data.user_tasks),
         "children": _children(client, run),
         **run_history(client, run.id, story.status),
         "stepsLeftOut": left_out,

@@ -1,17 +1,21 @@
-"""How a run was at an earlier step, and how users have corrected it: other values, and reruns."""
+"""How a run was at an earlier step, who has signed it, and how users have corrected it: other values, and reruns."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from littlehorse.client.catalog.signature_export import answer_texts
 from littlehorse.connection.admin.admin_pb2 import WfRunHistory, WfRunMoment
 from littlehorse.connection.admin.scheduled_time import origin_text
-from littlehorse.model import NodeRunId, VariableValue, WfRunId, WfSpecId
+from littlehorse.connection.reads import all_results, if_permitted
+from littlehorse.model import ListUserTaskRunRequest, NodeRunId, UserTaskRun, VariableValue, WfRunId, WfSpecId
 from littlehorse.runs.failed_handlers import state_of
 from littlehorse.runs.fallback.names import is_generated, is_internal, node_title
+from littlehorse.runs.signatures import Signature, change_text, read_run_signatures, signer_text
 from littlehorse.runs.story.corrections import describe_tasks, unreached
 from littlehorse.runs.story.event_schema import variable_schema
 from littlehorse.runs.story.program import variable_title
+from littlehorse.runs.story.run_data import fetch_history
 from littlehorse.runs.versions import version_of_rerun
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter.json_schema import WRAPPED
@@ -42,6 +46,7 @@ def run_history(client: ServerClient, wf_run_id: WfRunId, status: str) -> dict[s
             }
             for it in history.corrections
         ],
+        "forcedChanges": len(history.forced_changes),
         "origin": {"run": run_name(origin.wf_run_id), "step": node_title(origin.node_name)}
         if history.HasField("origin")
         else None,
@@ -98,3 +103,36 @@ def view_moment(client: ServerClient, query: Query) -> dict[str, Any]:
         "rerunVersion": version_of_rerun(client.call, client.call("GetWfRun", step.wf_run_id).wf_spec_id),
         "unknown": [name for name in moment.unknown_variables if not is_generated(name)],
     }
+
+
+def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
+    """Returns the latest signatures of the run `id`, and all changes."""
+    id = query.run_id()
+    request = ListUserTaskRunRequest(wf_run_id=id)
+    tasks: list[UserTaskRun] = if_permitted(lambda: all_results(client.call, "ListUserTaskRuns", request), [])
+    found = read_run_signatures(client.call, tasks, fetch_history(client.call, id))
+    return {
+        "signatures": [_signature(signature) for signature in found.signatures],
+        "hasMore": found.has_more,
+        "warning": found.warning(),
+        "changes": [{"text": change_text(change), "time": change.time_ms} for change in found.changes],
+    }
+
+
+def _signature(signature: Signature) -> dict[str, object]:
+    form = signature.form
+    shown = form.title_values if form.has_recorded_values else ()
+    return {
+        "task": form.task.id.user_task_guid,
+        "signer": signer_text(form.signature),
+        "group": form.task.user_group,
+        "time": form.signature.time_ms,
+        "values": [_named(each.name, each.value) for each in shown],
+        "answer": [_named(name, VariableValue(str=text)) for name, text in answer_texts(form).items()],
+        "isRefused": bool(form.repeated_as),
+        "isChanged": any(map(signature.precedes, signature.changes)),
+    }
+
+
+def _named(name: str, value: VariableValue) -> dict[str, object]:
+    return {"name": name, "value": to_json_value(value, LIST_TEXT_MAX)}

@@ -5,6 +5,7 @@ import { go, read, to } from "./address";
 import { type Draft, useDraft } from "./drafts";
 import { Fields, type FieldSpec } from "./fields";
 import { kindWord } from "./diagram/shapes";
+import { useOverride } from "./pages/signatures";
 import { Action, Moment, Values, Waiting } from "./parts";
 import { runId, submit, useView, type View } from "./server";
 import type { Named, Run, Value, Variable } from "./shapes";
@@ -34,17 +35,21 @@ export function Correction({ run, thread, variables }: { run: Run; thread: numbe
   const declared = declaredIn(run, [thread]);
   const draft = useDraft(`correction ${run.id} ${thread}`, maskedNames(declared));
   const [name, choose] = useState(Object.keys(draft.texts)[0] ?? "");
+  const override = useOverride();
   if (!["RUNNING", "HALTED", "ERROR"].includes(run.status) || !declared.length) return null;
   const chosen = declared.find((variable) => variable.name === name);
   if (!chosen) return <VariableChoice label="Correct" of={declared} choose={choose} />;
   const close = () => {
     draft.discard();
+    override.reset();
     choose("");
   };
-  const act = () => draft.check(submit("SetVariable", { wfRunId: runId(run.id), threadRunNumber: thread, name }, draft.texts));
+  const request = { wfRunId: runId(run.id), threadRunNumber: thread, name, isForced: override.isForced };
+  const act = () => draft.check(override.watch(submit("SetVariable", request, draft.texts)));
   return (
     <div class="inline-form stacked">
       <Fields fields={[fieldOf(chosen, variables, "Later steps use it, and so do attempts that no worker has yet.")]} draft={draft} />
+      {override.choice}
       <p class="actions"><Action isMain act={act} done={close}>Correct it</Action><button type="button" onClick={close}>Cancel</button></p>
     </div>
   );
@@ -151,13 +156,16 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
   const [isOpen, open] = useState(Object.keys(draft.texts).length > 0);
   const [isForced, force] = useState(false);
   const [usesLatest, chooseLatest] = useState(false);
+  const override = useOverride();
   if (!isOpen) return <p><button type="button" class={isMain ? "main" : undefined} onClick={() => open(true)}>Rerun from here</button></p>;
   const close = () => {
     draft.discard();
+    override.reset();
     open(false);
   };
   const act = async () => {
-    const { id } = await draft.check(submit<{ id: { id: string } }>("RerunWfRun", { wfRunId: runId(run.id), threadRunNumber: thread, position, avoidsRepeats: !isForced, usesLatest }, draft.texts));
+    const request = { wfRunId: runId(run.id), threadRunNumber: thread, position, avoidsRepeats: !isForced, usesLatest, isForced: override.isForced };
+    const { id } = await draft.check(override.watch(submit<{ id: { id: string } }>("RerunWfRun", request, draft.texts)));
     close();
     go("run", { id: id.id });
   };
@@ -166,6 +174,7 @@ export function Rerun({ isMain, ...place }: Place & { isMain: boolean }) {
       <p>A new run keeps the results of all earlier steps, and executes this step and the later ones again.</p>
       <RerunValues place={place} declared={declared} draft={draft} usesLatest={usesLatest} chooseLatest={chooseLatest} />
       <label><input type="checkbox" checked={isForced} onChange={(event) => force(event.currentTarget.checked)} /> Force it, even if it repeats other work or keeps work that was undone</label>
+      {override.choice}
       <p class="actions"><Action isMain act={act}>Start the rerun</Action><button type="button" onClick={close}>Cancel</button></p>
     </div>
   );

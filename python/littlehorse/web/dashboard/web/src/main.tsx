@@ -16,6 +16,7 @@ import { connect, useConnection } from "./server";
 import { stored } from "./stored";
 import "./style.css";
 import "./inbox/inbox.css";
+import "./pages/signatures.css";
 import { showEverything } from "./text";
 
 // The frame of the previous visit, so that a page need not wait for the profile. It grants nothing.

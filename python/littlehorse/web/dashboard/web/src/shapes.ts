@@ -120,7 +120,7 @@ export interface Run {
   corrections: { name: string; thread: number; before: Value; value: Value; time: number; principal: string; tasks: string[] }[];
   positions: { thread: number; position: number; state: string; lines: SourceLine[] }[]; traceback: string;
   trace?: { id: string; url: string | null } | null;
-  stepsLeftOut: number; threadsLeftOut: number;
+  stepsLeftOut: number; threadsLeftOut: number; answeredForms: number; forcedChanges: number;
 }
 
 export interface Attempt {

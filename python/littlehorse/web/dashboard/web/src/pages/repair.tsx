@@ -208,11 +208,13 @@ function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, 
   const declared = data?.workflow.threads[0]?.variables.filter(({ isInherited }) => !isInherited) ?? [];
   const draft = useDraft(`rerun-all ${filter.workflow}`, maskedNames(declared));
   const [chosen, choose] = useState("");
+  const [isForced, force] = useState(false);
   if (!data) return <Waiting error={error} />;
   const steps = data.workflow.threads.flatMap((thread) => thread.nodes).filter((node) => !isPoint(node));
   const step = chosen || (steps.find(({ title }) => title === filter.step)?.name ?? "");
+  const hasValues = Object.keys(draft.texts).length > 0;
   const act = async () => {
-    await begin({ step, texts: draft.texts, zone: zoneName(), mark: decimalMark() });
+    await begin({ step, force: hasValues && isForced, texts: draft.texts, zone: zoneName(), mark: decimalMark() });
     draft.discard();
   };
   return (
@@ -223,6 +225,7 @@ function RerunPlan({ filter, button, begin, hasTask }: { filter: Record<string, 
         {steps.map(({ name, title, lines }) => <option key={name} value={name}>{[title, ...lines.map(([, line]) => line)].join(":")}</option>)}
       </select></label>
       <ValueChanges declared={declared} values={[]} draft={draft} />
+      {hasValues && <Choice isOn={isForced} set={force}>Force it, even if it overrides signatures or repeats completed work</Choice>}
       <Action isMain act={act}>{button}</Action>
     </form>
   );

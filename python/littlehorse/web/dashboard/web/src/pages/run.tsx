@@ -16,6 +16,7 @@ import { Action, Ago, Blank, Moment, Section, Status, statusWord, tone, Trouble,
 import { Progress } from "../progress";
 import { Choice, FailedHandlers, RescueActions } from "./rescue";
 import { RetryNow } from "./retries";
+import { Signatures } from "./signatures";
 import { isCancelled, sentence, shownStatus } from "../rows";
 import { apiAddress, runId, submit, useView, write } from "../server";
 import type { Run, WaitReason, Step, Thread, Value } from "../shapes";
@@ -71,6 +72,7 @@ export function RunPage({ fields }: { fields: URLSearchParams }) {
       {[...new Set([holder, shown])].flatMap((one) => one?.variables.map(({ name, value, conversation }) => conversation && (
         <Conversation key={`${data.id} ${one.number} ${name}`} run={data.id} thread={one.number} name={name} value={value} latest={conversation} />
       )))}
+      <Signatures run={data} />
       <Progress key={data.id} run={data} />
       <History run={data} thread={thread} position={position} fields={fields} />
       {variables.length > 0 && <Section title="Variables"><Values of={variables} /><Corrections run={data} /><Correction key={`${data.id} ${holder!.number}`} run={data} thread={holder!.number} variables={variables} /></Section>}

@@ -1,0 +1,75 @@
+// The signatures on the page of a run, and the choice to change values in spite of them.
+
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { Moment, Section, Trouble, Values } from "../parts";
+import { apiAddress, type ApiError, useView } from "../server";
+import type { Named, Run } from "../shapes";
+import { Choice } from "./rescue";
+
+interface Signature {
+  task: string; signer: string; group: string; time: number; values: Named[]; answer: Named[]; isRefused: boolean; isChanged: boolean;
+}
+
+interface RunSignatures { signatures: Signature[]; hasMore: boolean; warning: string; changes: { text: string; time: number }[] }
+
+/** Says who has signed which values, and what has changed since. */
+export function Signatures({ run }: { run: Run }) {
+  // The view costs a call for each form, so it is polled slowly. A new answer or change gives it another address.
+  const events = run.answeredForms + run.forcedChanges;
+  const { data, error } = useView<RunSignatures>(events ? "signatures" : "", { id: run.id, events: String(events) }, 30);
+  if (!data) return <Trouble error={error} />;
+  if (!data.signatures.length && !data.changes.length) return null;
+  const download = (form: string) => <a href={apiAddress(`download/signatures.${form}`, { id: run.id })} download>{form.toUpperCase()}</a>;
+  return (
+    <Section title="Signatures" aside={<span class="soft">Export as {download("csv")} or {download("json")}</span>}>
+      {data.warning && (
+        <div class="signed-changes" role="alert">
+          <strong>{data.warning}.</strong>
+          <ul>{data.changes.map(({ text, time }, index) => <li key={index}><bdi>{text}</bdi>, <Moment at={time} /></li>)}</ul>
+        </div>
+      )}
+      {data.hasMore && <p class="soft">These are the latest signatures. The export has all of them.</p>}
+      <ul class="run-signatures">{data.signatures.map((signature) => <SignatureCard key={signature.task} of={signature} />)}</ul>
+    </Section>
+  );
+}
+
+function SignatureCard({ of: { signer, group, time, values, answer, isRefused, isChanged } }: { of: Signature }) {
+  return (
+    <li>
+      <p><strong>Signed by <bdi>{signer}</bdi></strong>{group && <> for <bdi>{group}</bdi></>}<span class="soft">, <Moment at={time} /></span></p>
+      {isRefused && <p class="bad">The workflow has refused this answer.</p>}
+      {isChanged && <p class="bad">This signature does not cover the later changes.</p>}
+      {values.length > 0 && <><h3>Values shown</h3><Values of={values} /></>}
+      <h3>Answer</h3>
+      <Values of={answer} />
+    </li>
+  );
+}
+
+interface Override {
+  isForced: boolean;
+  /** Returns the response of a change. If the server refuses it because of signatures, `choice` appears. */
+  watch: <T>(request: Promise<T>) => Promise<T>;
+  choice: ComponentChildren;
+  reset: () => void;
+}
+
+/** Offers to force a change, but only after the server has refused it because of a signed form. */
+export function useOverride(): Override {
+  const [isOffered, offer] = useState(false);
+  const [isForced, force] = useState(false);
+  return {
+    isForced,
+    watch: (request) => request.catch((error: ApiError) => {
+      if (error.reason === "SIGNED_VALUES") offer(true);
+      throw error;
+    }),
+    choice: isOffered && <Choice isOn={isForced} set={force}>Override the signatures. The signers and auditors will see this change under your name.</Choice>,
+    reset: () => {
+      offer(false);
+      force(false);
+    },
+  };
+}
