@@ -31,7 +31,7 @@ _VARIABLES = re.compile(r"^(?:\w+=\S+ )+")
 # The server of a test has a dashboard on any free port instead.
 _DASHBOARD = "http://127.0.0.1:8080/"
 # A command that only reads. A person types it when the run has moved on, so a test may repeat it.
-_DESCRIBE = re.compile(r"lh runs describe \S+")
+_DESCRIBE = re.compile(r"lh (runs describe|user-tasks list) \S+")
 
 
 @dataclass(frozen=True)

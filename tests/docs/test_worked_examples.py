@@ -81,3 +81,9 @@ def test_teams(reader: Reader, repository: Path) -> None:
     """The page ends with the roles that it grants."""
     follow(reader, repository / "docs/teams.md")
     assert "rescue the runs of the application shipping" in reader.printed
+
+
+def test_the_sign_off(reader: Reader, repository: Path) -> None:
+    """The last command of the page writes a table."""
+    follow(reader, repository / "docs/how-to/sign-off.md")
+    assert (reader.folder / "first-quarter.csv").read_text("utf-8-sig").startswith("run,workflow,")
