@@ -6,9 +6,9 @@ import inspect
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
-from types import FunctionType
 from typing import Any
 
+from littlehorse.durable.analysis.objects import is_mock
 from littlehorse.durable.declarations import called_as_function, declared
 from littlehorse.durable.definitions import TaskDefinition, WorkflowDefinition
 from littlehorse.worker.calling.traits import is_coroutine_function
@@ -30,7 +30,10 @@ def module_level_definitions() -> list[Definition]:
 
 
 def _is_declared_by_decorator(definition: Definition) -> bool:
-    """Returns False for a definition inside a function, and after `other = task(function)`, which keeps the name."""
+    """Returns whether a definition has replaced its function under the function's name in its module.
+
+    That is not so for a definition inside a function, or after `other = task(function)`.
+    """
     value = value_of_name(definition)
     function = inspect.unwrap(definition.function, stop=lambda inner: inner is value)
     return value is not None and value is not function
@@ -41,15 +44,6 @@ def value_of_name(definition: Definition) -> object:
     namespace = getattr(sys.modules.get(definition.__module__), "__dict__", {})
     value = namespace.get(getattr(definition, "__qualname__", ""))
     return definition if is_mock(value) else value
-
-
-def is_mock(value: object) -> bool:
-    """Returns whether `unittest.mock` has made a value, with or without `autospec`."""
-    mocks = sys.modules.get("unittest.mock")
-    if mocks is None:
-        return False
-    inner = vars(value).get("mock") if type(value) is FunctionType else value
-    return issubclass(type(inner), mocks.NonCallableMock)
 
 
 def location(definition: Definition) -> str:
@@ -72,7 +66,7 @@ def task_below(value: object) -> TaskDefinition[..., Any] | None:
 
 
 class DecoratedTask(TaskDefinition[..., Any]):
-    """A task with the decorators above it. Workers execute it as if `@task` were the first of them."""
+    """A task with other decorators above `@task`. Workers execute it as if `@task` were the outermost decorator."""
 
     def __init__(self, wrapper: Callable[..., Any], task: TaskDefinition[..., Any]) -> None:
         vars(self).update(vars(task))
@@ -97,9 +91,10 @@ def with_decorators(value: Any) -> Any:
 
 
 def _through(wrapper: Callable[..., Any], task: TaskDefinition[..., Any]) -> Callable[..., Any]:
-    """Returns a function that calls the wrapper, for which the task is its plain function.
+    """Returns a function that calls the decorators above a task, while the task behaves as its plain function.
 
-    Otherwise, a decorator such as `transaction.atomic` would get a coroutine, and end before the function has begun.
+    The call of a task normally returns a coroutine. A decorator such as `transaction.atomic` would get that coroutine,
+    and end its transaction before the function has begun.
     """
     is_async = is_coroutine_function(task.function)
 

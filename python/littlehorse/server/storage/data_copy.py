@@ -195,9 +195,10 @@ def copy_store(original: Path, copy: Path, check_cancelled: Callable[[], None]) 
 
 
 def _copy_file(source: Path, target: Path, check_cancelled: Callable[[], None]) -> None:
-    with source.open("rb") as original, target.open("xb", buffering=0) as copy:
+    with source.open("rb") as original, target.open("xb") as copy:
         while chunk := original.read(CHUNK_BYTES):
             copy.write(chunk)
+            copy.flush()
             sync_file(copy.fileno())
             check_cancelled()
 
@@ -222,7 +223,7 @@ def checkpoint_store(store: Store, path: Path, applied_erasures: Callable[[], in
     """Makes a checkpoint of one store, and marks it if its tables may contain erased data. Raises OSError."""
     is_marked = store.has_copied_erased_data()
     store.checkpoint(path)
-    # A server on the copy never applies the erasures that the copy includes.
+    # A server on the copy never applies the erasures that the copy includes, so only the marker makes it compact them.
     if is_marked or applied_erasures():
         (path / ERASED_MARKER).touch()
 

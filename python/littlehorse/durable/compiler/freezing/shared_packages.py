@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from types import FunctionType, ModuleType
 
+from littlehorse.durable.analysis.sources import Project
 from littlehorse.durable.compiler.freezing.classes import has_async_methods, is_async_function
-from littlehorse.durable.compiler.freezing.sources import Project
 from littlehorse.durable.definitions import DEFINITION_CLASSES
 
 _SDK = "littlehorse.durable"
@@ -15,7 +15,8 @@ _SDK = "littlehorse.durable"
 def shared_package_of(value: object, project: Project) -> str | None:
     """Returns the installed package of an `async` function, or of a class or an object with `async` methods.
 
-    It returns one only if that package uses tasks or the functions of workflows. Any other one needs a real event loop.
+    The result is None unless the package uses `littlehorse.durable`. The coroutines of any other package are assumed to
+    need a real event loop.
     """
     if project.goes_by_folders or issubclass(type(value), (ModuleType, *DEFINITION_CLASSES)):
         return None

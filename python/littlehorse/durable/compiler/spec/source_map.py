@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from littlehorse.connection.admin.admin_pb2 import SourceNode, WfSpecSource
 from littlehorse.definitions.spec_extensions import PYTHON_RULES
 from littlehorse.definitions.workflow_source import shown_path
+from littlehorse.durable.analysis.names import Definition, NamedFunction, first_line
+from littlehorse.durable.analysis.trees import line_of
 from littlehorse.durable.compiler.freezing.units import Unit
 from littlehorse.durable.compiler.spec.call_sites import CallSite
 from littlehorse.durable.compiler.spec.flow import ENTRY_NODE
 from littlehorse.durable.compiler.spec.graph import MAIN_THREAD, Graph, Step
-from littlehorse.durable.compiler.syntax.names import Definition, NamedFunction, first_line
-from littlehorse.durable.compiler.syntax.trees import line_of
 from littlehorse.durable.format.nodes import CHILD, DEADLINE, HANDLE, WAIT
 
 _ROLES = {WAIT: SourceNode.JOIN, HANDLE: SourceNode.HANDLER, DEADLINE: SourceNode.DEADLINE}
@@ -98,9 +98,9 @@ class _SourceMap:
 
 
 def _function_around(unit: Unit, line: int) -> ast.AST:
-    """Returns the outermost function around a line that is in a unit, or else the tree of the unit.
+    """Returns the outermost function of a unit that contains a line, or else the tree of the unit.
 
-    The line may be in another function of the module, because a standalone workflow contains its helpers.
+    The line may be in another function of the module, because a standalone workflow has its helpers inlined.
     """
     assert unit.source is not None
     assert unit.tree is not None

@@ -3,8 +3,8 @@
     Rules = RealRules if os.getenv("STAGE") == "production" else AllowAll
 
 Both classes follow from the source, but the variable does not. It is therefore a setting like any other, and a run
-reads the variable of its worker. That is impossible if a run must wait inside the chosen code, which must be frozen.
-Such a choice is stored, and workers compare it with their own (`serving/comparison.py`).
+reads the variable of its worker. That is impossible if a run must wait inside the chosen code, which must be frozen. In
+that case the deployer's choice is stored, and each worker compares it with its own choice (`serving/comparison.py`).
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from littlehorse.durable.compiler.freezing._variables import VariableKey, is_table
+from littlehorse.durable.analysis.names import is_lowered
+from littlehorse.durable.analysis.origins import VERIFIED, Origins
+from littlehorse.durable.analysis.trees import walk
+from littlehorse.durable.analysis.variables import VariableKey, is_table
 from littlehorse.durable.compiler.freezing.constants import holds_coroutines, is_atom
-from littlehorse.durable.compiler.freezing.settings.origins import VERIFIED, Origins
 from littlehorse.durable.compiler.freezing.unit_table import UnitTable
 from littlehorse.durable.compiler.freezing.units import Cells, Unit, lasting_key
-from littlehorse.durable.compiler.syntax.names import is_lowered
-from littlehorse.durable.compiler.syntax.trees import walk
 from littlehorse.durable.definitions import AnyWorkflow
 from littlehorse.durable.format.units import UNIT_PREFIX
 from littlehorse.durable.written_values import class_settings, setting_defaults
@@ -60,7 +60,7 @@ def frozen_choices(table: UnitTable) -> Iterator[Choice]:
 
 
 def settings_in_definitions(workflow: AnyWorkflow, table: UnitTable, inlines_helpers: bool) -> Iterator[str]:
-    """Names the defaults and enum values that may be settings, and that a WfSpec or a bundle could contain."""
+    """Yields the names of the defaults and enum values that may be settings, and that a version could store."""
     for definition in (workflow, *table.definitions.values()):
         yield from (f"{definition.__name__}({name})" for name in definition.call_rules.worker_defaults)
     for unit in table.units:
