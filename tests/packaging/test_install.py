@@ -106,7 +106,7 @@ def test_the_sdk_is_the_package_without_the_server(wheel: Path, sdk_wheel: Path)
 def test_pip_prefers_the_whole_package(wheel: Path, sdk_wheel: Path, outside: dict[str, str], tmp_path: Path) -> None:
     """It finds both wheels, as in a folder with the files of a release."""
     links = [f"--find-links={file.parent}" for file in (wheel, sdk_wheel)]
-    command = [sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", *links, "littlehorse-engine==0.3.0"]
+    command = [sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", *links, "littlehorse-engine==0.4.0"]
     checked(command, tmp_path, outside)
     assert [file.name for file in tmp_path.iterdir()] == [wheel.name]
 
@@ -114,12 +114,12 @@ def test_pip_prefers_the_whole_package(wheel: Path, sdk_wheel: Path, outside: di
 def test_one_package_replaces_the_other(installed: Environment, wheel: Path, sdk_wheel: Path, commit: str) -> None:
     """No file of the replaced one stays behind, and neither needs --force-reinstall."""
     installed.pip("install", "--no-compile", str(sdk_wheel))
-    assert installed.run("lh", "--version") == f"lh 0.3.0+sdk (commit {commit})\n"
+    assert installed.run("lh", "--version") == f"lh 0.4.0+sdk (commit {commit})\n"
     assert "only the SDK" in installed.run("lh", "server", "start", "--help", exit_code=1)
     assert list(installed.folder.glob("lib/*/site-packages/littlehorse/_core*.so")) == []
 
     installed.pip("install", "--no-compile", str(wheel))
-    assert installed.run("lh", "--version") == f"lh 0.3.0 (commit {commit})\n"
+    assert installed.run("lh", "--version") == f"lh 0.4.0 (commit {commit})\n"
     assert "--data-dir" in installed.run("lh", "server", "start", "--help")
 
 
@@ -128,7 +128,7 @@ def test_the_published_client_in_the_same_environment(
 ) -> None:
     """Both have a folder `littlehorse`: the last installation wins; removing it removes the folder. `lh` reports it."""
     environment = installed
-    assert environment.run("lh", "--version") == f"lh 0.3.0 (commit {commit})\n"
+    assert environment.run("lh", "--version") == f"lh 0.4.0 (commit {commit})\n"
 
     locked = (repository / "requirements" / "wire.txt").read_text("utf-8")
     published = next(line for line in locked.splitlines() if line.startswith("littlehorse-client=="))
@@ -141,4 +141,4 @@ def test_the_published_client_in_the_same_environment(
     assert environment.run("lh", "get", "wf-run", "--help", exit_code=1) == explanation
 
     environment.pip("install", "--no-deps", "--no-compile", "--force-reinstall", str(wheel))
-    assert environment.run("lh", "--version") == f"lh 0.3.0 (commit {commit})\n"
+    assert environment.run("lh", "--version") == f"lh 0.4.0 (commit {commit})\n"
