@@ -67,6 +67,7 @@ from littlehorse.durable.primitives import (
     receive,
     send_event,
     shielded,
+    started_by,
     until,
 )
 from littlehorse.durable.schedule import Schedule
@@ -112,6 +113,7 @@ __all__ = [
     "send_event",
     "set_task_defaults",
     "shielded",
+    "started_by",
     "task",
     "until",
     "workflow",

@@ -59,6 +59,8 @@ class ServedRun(MemoryRun):
         self.version = version
         self.validated = version.validated
         self.parent = parent
+        self.starter = ""
+        """The name of the person who has started it, or the run that it derives from; empty if there is none."""
         self.parent_calls: list[OpenCall] = []
         """The parent's calls that have waited for this run. With a key, several calls can wait at once (03/E-5100)."""
         self.status: Status = "RUNNING"

@@ -60,6 +60,7 @@ pub(super) fn record_decision(run: &mut Run, node_ref: NodeRunRef, mut decision:
                     key,
                     event,
                     signature: it.signature.clone(),
+                    author: it.author.clone(),
                     happened_ms: None,
                     linked_operations: Vec::new(),
                     ..*it
@@ -123,6 +124,26 @@ pub fn first_node(nodes: &BTreeMap<NodeRunRef, NodeRecord>, step: NodeRunRef) ->
         _ => None,
     };
     found.map_or(step, |(at, _)| *at)
+}
+
+/// Returns the activation that has computed the notes of a signed form, unless it has chosen other work before the form.
+/// A rerun with other values begins there, so that the form shows them (06/E-5715).
+pub fn activation_of_signed_form(nodes: &BTreeMap<NodeRunRef, NodeRecord>, form: NodeRunRef) -> Option<NodeRunRef> {
+    let form_arrival = history::arrival(form, nodes.get(&form).filter(|record| record.signing.is_some())?);
+    let (activation, activation_arrival) = nodes.iter().find_map(|(at, record)| {
+        let decision = record.activation.as_ref().and(decisions(record).next())?;
+        let has_chosen = (decision.arrivals_before + 1..=decision.arrivals_after).contains(&form_arrival);
+        has_chosen.then(|| (*at, history::arrival(*at, record)))
+    })?;
+    let is_earlier_work = |(at, record): (&NodeRunRef, &NodeRecord)| {
+        let node_type = record.node_run.as_ref().and_then(|node_run| node_run.node_type.as_ref());
+        (activation_arrival + 1..form_arrival).contains(&history::arrival(*at, record))
+            && matches!(
+                node_type,
+                Some(NodeType::Task(_) | NodeType::RunChildWf(_) | NodeType::ThrowEvent(_) | NodeType::UserTask(_))
+            )
+    };
+    (!nodes.iter().any(is_earlier_work)).then_some(activation)
 }
 
 /// Returns the failed NodeRun of a step that is a task or a child run. For the start of a child run, that is the next
