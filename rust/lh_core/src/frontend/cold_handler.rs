@@ -64,7 +64,7 @@ impl AuthenticatedIdentity {
         self.claims.as_ref().map_or(&[], |claims| &claims.groups)
     }
 
-    /// Returns whether both have the same name and groups, and hence the same rights.
+    /// Returns whether two identities have the same name and groups, and hence the same rights.
     pub fn has_rights_of(&self, other: &Self) -> bool {
         self.name == other.name && self.groups() == other.groups()
     }

@@ -235,14 +235,14 @@ pub(super) fn continue_child(
     state.put_back(run, related_runs);
 }
 
-/// Returns the rerun that does the work of a run, or of one above it, since that has failed (03/E-1201).
+/// Returns the rerun that has taken over the work of a failed run, or of a failed ancestor of the run (03/E-1201).
 pub(crate) fn rerun_instead<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> Option<&'a pb::WfRunId> {
     std::iter::successors(Some(run), |below| related_runs.parent(&below.tenant, &below.id()))
         .filter(|run| matches!(run.wf_run.status(), LhStatus::Error | LhStatus::Exception))
         .find_map(|run| history::taken_over_by(&run.history))
 }
 
-/// Tells those of these runs that have not completed that a `successor` does their work.
+/// Tells each run in `ids` that has not completed that a `successor` does its work.
 pub(crate) fn set_taken_over(state: &mut State, tenant: &str, ids: &[pb::WfRunId], successor: &pb::WfRunId) {
     for id in ids {
         let Some(mut run) = state.take_run(&key::run(tenant, id)) else { continue };
@@ -323,7 +323,8 @@ pub(crate) fn rescue(run: &Run, request: &RescuedThread, context: &mut Context<'
     outcome
 }
 
-/// Does the same, and appends the copies of rescued ancestors, which must not take effect if a run below them fails.
+/// Works like `rescue`, and appends the copies of rescued ancestors, which must not take effect if a run below them
+/// fails.
 #[allow(clippy::vec_box, reason = "runs are boxed wherever they are kept")]
 fn rescue_copy(
     run: &Run,
@@ -485,7 +486,7 @@ pub(crate) fn failed_ancestors<'a>(
     ancestors_of_rescue(run, &RescuedThread { thread_run_number: number, ..Default::default() }, related_runs)
 }
 
-/// Does the same for a rescue that may be automatic.
+/// Works like `failed_ancestors`, for a rescue that may be automatic.
 pub(crate) fn ancestors_of_rescue<'a>(
     run: &Run,
     rescued: &RescuedThread,

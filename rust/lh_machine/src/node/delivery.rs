@@ -48,7 +48,7 @@ pub(super) fn throw(
     }
 }
 
-/// Has the workflow of a RUN_CHILD_WF node started as a run without a parent.
+/// Requests the start of the workflow of a RUN_CHILD_WF node, as a run without a parent.
 fn start(
     run: &mut Run,
     node_ref: NodeRunRef,

@@ -1,4 +1,4 @@
-//! Reads by which corrections a run has changed, with masks applied.
+//! Reads the history of the corrections of a run, with masks applied.
 
 use prost::Message;
 
@@ -155,7 +155,7 @@ fn without_receipt(text: String) -> String {
     if data.and_then(|data| data.remove(value::type_notes::RECEIPT_KEY)).is_some() { fields.to_string() } else { text }
 }
 
-/// Returns of the fields of a masked exception those that have no value: the lines of the workflow (03/E-1141).
+/// Reduces the fields of a masked exception to the lines of the workflow, which reveal no value (03/E-1141).
 fn frames_only(fields: &str) -> String {
     let fields = value::json::parse_any(fields).unwrap_or_default();
     let frames = fields.get(WORKFLOW_FRAMES);

@@ -1,4 +1,4 @@
-//! Determines the user that changes a user task. Requests name one, but the caller may be another one (06/U-45a).
+//! Determines the user that changes a user task. A request names a user, who may differ from the caller (06/U-45a).
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl Caller {
         Some(Account { name, issuer: issuer.unwrap_or_default(), subject: subject.unwrap_or_default() })
     }
 
-    /// Returns the same if its token has a subject (06/E-5700).
+    /// Returns the caller's account only if its token has a subject (06/E-5700).
     pub fn token_account(&self) -> Option<Account> {
         self.account().filter(|account| !account.subject.is_empty())
     }

@@ -136,7 +136,7 @@ pub fn has_grant_for_all_names(principal: &Principal, tenant: &str, needed: (Acl
     matches!(allowed_names(principal, tenant, needed), Ok(AllowedNames::All))
 }
 
-/// Yields the group that each right `inbox` of a principal names; an empty one stands for the groups of the token.
+/// Yields the group that each right `inbox` of a principal names. An empty name stands for the groups of the token.
 pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let granting =
         acls_in(principal, tenant).iter().filter(|acl| grants(acl, (AclResource::AclUserTask, AclAction::Run)));
@@ -146,7 +146,8 @@ pub fn inbox_grants<'a>(principal: &'a Principal, tenant: &str) -> impl Iterator
     })
 }
 
-/// Returns whether a principal may force changes of signed values. Of the other rights, only all of them include that.
+/// Returns whether a principal may force changes of signed values. That needs the right `override-signatures`, or all
+/// rights.
 pub fn may_override_signatures(principal: &Principal, tenant: &str) -> bool {
     let is_own_right = |acl: &ServerAcl| {
         grants(acl, (AclResource::AclWorkflow, AclAction::Run))

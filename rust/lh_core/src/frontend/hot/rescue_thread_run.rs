@@ -11,7 +11,7 @@ use crate::frontend::{
 /// Handles the RPC. Errors: `INVALID_ARGUMENT`, `NOT_FOUND`, `FAILED_PRECONDITION` (03/E-730).
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::RescueThreadRunRequest = decode("RescueThreadRun", request)?;
-    // Whatever the client has sent in this field is replaced.
+    // The machine trusts this field as proof of a right, so whatever the client has sent in it is replaced.
     request.overrider = caller.overrider(request.is_forced && !request.supplied_result.is_empty());
     let root = placement::root_id(required_wf_run_id(request.wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();

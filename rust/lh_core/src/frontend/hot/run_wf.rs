@@ -1,5 +1,6 @@
-//! Handles `RunWf`, `RunAndAwaitWf` and `StartWfRun`, which start a run. The frontend generates missing ids, so that the
-//! command can be replayed (03 section 2).
+//! Handles `RunWf`, `RunAndAwaitWf` and `StartWfRun`, which start a run.
+//!
+//! The frontend generates missing ids, so that the command can be replayed (03 section 2).
 
 use std::time::Duration;
 
@@ -55,7 +56,8 @@ pub async fn run_and_await(frontend: &Frontend, caller: &Caller, request: Bytes)
     if !authorization::has_grant_for_all_names(&caller.principal, &caller.tenant, reading) {
         return Ok(started);
     }
-    // An error would hide that the run has started. The caller meets it again when it continues to wait.
+    // An error of the wait would hide that the run has started, so it is dropped. The caller gets the error again when
+    // it continues to wait.
     Ok(run_watches::await_end(frontend, caller, &id, wait_ms).await.unwrap_or(started))
 }
 
@@ -131,8 +133,8 @@ fn authorize_event(caller: &Caller, event: &pb::PutExternalEventRequest) -> Resu
     filter.map_or(Ok(()), |filter| filter.check(&event.encode_to_vec().into()))
 }
 
-/// Waits until a limit has admitted or refused a run. Errors: `FAILED_PRECONDITION` for a refused one, which does not exist
-/// any more; `DEADLINE_EXCEEDED` if there is no decision yet.
+/// Waits until a limit has admitted or refused a run. Errors: `FAILED_PRECONDITION` for a refused run, which does not
+/// exist any more; `DEADLINE_EXCEEDED` if there is no decision yet.
 async fn await_decision(
     frontend: &Frontend,
     caller: &Caller,
@@ -162,7 +164,8 @@ async fn await_decision(
     Err(Status::deadline_exceeded(format!("The limit {limit} has not decided yet; the run may start later.")))
 }
 
-/// Performs the checks that need no look-up, in order, and generates an id if there is none. Returns whether it did.
+/// Performs the checks that need no look-up, in order, and generates an id if there is none. Returns whether the id was
+/// generated.
 fn validate_and_assign_id(frontend: &Frontend, request: &mut pb::RunWfRequest) -> Result<bool, Status> {
     if request.wf_spec_name.is_empty() {
         return Err(status::invalid("wf_spec_name is required"));

@@ -1,4 +1,8 @@
-//! Refuses to change values once a signed form has opened, and records the changes that are forced (06/E-5710 to E-5713).
+//! Refuses to change values once a signed form has opened, and records forced changes (06/E-5710 to E-5713).
+//!
+//! A signed form is a user task with rules about who may answer it. If somebody approves an amount and an operator then
+//! corrects that amount, the signature would seem to cover a value that the signer never saw. So a run is *protected*
+//! once such a form has opened in its tree, and a change needs `is_forced` and the right `override-signatures`.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +28,8 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 /// The reason of the refusals, for programs.
 const REASON: &str = "SIGNED_VALUES";
 
-/// Whether a client forces a change, and its name if it has the right to.
+/// Whether a client forces a change. `overrider` is the name of the client if it has the right to do so, and is empty
+/// otherwise.
 #[derive(Clone, Copy)]
 struct Forcing<'a> {
     is_forced: bool,
@@ -46,7 +51,8 @@ fn refusal(run: &Run, code: RejectionCode, advice: &str) -> Rejection {
     Rejection::new(code, text).because(REASON, &[("run", &id)])
 }
 
-/// Returns the changes with their operator and time, unless they are not forced, or not allowed.
+/// Returns the changes with their operator and time. Rejects the changes if they are not forced, if the client lacks
+/// the right, or if there would be too many.
 fn authorize(
     state: &State,
     run: &Run,
@@ -99,7 +105,7 @@ fn variable_change(
     }
 }
 
-/// Checks a correction. Returns what [`record`] must get once it is applied.
+/// Checks a correction. Returns the forced changes to pass to [`record`] once the correction is applied.
 pub(super) fn of_correction(
     state: &State,
     run: &Run,
@@ -117,8 +123,8 @@ pub(super) fn of_correction(
     authorize(state, run, forcing, vec![change], stamp)
 }
 
-/// Does the same for a rerun that keeps a signed form. It begins with `restored`, and then gets `values`. A correction
-/// that it undoes is a change too.
+/// Checks a rerun that keeps a signed form, and returns its forced changes. The rerun begins with the record
+/// `restored`, and then gets `values`. A correction that the rerun undoes counts as a change too.
 pub(super) fn of_rerun(
     state: &State,
     (old, restored): (&Run, &RunRecord),
@@ -151,7 +157,7 @@ pub(super) fn of_rerun(
     authorize(state, old, Forcing { is_forced: command.is_forced, overrider: &command.overrider }, changes, stamp)
 }
 
-/// Does the same for the result that a rescue supplies.
+/// Checks the result that a rescue supplies for a task, and returns the forced changes to pass to [`record`].
 pub(crate) fn of_result(
     state: &State,
     run: &Run,
@@ -162,7 +168,7 @@ pub(crate) fn of_result(
     if !is_protected(state, run, stamp) {
         return Ok(Vec::new());
     }
-    // Whether the result will be masked is decided only when its task begins again.
+    // Whether the result will be masked is decided only when its task begins again, so it is masked here if in doubt.
     let task_def = state.definitions.task_def(&run.tenant, &result.task_def);
     let is_masked_type = task_def.is_some_and(|task_def| {
         task_def.return_type.as_ref().and_then(|it| it.return_type.as_ref()).is_some_and(|it| it.masked)

@@ -57,8 +57,8 @@ impl CommandBehavior for internal::RerunWfRun {
         keys
     }
 
-    /// Restores the state of the old run when it entered the step, under the id of the new one. That enters the step as
-    /// soon as the limits of the WfSpec allow it.
+    /// Restores the state that the old run had when it entered the step, under the id of the new run. The new run
+    /// enters the step as soon as the limits of the WfSpec allow it.
     fn apply(&self, state: &mut State, stamp: &Stamp, tenant: &str, effects: &mut Effects) -> Result<Reply, Rejection> {
         let version = MachineVersion::from_stamp(stamp);
         if version.is_before(VARIABLE_HISTORY) {
@@ -163,7 +163,8 @@ fn link_to_origin(state: &mut State, run: &mut Run, origin: &pb::WfRunId, versio
     }
 }
 
-/// Gives a rerun what its original knows about its start: the starter, the schedule, the input and the unfinished events.
+/// Gives a rerun what its original knows about its start: the starter, the schedule, the input and the unfinished
+/// events.
 fn inherit_start(run: &mut Run, old: &Run, version: MachineVersion) {
     run.history.inherited_retention_seconds = old.history.inherited_retention_seconds;
     run.history.inherited_failed_retention_seconds = old.history.inherited_failed_retention_seconds;
@@ -207,7 +208,8 @@ fn relatives(state: &State, tenant: &str, id: &pb::WfRunId, is_wanted: impl Fn(&
     found
 }
 
-/// Returns whether a run that its origin lists is that rerun. Another run may have got the id of a deleted one.
+/// Returns whether `run` is a rerun of `origin`. Being listed by `origin` is not enough, because another run may have
+/// got the id of a deleted rerun.
 pub(super) fn is_rerun_of(run: &Run, origin: &pb::WfRunId) -> bool {
     run.history.origin.iter().any(|it| it.wf_run_id.as_ref() == Some(origin))
 }
@@ -353,7 +355,8 @@ fn open_child(
     below.find(|id| state.run(&key::run(&run.tenant, id)).is_some_and(|it| !it.is_terminal() && !it.is_being_deleted()))
 }
 
-/// Returns whether a NodeRun has this name. The SDK adds a number before, and the kind of the node behind it.
+/// Returns whether a NodeRun has this name, apart from the number that the SDK puts before the name and the kind of
+/// node that it appends.
 fn is_named(record: &NodeRecord, name: &str) -> bool {
     let node_name = record.node_run.as_ref().map_or("", |node_run| node_run.node_name.as_str());
     node_name == name || extensions::title_of(node_name) == name

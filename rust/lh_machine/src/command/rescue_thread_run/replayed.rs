@@ -1,7 +1,7 @@
 //! Defers a rescue or a rerun that uses another version until workers have replayed its runs (03/E-3000, E-3001).
 //!
-//! The run that the request names is the *owner*, which keeps the request and the reports. If any replay is refused,
-//! no run changes.
+//! Such a deferred request is called a *repair* here, even if it concerns only one run. The run that the request names
+//! is the *owner*, which keeps the request and the reports of the replays. If any replay is refused, no run changes.
 
 use prost::Message;
 
@@ -81,10 +81,10 @@ pub(super) fn begin_rescue(
     Ok(find(state, tenant, &id).map(|run| Reply::WfRun(Box::new(public_wf_run(run, version)))))
 }
 
-/// Has a new rerun begin with a replay, unless its origin has the latest version (03/E-3010).
+/// Makes a new rerun begin with a replay, unless the original run has the latest version (03/E-3010).
 ///
 /// # Errors
-/// It cannot have that version.
+/// The rerun cannot move to the latest version.
 pub(crate) fn begin_rerun(
     run: &mut Run,
     origin: &Run,

@@ -97,7 +97,7 @@ impl CommandBehavior for StartWfRun {
         };
         if let Some((earlier_key, events)) = inherited {
             for event in &events {
-                // One that the new run's version refuses stays behind, and is lost.
+                // An event that the new run's version refuses stays behind and is lost, so the error is ignored.
                 addressed(event, &id).apply(state, stamp, tenant, effects).ok();
             }
             let run = state.run(&key::run(tenant, &id));
@@ -217,7 +217,8 @@ fn unclaimed_events(run: &Run) -> Vec<pb::PutExternalEventRequest> {
     unclaimed.map(request).collect()
 }
 
-/// Returns an id, that of the run's latest rerun, of that one's, and so on, as far as this shard has them in memory.
+/// Returns `id`, the id of that run's latest rerun, the id of the rerun's latest rerun, and so on, as far as this shard
+/// has the runs in memory.
 fn with_reruns(state: &State, tenant: &str, id: WfRunId) -> Vec<WfRunId> {
     let mut seen = BTreeSet::new();
     let rerun = |id: &WfRunId| state.run(&key::run(tenant, id))?.history.reruns.last().cloned();
@@ -227,8 +228,8 @@ fn with_reruns(state: &State, tenant: &str, id: WfRunId) -> Vec<WfRunId> {
     first.into_iter().chain(ids.take_while(is_further)).collect()
 }
 
-/// Returns the run that has a key. It follows the reruns that the key could not record: those from before machine version
-/// 14, and those with an id of another slot (03/E-1669).
+/// Returns the run that has a key. It follows the reruns that the key could not record: those from before machine
+/// version 14, and those with an id of another slot (03/E-1669).
 fn current<'a>(state: &'a State, tenant: &str, key: &str) -> Result<Option<&'a Run>, Rejection> {
     let latest = key_runs::latest_id(state, tenant, &root(key));
     let mut found = None;
@@ -270,7 +271,7 @@ fn require_same_workflow(run: &Run, request: &StartWfRunRequest) -> Result<(), R
     Err(Rejection::new(RejectionCode::AlreadyExists, text).because("KEY_IN_USE", &[("run", &run.id().id)]))
 }
 
-/// Returns whether a new run follows the one that has the key.
+/// Returns whether the request starts a new run after `run`, which has the key now.
 fn is_followed(run: &Run, request: &StartWfRunRequest) -> Result<bool, Rejection> {
     if run.is_terminal() {
         return Ok(match request.if_ended() {

@@ -53,7 +53,7 @@ fn work(
     let Some(task) = user_task::user_task(run, node_ref) else { return Ok(()) };
     let is_masked = run.nodes.get(&node_ref).is_some_and(|record| record.has_masked_answer);
     let is_repeated = if is_masked && context.machine_version.is_at_least(PARTIAL_REPEATED_ANSWERS) {
-        // The caller can no longer read the results that it has left unchanged.
+        // The caller cannot read a masked answer, so its repetition may lack the results that it has left unchanged.
         command.results.iter().all(|(name, value)| task.results.get(name) == Some(value))
     } else {
         command.results == task.results
@@ -100,7 +100,8 @@ fn require_access(
 }
 
 /// Returns the requests of the contract that the command stands for; none if it has had its effect already.
-/// `is_sender`: the user has handed the task to the colleague who has it.
+/// `is_repeated` says that the command has the results that the task has stored. `is_sender` says that the user has
+/// handed the task to the colleague who has it now.
 fn requests(
     command: &InboxCommand,
     task: &pb::UserTaskRun,

@@ -1,4 +1,7 @@
 //! Records who has handed a task to a colleague, and returns refused answers to their authors (06/E-5750, E-5755).
+//!
+//! In a *hand-over*, a user (the sender) assigns a user task to a colleague (the recipient). An answer is *refused* if
+//! the workflow does not accept it and opens the form again.
 
 use super::{assign::Assignee, is_blank, is_open, signers, user_task};
 use crate::{

@@ -1,5 +1,9 @@
 //! Decides who may hold and answer a signed form (06/E-4701 to E-4703, E-5700, E-5701).
 //!
+//! A *signed form* is a user task with `SigningRules`. The rules exclude certain people, and forms with the same
+//! `distinct` name are *related*: each needs a different person. People are compared by name, and also by *account*
+//! (the issuer and subject of their token), because a name can change.
+//!
 //! The NodeRuns are the only record of who has signed, so rescues and reruns keep exactly the signatures of the answers
 //! that they keep. `python/littlehorse/definitions/signers.py` has the same rules for inboxes and tests.
 
@@ -45,9 +49,9 @@ impl Person {
 /// The caller that sends a request for a user.
 #[derive(Clone, Copy, Default)]
 pub struct RequestSender<'a> {
-    /// Its name if it acts on behalf of that user; otherwise empty.
+    /// The caller's name if it acts on behalf of that user; otherwise empty.
     pub actor: &'a str,
-    /// Set if its token has a subject.
+    /// The caller's account, if its token has a subject.
     pub account: Option<&'a Account>,
 }
 
@@ -58,7 +62,7 @@ impl<'a> RequestSender<'a> {
     }
 }
 
-/// Returns whether both have the same subject, and not from two different issuers.
+/// Returns whether two accounts have the same subject. An empty issuer is unknown, so it matches any issuer.
 fn is_same_account(first: &Account, second: &Account) -> bool {
     let may_share_issuer = first.issuer == second.issuer || first.issuer.is_empty() || second.issuer.is_empty();
     !first.subject.is_empty() && first.subject == second.subject && may_share_issuer
@@ -70,7 +74,7 @@ pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, rules: SigningRules, co
     if context.machine_version.is_at_least(SIGNED_VALUES) {
         signing.shown = Some(signed_values::shown_values(run));
         for account in signed_values::known_accounts(run, &context.related_runs).filter(|it| !it.subject.is_empty()) {
-            // The workflow has the name from the server, in this spelling.
+            // The workflow got the name from the server in this spelling, so an exact comparison is enough.
             if rules.excluded.contains(&account.name) && !signing.excluded_accounts.contains(account) {
                 signing.excluded_accounts.push(account.clone());
             }
@@ -82,7 +86,8 @@ pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, rules: SigningRules, co
     }
 }
 
-/// Tells the run and its ancestors of a NodeRun if it is a signed form.
+/// If a NodeRun is a signed form, records that in the run and its ancestors, whose values can then be changed only by
+/// force.
 pub(super) fn protect_values(run: &mut Run, node_ref: NodeRunRef, context: &mut Context<'_>) {
     if signing(run, node_ref).is_some() && context.machine_version.is_at_least(SIGNED_VALUES) {
         signed_values::record_form(run, node_ref, &mut context.related_runs);
@@ -105,7 +110,7 @@ pub(super) fn sign(
         distinct: signing.rules.as_ref().map(|rules| rules.distinct.clone()).unwrap_or_default(),
         account: sender.account.cloned(),
     });
-    // The form may have opened before the upgrade.
+    // A form that opened before the upgrade to `SIGNED_VALUES` has not protected the values yet.
     protect_values(run, node_ref, context);
     if let Some(account) = sender.account {
         signed_values::record_signer(run, account, &mut context.related_runs);
@@ -160,7 +165,7 @@ fn refusal(run: &Run, node_ref: NodeRunRef, name: &str, account: Option<&Account
     None
 }
 
-/// Checks a user, and the sender if that acts on behalf of the user.
+/// Checks that a user may answer a form. A sender that acts on behalf of the user is checked too.
 ///
 /// # Errors
 /// `PERMISSION_DENIED` if the form is signed, and is not for both of them.
@@ -175,7 +180,8 @@ pub fn require_eligible(
     reason.map_or(Ok(()), |reason| Err(Rejection::new(RejectionCode::PermissionDenied, reason)))
 }
 
-/// Returns an assignment that the server makes by itself, with only the group if its user may not answer.
+/// Returns the owner for an assignment that the server makes by itself. If the user in `owner` may not answer, only the
+/// group remains.
 ///
 /// # Errors
 /// The user may not answer, and there is no group.

@@ -1,7 +1,11 @@
-//! Records that a signed form has opened, what it has shown, and which accounts have signed (06/E-5701, E-5705, E-5710).
+//! Records that a signed form has opened, what it showed, and which accounts have signed (06/E-5701, E-5705, E-5710).
 //!
-//! A parent may pay what its child has had signed, and the reverse. So each fact is written to the run and to all its
-//! ancestors, and is looked up in the same runs, which every command has in memory.
+//! A signed form is a user task with rules about who may answer it (see `node/user_task/signers.rs`). Its *place* in a
+//! run is its own NodeRun, or the NodeRun that started the child run with the form. The first place in each thread
+//! tells whether a rerun begins before the form.
+//!
+//! A parent may pay an amount that was signed in its child, and the reverse. So each fact is written to the run and to
+//! all its ancestors, and is looked up in the same runs, which every command has in memory.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +22,8 @@ use crate::{
     run::{NodeRunRef, Run, VariableRef, encoding::large_values::LARGE_VALUE_BYTES, related_runs::RelatedRuns},
 };
 
-/// Maximum number of the signers that a run keeps, as many as a form can exclude. Earlier ones are known only by name.
+/// Maximum number of signers' accounts that a run keeps, as many as a form can exclude. Earlier signers are known only
+/// by name.
 const SIGNERS_MAX: usize = 1_000;
 
 /// The place of a form that no rerun can precede.
@@ -37,7 +42,8 @@ fn lineage<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Ite
 
 /// Returns whether a signed form has opened in a run, below it, or before its start.
 pub fn has_signed_form(run: &Run) -> bool {
-    // Of the forms from before machine version 21, only these are in the record of the run on every replica.
+    // Forms from before machine version 21 have not set `signed_values`, so their NodeRuns are searched. Only open
+    // forms and those that restrict other forms count, because the rest may have been spilled on some replicas.
     let is_resident_form = |record: &NodeRecord| {
         signers::restricts_other_forms(record)
             || record.signing.is_some() && record.user_task_run.as_deref().is_some_and(is_open)
@@ -105,15 +111,16 @@ pub fn known_accounts<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl I
     })
 }
 
-/// Returns what the next generation of a run keeps. The forced changes go with the forms that they concern.
+/// Returns the signed values that a run keeps when it continues as new. The forced changes are dropped together with
+/// the forms that they concern.
 pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
     let signers = old.history.signed_values.as_ref()?.signers.clone();
     let first_positions = [(BEFORE_START.thread, BEFORE_START.position)].into();
     Some(Box::new(SignedValues { first_positions, signers, forced_changes: Vec::new() }))
 }
 
-/// Returns what a rerun with this record keeps; `None` if it begins before all signed forms, and before their notes
-/// were computed.
+/// Returns the signed values that a rerun with the record `restored` keeps. Returns `None` if the rerun begins before
+/// all signed forms, and before the workflow computed their arguments.
 pub fn of_rerun(old: &Run, restored: &RunRecord) -> Option<Box<SignedValues>> {
     let mut signed = old.history.signed_values.clone().unwrap_or_default();
     let mut first_positions = BTreeMap::new();
