@@ -1,5 +1,8 @@
 """Decides who may answer a signed form (06/E-4701, E-4703, E-5700), for inboxes and for tests without a server.
 
+A *signed form* is a user task with `SigningRules`. The rules exclude certain people, and forms with the same `distinct`
+name are *related*: each needs a different person. An *actor* is a caller that answers on behalf of a user.
+
 The server enforces the same rules in `rust/lh_machine/src/node/user_task/signers.rs`.
 """
 
@@ -32,7 +35,7 @@ class Person(NamedTuple):
         return cls(account, domain if separator else None)
 
     def may_be(self, other: Person) -> bool:
-        """Returns whether both have the same account, and not in two different domains."""
+        """Returns whether two names have the same account. A name without a mail domain matches any domain."""
         domains = {self.mail_domain, other.mail_domain} - {None}
         return self.account == other.account and len(domains) < 2
 
@@ -45,11 +48,11 @@ class TokenSubject(NamedTuple):
 
     @classmethod
     def from_account(cls, account: Account) -> TokenSubject:
-        """Drops the name."""
+        """Returns the issuer and the subject of an account, without its name."""
         return cls(account.issuer, account.subject)
 
     def may_be(self, other: TokenSubject) -> bool:
-        """Returns whether both have the same subject, and not from two different issuers."""
+        """Returns whether two tokens have the same subject. An empty issuer is unknown, so it matches any issuer."""
         issuers = {self.issuer, other.issuer} - {""}
         return self.subject == other.subject != "" and len(issuers) < 2
 
@@ -81,13 +84,13 @@ class SignedForm:
 
     rules: SigningRules
     holder: str = ""
-    """The user to whom it is assigned, while it is open."""
+    """The user to whom the form is assigned, while it is open."""
     signature: FormSignature = field(default_factory=FormSignature)
     excluded_accounts: Sequence[Account] = ()
     """The accounts that the server knows under the excluded names."""
 
     def restriction(self, forms: Iterable[SignedForm] = ()) -> Restriction:
-        """Returns who may not answer it, given the signed forms of its run."""
+        """Returns who may not answer this form, given the signed forms of its run."""
         barred: list[tuple[str | Account, str]] = [(it, _EXCLUDED) for it in self.rules.excluded]
         barred += [(account, _EXCLUDED) for account in self.excluded_accounts]
         for other in forms if self.rules.distinct else ():
@@ -101,7 +104,7 @@ class SignedForm:
         return Restriction(tuple((_comparable(person), reason) for person, reason in barred if person))
 
     def assign(self, user: str, group: str, forms: Iterable[SignedForm]) -> str:
-        """Gives it to a user, or else to the group. Returns the reason if neither is possible (06/E-4702)."""
+        """Gives the form to a user, or else to the group. Returns the reason if neither is possible (06/E-4702)."""
         refusal = self.restriction(forms).refusal(user) if user else ""
         if refusal and not group:
             return f"{refusal} It has no group that could answer instead."

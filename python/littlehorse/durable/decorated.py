@@ -81,7 +81,7 @@ class _Definition(NeedsCall, DecoratedFunction):
 
     @property
     def application(self) -> str:
-        """The application whose code has defined or declared it; empty if that has no name."""
+        """The application whose code has defined or declared this definition; empty if the application has no name."""
         return application_of(str(self.__module__)) or application_of(self._declaring_module)
 
     def _with(self, overrides: dict[str, Any]) -> Self:
@@ -128,7 +128,8 @@ class _Definition(NeedsCall, DecoratedFunction):
 
     @cached_property
     def _inputs(self) -> Inputs:
-        # Forms show the defaults of a workflow, and the server may fill them in. So it keeps all that it safely can.
+        # Forms show the defaults of a workflow, and the server may fill them in. So a workflow keeps every default that
+        # can safely be stored.
         return inputs_of(self.function, self._passed_signature, bool(self._masked - {RESULT}), workflow_defaults)
 
     @cached_property

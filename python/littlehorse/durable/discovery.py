@@ -16,7 +16,7 @@ from littlehorse.worker.calling.traits import is_coroutine_function
 Definition = TaskDefinition[..., Any] | WorkflowDefinition[..., Any]
 
 _WRAPPERS_MAX = 100
-"""Depth of decorators from which `__wrapped__` is taken for a cycle."""
+"""Maximum depth of decorators. A longer chain of `__wrapped__` is taken for a cycle."""
 
 
 def module_level_definitions() -> list[Definition]:
@@ -47,7 +47,7 @@ def value_of_name(definition: Definition) -> object:
 
 
 def location(definition: Definition) -> str:
-    """Returns the module and the name of its function."""
+    """Returns the module and the name of a definition's function."""
     return f"{definition.__module__}.{definition.__qualname__}"
 
 

@@ -65,7 +65,7 @@ def binding_for(replacement: Any, bound: BoundArguments) -> ArgumentBinding:
 
 
 class _Keywords(dict[str, Any]):
-    """The keyword arguments of a recorded call. It also finds the positional ones by their names."""
+    """The keyword arguments of a recorded call. A lookup also finds the positional arguments by their names."""
 
     def __init__(self, bound: BoundArguments) -> None:
         super().__init__(bound.kwargs)

@@ -34,7 +34,7 @@ from littlehorse.worker.calling.traits import is_coroutine_function
 AnyTask = TaskDefinition[..., Any]
 
 _mocks_of_tasks: WeakKeyDictionary[AnyTask, tuple[dict[str, Any], str]] = WeakKeyDictionary()
-"""For each task in whose place a mock was found, the variables of that module and the name."""
+"""For each task in whose place a mock was found: the variables of the module with the mock, and its name there."""
 
 _fakes: dict[int, list[tuple[dict[str, Any], str, AnyTask]]] = {}
 """By the id of each fake that a test server has found: the variables of a module, the name, and the replaced task."""

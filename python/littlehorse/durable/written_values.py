@@ -29,7 +29,7 @@ from littlehorse.values.notes.annotations import AnyArgument
 from littlehorse.values.schemas.settings import setting_finders
 
 _VALUE_MODULES = ("builtins", "datetime", "decimal", "enum", "fractions", "uuid", "zoneinfo")
-"""Their classes make the same value from the same arguments."""
+"""The modules whose classes always make the same value from the same arguments."""
 
 _DISPLAYS = (ast.Tuple, ast.List, ast.Set, ast.Dict, ast.UnaryOp, ast.BinOp)
 
@@ -41,7 +41,7 @@ class _Expression(NamedTuple):
     variables: Mapping[str, object]
 
     def is_written_out(self) -> bool:
-        """Returns whether it has only literals, enum members, and calls such as `Decimal("1.5")`."""
+        """Returns whether the expression has only literals, enum members, and calls such as `Decimal("1.5")`."""
         match self.tree:
             case ast.Constant():
                 return True
@@ -55,7 +55,7 @@ class _Expression(NamedTuple):
         return isinstance(self.tree, _DISPLAYS) and self._are_written_out(parts)
 
     def follows_from_source(self) -> bool:
-        """Returns whether it is written out, or computed from the constants of the program."""
+        """Returns whether the expression is written out, or computed from the constants of the program."""
         return self.is_written_out() or follows_from_source(self.tree, self.variables)
 
     def _are_written_out(self, trees: list[ast.expr]) -> bool:

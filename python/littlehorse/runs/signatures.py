@@ -1,4 +1,8 @@
-"""Reads the signatures of forms, and finds the values that were changed after each form had opened (06/E-5771)."""
+"""Reads the signatures of forms, and finds the values that were changed after each form had opened (06/E-5771).
+
+A signed form is a user task with rules about who may answer it, and its signature records who has answered. Once such a
+form has opened, an operator can change the values of the run only by force, which leaves a `ForcedChange`.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +73,7 @@ def read_signatures(call: Call, ids: Iterable[UserTaskRunId]) -> Iterator[Signat
             continue
         opened_ms = form.task.scheduled_time.ToMilliseconds()
         changes = [change for change in form.forced_changes if change.time_ms >= opened_ms]
-        # Earlier releases have accepted corrections without force, so only the histories have those.
+        # Earlier releases accepted corrections without force. Such corrections are only in the histories of the runs.
         forced = {(change.time_ms, change.name) for change in changes}
         for run in _with_ancestors(id.wf_run_id):
             later = (change for change in _corrections(run, history_of(run)) if change.time_ms > opened_ms)

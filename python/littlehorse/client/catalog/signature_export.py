@@ -1,4 +1,8 @@
-"""Exports signatures for auditors, as JSON and as CSV, for `lh`, the HTTP API and the dashboard (06/E-5770)."""
+"""Exports signatures for auditors, as JSON and as CSV, for `lh`, the HTTP API and the dashboard (06/E-5770).
+
+A signature records who has answered a signed form, which is a user task with rules about who may answer it. An export
+is read page by page, and each page is converted to text on its own.
+"""
 
 from __future__ import annotations
 
@@ -146,7 +150,7 @@ def csv_parts(pages: Iterable[ExportPage]) -> Iterator[str]:
 
 
 def _row(signature: ExportedSignature) -> list[Cell]:
-    """The time becomes a date, by which a spreadsheet can sort and filter."""
+    """Returns the cells of a signature. The time becomes a date, by which a spreadsheet can sort and filter."""
     time = datetime.fromisoformat(signature["time"])
     return [time if name == "time" else _cell(content) for name, content in signature.items()]
 
@@ -160,7 +164,11 @@ def _cell(content: object) -> Cell:
 def _forms_of_all_runs(
     call: Call, selection: Selection, bookmark: bytes, limit: int
 ) -> tuple[Iterable[UserTaskRun], bytes]:
-    """The index has the time at which a form opened, and a form of any age may have been signed in the period."""
+    """Returns one page of the answered forms of all runs, and the next bookmark.
+
+    The search has no earliest time, because the index has the time at which a form opened, and a form of any age may
+    have been signed in the period.
+    """
     request = SearchUserTaskRunRequest(status=DONE, latest_start=selection.latest, bookmark=bookmark, limit=limit)
     page = call("SearchUserTaskRun", request)
     forms = (find(call, "GetUserTaskRun", id) for id in page.results)
@@ -170,7 +178,10 @@ def _forms_of_all_runs(
 def _forms_of_tree(
     call: Call, selection: Selection, bookmark: bytes, limit: int
 ) -> tuple[Iterable[UserTaskRun], bytes]:
-    """The first page also has the forms of the run itself, which must exist."""
+    """Returns the forms of one page of the descendants of a run, and the next bookmark.
+
+    The first page also has the forms of the run itself, which must exist.
+    """
     own: list[WfRunId] = [] if bookmark else [call("GetWfRun", selection.run).id]
     request = SearchWfRunRequest(parent_wf_run_id=selection.run, show_full_tree=True, bookmark=bookmark, limit=limit)
     page = call("SearchWfRun", request)

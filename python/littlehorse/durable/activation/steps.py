@@ -55,7 +55,7 @@ _NEW_THREADS_MAX = 20
 """Number of branches of one activation that get a thread only to show their exceptions."""
 
 _SHOWN_TEXT_MAX = 1_000
-"""Number of the characters of such an exception that its thread keeps."""
+"""Number of the characters of an exception that the thread of its branch keeps."""
 
 
 def frames_of(task: Task) -> list[Frame]:
@@ -179,7 +179,8 @@ class Steps:
             elif awaited.arguments is not None:
                 new.append(awaited)
                 size += len(awaited.arguments)
-        may_exceed_limits = len(loop.operations) > OPEN_TASKS_MAX or size > _ARGUMENTS_BYTES_MAX  # the lowest ones
+        # `OPEN_TASKS_MAX` is the lowest limit on the number of operations, so no other needs a test here.
+        may_exceed_limits = len(loop.operations) > OPEN_TASKS_MAX or size > _ARGUMENTS_BYTES_MAX
         if loop.queued or (new and may_exceed_limits):
             self._begin_within_limits(new, idle)
         else:

@@ -75,7 +75,9 @@ IN_CODE = OriginRules(PURE_MODULES)
 """The rules for constants that become part of a version's code, and thereby of its digest."""
 IN_DATA = OriginRules()
 """The rules for constants that are stored beside that code."""
+# Like `IN_DATA`, but a constant that the program has changed does not count.
 VERIFIED = OriginRules(verifies_values=True)
+# The rules for decorators and their options.
 OF_DECORATORS = OriginRules(IN_DATA.pure_modules | _OPTION_MODULES, knows_decorators=True)
 _IMMUTABLE = OriginRules(verifies_values=True, trusts_mutable=False)
 """The rules for defaults and enum values. They are strictest, because no worker compares these values with its own."""
@@ -228,6 +230,7 @@ class Origins:
         Then its results must follow from the source too.
         """
         variable = self.defining(variable)
+        # This ends cycles. If the variable is not constant, its first visit says so.
         if (variable.key, is_evaluated) in self._visited:
             return True
         self._visited.add((variable.key, is_evaluated))

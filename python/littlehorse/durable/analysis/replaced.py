@@ -89,9 +89,9 @@ def gives_other_value(expression: ast.expr, variable: Global) -> bool:
         value = _comparable(eval(code, dict(variable.namespace)))
         if value == _comparable(variable.value):
             return False
-        # Members without `__eq__` never equal their copies.
+        # Members without `__eq__` never equal their copies, so a difference counts only if two evaluations are equal.
         return bool(value == _comparable(eval(code, dict(variable.namespace))))
-    except Exception:  # an operand has changed since the import, and is examined itself
+    except Exception:  # an operand has changed since the import; that operand is examined separately
         return False
 
 

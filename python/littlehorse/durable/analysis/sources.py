@@ -27,6 +27,7 @@ Namespace = Mapping[str, object]
 Path = tuple[str, ...]
 
 LIBRARY = "littlehorse.durable.library."
+# Like the modules of `LIBRARY`, this module of the SDK is frozen as if it belonged to the project.
 _AGENT_WORKFLOW = "littlehorse.agents.in_memory"
 
 
@@ -47,7 +48,7 @@ class Module:
         self.changes: dict[Path, list[Function]] = {}
         """The functions that assign a global or visibly change its object, by what `changed_path` returns."""
         self.global_names: set[str] = set()
-        """The names in all its `global` statements."""
+        """The names in all `global` statements of the module."""
         self.nonlocal_names: set[str] = set()
         self.literals: set[tuple[str, str]] = set()
         """The name and the `repr` of the value for each assignment of a literal, such as `x = 1`, in any scope."""

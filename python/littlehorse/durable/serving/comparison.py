@@ -55,6 +55,7 @@ def compare(program: Program, provenance: Provenance | None, own: OwnCode) -> Co
         rows = _OwnRows(program).rows(value) if _is_data(frozen, program.bundle) else None
         key = f"{frozen['entry']}.{frozen['attribute']}".rstrip(".")
         found[key] = _label(frozen), rows
+    # In `found`, rows of None mean that the global is irreplaceable.
     for other in other_values(program.bundle, own):
         if not other.names_event:
             _, rows = found.get(other.entry, ("", None))
@@ -82,7 +83,7 @@ def _services_with_other_code(provenance: Provenance | None, own: OwnCode) -> li
     """Returns the services for which the environment has chosen code that the version lacks, as by an import path."""
     if provenance is None or own.provenance is None or not _is_same_source(provenance, own.provenance):
         return []
-    if "services" not in provenance:  # an earlier release has deployed it
+    if "services" not in provenance:  # an earlier release has deployed the version, and has recorded no services
         return []
     ours = own.provenance.get("services", {})
     return [name for name, code in ours.items() if not set(code) <= set(provenance["services"].get(name, ()))]
@@ -124,7 +125,8 @@ def _differences(stored: Bundle, provenance: Provenance | None, own: OwnCode) ->
     comparable = provenance["globals"]
     if not _is_same_source(provenance, own.provenance):  # any other difference may be an edit
         comparable = [frozen for frozen in comparable if (frozen["module"], frozen["name"]) in own.replaced_globals]
-    # No signature covers the provenance, so it must not decide which object a name in the code gets.
+    # The cryptographic signature of a bundle does not cover its provenance. So a global counts only if the frozen code
+    # binds its name to the same entry.
     bound = {(space["module"], *pair) for space in stored.code["namespaces"] for pair in space["names"].items()}
     for frozen in comparable:
         namespace, name = own.global_names.get((frozen["module"], frozen["name"]), ({}, ""))

@@ -129,7 +129,7 @@ class RepairJob:
     pending: int = 0
     # For `migrate`: whether failed runs are rescued.
     rescues: bool = False
-    # An operator has ended it before it had examined all runs.
+    # Whether an operator has ended the repair before it had examined all runs.
     is_ended_early: bool = False
     # For `rescue` and `rerun`: whether runs use the latest version.
     migrates: bool = False
@@ -137,11 +137,12 @@ class RepairJob:
     cleanup: bool = False
     task: TaskSelection | None = None
     preview: Preview | None = None
-    # If an on-call engineer has created it: the workflows whose runs it may rescue (08/E-5422).
+    # If an on-call engineer has created the repair: the workflows whose runs it may rescue (08/E-5422).
     own_workflows: list[str] = field(default_factory=list)
     # The type notes of `variables` in base64, because protobuf's JSON form omits them.
     type_notes: dict[str, str] = field(default_factory=dict)
-    # For a forced `rerun` with `variables`: its creator, if that may override signatures (06/E-5714).
+    # For a forced `rerun` with `variables`: the name of the creator, if the creator may override signatures
+    # (06/E-5714).
     overrider: str = ""
 
     @classmethod
@@ -205,7 +206,7 @@ class RepairJob:
 
     @property
     def open_preview(self) -> Preview | None:
-        """Its preview, while that has not examined all runs."""
+        """The preview of the repair, as long as the preview has not examined all runs."""
         return None if self.preview is None or self.preview.is_complete else self.preview
 
     def record_result(self, run: str, result: str, text: str = "") -> None:

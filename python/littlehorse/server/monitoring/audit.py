@@ -50,7 +50,7 @@ AUDITED_FIELDS = frozenset([
     "parent_wf_run_id", "cron_expression", "task_def_id", "task_def_name", "external_event_def_id",
     "workflow_event_def_id",
 ])  # fmt: skip
-# The same for administrative RPCs, by JSON names.
+# The logged fields of administrative RPCs, by their JSON names.
 AUDITED_ADMIN_FIELDS = frozenset([
     "directory", "server", "shard", "copies", "address", "name", "task", "workflow",
     "id", "wf_spec", "wf_spec_id", "force", "does", "node", "failure", "skips", "rate", "state",
@@ -168,7 +168,7 @@ def _audited_fields(rpc: str, request: bytes, uses_struct: bool) -> dict[str, An
     """Returns the logged fields of a request; none if it cannot be parsed."""
     method = DESCRIPTOR.services_by_name["LittleHorse"].methods_by_name.get(rpc)
     try:
-        if rpc == "ChangeInboxTask":  # its id is one of the contract
+        if rpc == "ChangeInboxTask":  # an administrative RPC, but its id is a message of the contract
             return _client_fields(ChangeInboxTaskRequest.FromString(request))
         if method is None:
             return _admin_fields(_admin_request(rpc, request, uses_struct))
@@ -178,7 +178,11 @@ def _audited_fields(rpc: str, request: bytes, uses_struct: bool) -> dict[str, An
 
 
 def _admin_request(rpc: str, request: bytes, uses_struct: bool) -> Struct:
-    """Returns the request of an administrative RPC in the form that both paths share."""
+    """Returns the request of an administrative RPC as a Struct.
+
+    `uses_struct` says that the client has sent a `google.protobuf.Struct` in place of the typed message, as it can for
+    some RPCs. A typed message is converted, so that both kinds of request are logged alike.
+    """
     if not rpc:  # a rejected connection
         return Struct()
     kind = GetMessageClass(SERVICE.methods_by_name[rpc].input_type)

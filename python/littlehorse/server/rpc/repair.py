@@ -56,7 +56,7 @@ from littlehorse.server.services import Services
 from littlehorse.text.run_ids import is_run_name
 from littlehorse.values.notes.format import notes_of
 
-# A higher rate would leave no time to notice a mistake.
+# Maximum number of runs per second. A higher rate would leave no time to notice a mistake.
 RATE_MAX = 100
 # States that a client can request.
 ORDERS = (TRIAL, ACTIVE, PAUSED, DONE)
@@ -64,17 +64,17 @@ ORDERS = (TRIAL, ACTIVE, PAUSED, DONE)
 DONE_KEPT = 100
 # Maximum number of unfinished repairs: the server reads all active ones once a second.
 OPEN_MAX = 100
-# Each step writes the whole repair.
+# Maximum size of a repair, which is small because each step writes the whole repair.
 BYTES_MAX = 16 << 10
 # First machine version whose servers can read a repair with type notes.
 TYPE_NOTES_VERSION = 21
 # First machine version with forced rescues and cleanups (`has_repair_choices` in version/).
 CHOICES_SINCE = 18
-# First one that leaves a run as it is if it cannot use the latest version (`REPLAYED_FIXES`).
+# First machine version that leaves a run as it is if it cannot use the latest version (`REPLAYED_FIXES`).
 REPLAYS_SINCE = 19
-# First one whose servers know the operators of filters (07/E-5211).
+# First machine version whose servers know the operators of filters (07/E-5211).
 RANGES_SINCE = 21
-# First one that protects signed values (`SIGNED_VALUES`).
+# First machine version that protects signed values (`SIGNED_VALUES`).
 SIGNED_VALUES_SINCE = 21
 
 _ACTIONS_OF_FIELDS = {
@@ -339,7 +339,10 @@ def _existing(services: Services, call: Call, id: str) -> StoredDefinition:
 
 
 def _is_visible(call: Call, repair: RepairJob) -> bool:
-    """An on-call engineer sees only the repairs that are confined to workflows of their own applications."""
+    """Returns whether the caller may see a repair.
+
+    An on-call engineer sees only the repairs that are confined to workflows of their own applications.
+    """
     if call.own_workflows is None:
         return True
     return bool(repair.own_workflows) and call.own_workflows.issuperset(repair.own_workflows)

@@ -69,7 +69,7 @@ def find_masked_sources(
     nodes = frozenset(step.name for step in steps).union(*(handled_nodes(name, graph, derivation) for name in masked))
     sources = set(map(_source_of, steps))
     is_computed = any(masked.isdisjoint(used) and not sources.isdisjoint(used) for used in flows["results"].values())
-    # A coarse derivation may list a source that is secret for another reason, and must then not spare it.
+    # A derivation that is not exact may list a source that is secret for another reason, so it spares no result.
     can_spare = is_computed and derivation.is_exact
     if RESULT in masked or not can_spare or not sources.isdisjoint(derivation.returned):
         return MaskedSources(nodes, flows)
@@ -113,8 +113,8 @@ def _steps_to_mask(masked: frozenset[str], all_steps: list[Step], flows: Flows) 
     for step in steps:
         arguments = flows["arguments"].get(_source_of(step), {}).values()
         if step.kind == ASK and any(secrets.intersection(given.get("prefill", ())) for given in arguments):
-            sources.add(_source_of(step))  # the answers have the prefill
-    # Any of the nodes of an event may claim it.
+            sources.add(_source_of(step))  # the answers repeat the prefilled values
+    # Any node that waits for an event may claim it, so all these nodes are masked.
     events = {step.target for step in steps if step.kind in _EVENTS and _source_of(step) in sources}
     steps = [step for step in steps if _source_of(step) in sources or (step.kind in _EVENTS and step.target in events)]
     return [step for step in steps if not _has_masked_result(step)]

@@ -55,9 +55,9 @@ def _reach_in_main(call: ast.Call, site: Site | None, survey: Survey, variables:
     whether a worker can repeat the call. `site` is the await around the call, if there is one.
     """
     names = variables.stored.keys()
-    if site is None:  # it is awaited later
+    if site is None:  # the call is awaited later
         return names - survey.of_comprehensions - survey.rebound, False
-    if site.operand is not call:  # it is an argument of `gather`, for example
+    if site.operand is not call:  # the call is an argument of `gather`, for example
         return names - survey.of_comprehensions, False
     return names, site.is_correctable
 

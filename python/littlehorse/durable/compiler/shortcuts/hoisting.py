@@ -6,7 +6,8 @@
         return await quote(order.weight)        break
                                             total = 1 + _result_1_
 
-The body of a helper stands in a loop, so that its `return` statements can leave it as `break`.
+A *helper* is a coroutine function that the workflow calls. Its body stands in a loop, so that its `return` statements
+can leave it as `break`.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ from littlehorse.durable.compiler.syntax.resolution import static_callee
 from littlehorse.durable.compiler.syntax.templates import expression, statement, statements
 
 _HELPERS_MAX = 200
-"""Number of calls that are replaced. Helpers that call each other several times multiply."""
+"""Limit on the number of inlined calls, which multiply when helpers call each other several times."""
 
 _EAGER = (
     ast.Await, ast.Call, ast.keyword, ast.BinOp, ast.UnaryOp, ast.Attribute, ast.Subscript, ast.List, ast.Tuple,
@@ -128,7 +129,7 @@ class Hoisting(Transformer):
         """Adds the variable for the result of some statements."""
         name = self._variable("result")
         tries = [node for node in own_nodes(*body) if isinstance(node, (ast.Try, ast.TryStar))]
-        if not any(node.finalbody for node in tries):  # it may change a returned object
+        if not any(node.finalbody for node in tries):  # a `finally` block may still change a returned object
             self.expansion.moved.add(name)
         return name
 
@@ -181,6 +182,7 @@ class Hoisting(Transformer):
         if any(loop.is_async for loop in node.generators):
             raise Unsupported
         renamed = _renamed(node, {name: self._variable(name) for name in loop_variables(node)})
+        # Python evaluates the first iterable outside the comprehension, so its names must not be renamed.
         renamed.generators[0].iter = node.generators[0].iter
         return renamed
 

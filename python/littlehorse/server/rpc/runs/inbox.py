@@ -27,9 +27,9 @@ from littlehorse.shard.scan import PAGE_BYTES_MAX, TIME_MS_MAX, FoundEntry, resu
 
 LIMIT_DEFAULT = 50
 LIMIT_MAX = 200
-"""Each row is decoded from the record of its run."""
+"""Maximum number of tasks in a page. It is low because each task is decoded from the record of its run."""
 SEARCH_CHARS_MAX = 500
-"""Each word is compared with each task."""
+"""Maximum length of a search text. It is low because each word is compared with each task."""
 GROUPS_MAX = 1000
 """Maximum number of groups in a response, the largest ones. It keeps the response below the size of a message."""
 # A task's place in a list begins with two times; bytes compare like them. A bookmark is the place of the next task.
@@ -37,7 +37,7 @@ TIMES = struct.Struct(">QQ")
 _LISTS_OF_OWN_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.MINE)
 _LISTS_OF_FREE_TASKS = (SearchInboxRequest.OPEN, SearchInboxRequest.AVAILABLE)
 _TASK_BYTES_MAX = (4 << 20) - (64 << 10)
-"""A task must fit into a message."""
+"""Maximum size of a task in a response, which must fit into one gRPC message."""
 
 InboxPosition = tuple[bytes, FoundEntry]
 

@@ -1,4 +1,8 @@
-"""Finds what the other forms of a run say about a task: earlier signatures and refused answers (06/E-5748, E-5755)."""
+"""Finds what the other forms of a run say about a task: earlier signatures and refused answers (06/E-5748, E-5755).
+
+An answer is *refused* if the validator of a Python workflow rejects it. The form then opens again as a new user task,
+whose arguments name the refused answer. A *hand-over* is the assignment of a task by one user to a colleague.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from littlehorse.model import ASSIGNED, DONE, LHStatus, UserTaskRun
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
 
 EARLIER_FORMS_MAX = 10
-"""The latest ones are returned. More would push the form off the screen."""
+"""Maximum number of signed forms shown with a task. Only the latest are, since more would push it off the screen."""
 EARLIER_TEXT_CHARS_MAX = 2000
 """Notes and comments of an earlier form are cut at this length, and longer answers, such as files, are left out."""
 _EARLIER_ANSWERS_MAX = 20
@@ -32,13 +36,13 @@ def refused_answer(node: NodeRecord) -> AnswerAuthor | None:
 
 
 def repeated_as(run: RunRecord, node: NodeRecord) -> str:
-    """Returns the guid of the task that has opened because the answer to this one was refused; otherwise nothing."""
+    """Returns the guid of the task that has opened because the answer at `node` was refused; otherwise empty."""
     task = node.user_task_run
     for other in run.nodes if task.status == DONE and node.HasField("step") else ():
         if other.user_task_run.user_task_def_id.name != task.user_task_def_id.name:
             continue
         refused = refused_answer(other)
-        # A rerun copies the step, and may give its tasks another generation.
+        # A rerun copies the step, and may give its tasks another generation. So the part after "g" is ignored.
         if refused is not None and refused.task_guid.partition("g")[0] == task.id.user_task_guid.partition("g")[0]:
             return other.user_task_run.id.user_task_guid
     return ""
@@ -64,7 +68,11 @@ def earlier_forms(run: RunRecord, node: NodeRecord) -> list[NodeRecord]:
 
 
 def _related_signed_forms(run: RunRecord, node: NodeRecord) -> Iterator[NodeRecord]:
-    """Another kind of form may be confidential to its group, unless the workflow has tied it to this one."""
+    """Yields the signed forms of a run whose answers may be shown with the form at `node`.
+
+    Another kind of form may be confidential to its group. So it counts only if the workflow has tied the two forms
+    together, by the same `distinct` name or by excluding its signer.
+    """
     rules, task = node.signing.rules, node.user_task_run
     excluded = [Person.from_name(name) for name in rules.excluded]
     for other in run.nodes:
@@ -78,6 +86,7 @@ def _related_signed_forms(run: RunRecord, node: NodeRecord) -> Iterator[NodeReco
 
 def shortened(task: UserTaskRun) -> UserTaskRun:
     """Returns an earlier task with only its short answers and its latest comments."""
+    # The size is in bytes, and a character takes up to four bytes in UTF-8.
     answers = [it for it in sorted(task.results.items()) if it[1].ByteSize() <= 4 * EARLIER_TEXT_CHARS_MAX]
     short = UserTaskRun(
         id=task.id,

@@ -1,4 +1,8 @@
-"""Describes a user task with the little of its run that its user needs: the deadline and the title values."""
+"""Describes a user task with the few facts about its run that its user needs: the deadline and the title values.
+
+*Title values* are the values of the run that are shown with a form (see `title_values.py`). The *row* of a run is what
+`keys.run_row` makes of its record: there, masks are applied and long values are shortened.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,7 @@ from littlehorse.server.search.run_index import RunIndex, whole_record
 from littlehorse.shard.scan import FORMAT, View
 from littlehorse.values.notes.secrets import has_secret_notes
 
-# Well below the size from which rows shorten a value.
+# Largest value that is taken directly from a record. It is well below the size from which rows shorten a value.
 _SIMPLE_BYTES_MAX = 16 << 10
 _RESULT_TEXT_BYTES_MAX = 80
 
@@ -212,7 +216,7 @@ def _signed_form(node: NodeRecord) -> SignedForm:
 
 
 def _masked(task: UserTaskRun) -> UserTaskRun:
-    """Masks the answers of a task. One that is open keeps its draft for the form (03/E-1287)."""
+    """Masks the answers of a task. An open task keeps its draft, because the form shows it (03/E-1287)."""
     drafts = [event.saved.results for event in task.events]
     for results in drafts if task.status in (UNASSIGNED, ASSIGNED) else [*drafts, task.results]:
         for value in results.values():
@@ -221,10 +225,10 @@ def _masked(task: UserTaskRun) -> UserTaskRun:
 
 
 def _result_texts(task: UserTaskRun) -> list[str]:
-    """Returns the first short texts and numbers in a form, which tell it from similar ones (06/E-5753)."""
+    """Returns the first short texts and numbers in a form, which tell it from similar forms (06/E-5753)."""
     values = (value for _, value in sorted(task.results.items()) if value.ByteSize() <= _RESULT_TEXT_BYTES_MAX)
     texts = (text_in_title(value) for value in values if value.WhichOneof("value") in ("str", "int", "double"))
-    # A field with a record or a list has JSON (03/E-1271).
+    # A field with a record or a list holds JSON (03/E-1271), which is left out.
     return [text for text in texts if text and text[0] not in "[{"][:TITLE_VALUES_MAX]
 
 

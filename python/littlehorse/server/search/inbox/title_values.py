@@ -1,4 +1,8 @@
-"""Chooses the values of a run that are shown with a form, and says how they have changed (06/E-5705, E-5713)."""
+"""Chooses the values of a run that are shown with a form, and says how they have changed (06/E-5705, E-5713).
+
+These *title values*, such as a customer and an amount, tell a user what a form is about. A signed form records them
+when it opens, so that a later change can be shown next to what the signer saw.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from littlehorse.server.internal.record_pb2 import ShownValues
 from littlehorse.text.run_ids import run_name
 
 TITLE_VALUES_MAX = 4
-"""More do not fit into a row of a list."""
+"""Maximum number of title values. More do not fit into a row of a list."""
 MASK = VariableValue(str="*****")
 
 
@@ -25,7 +29,7 @@ def title_values(names: Sequence[str], values: Mapping[str, VariableValue], titl
 
 
 def recorded_values(names: Sequence[str], shown: ShownValues, masked: Collection[str]) -> list[TitleValue]:
-    """Returns the values with which a signed form has opened. Those of variables that are `masked` now are hidden."""
+    """Returns the values with which a signed form has opened. Values of variables that are `masked` now are hidden."""
     # After a migration, the present version may show other variables.
     recorded_names = [*names, *sorted(shown.variables.keys() - set(names))]
     values = title_values(recorded_names, shown.variables, shown.title)
@@ -40,7 +44,7 @@ def changed_values(recorded: Sequence[TitleValue], present: Sequence[TitleValue]
 
 
 def hide_other_values(row: InboxTask) -> None:
-    """Leaves values only in the forced changes of title values, for a caller that may not read runs."""
+    """Removes the values from forced changes of anything but title values, for a caller that may not read runs."""
     names = {value.name for value in row.title_values}
     for change in row.forced_changes:
         is_variable = change.kind != ForcedChange.SUPPLIED_RESULT
@@ -50,7 +54,10 @@ def hide_other_values(row: InboxTask) -> None:
 
 
 def _is_root_or_above(changed: WfRunId, own: WfRunId) -> bool:
-    """Returns False for another child of the tree, whose variables with the same names concern other people."""
+    """Returns whether the `changed` run is the root of the tree, the run `own`, or an ancestor of `own`.
+
+    In any other run of the tree, variables with the same names may concern other people.
+    """
     return not changed.HasField("parent_wf_run_id") or f"{run_name(own)}_".startswith(f"{run_name(changed)}_")
 
 

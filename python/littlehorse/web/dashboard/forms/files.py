@@ -11,7 +11,7 @@ from littlehorse.web.dashboard.forms.fields import FormField
 from littlehorse.web.dashboard.response import RequestError
 
 FILES_BYTES_MAX = 2 << 20
-"""Of all files of a form. In base64 they must fit into one value, which has at most 3 MiB."""
+"""Maximum total size of the files of a form. In base64 they must fit into one value, which has at most 3 MiB."""
 
 
 class FileKind(NamedTuple):
@@ -21,7 +21,7 @@ class FileKind(NamedTuple):
     extension: str
 
 
-# No extension is one that a browser or an operating system executes, whatever follows the first bytes.
+# Browsers and operating systems execute none of these extensions, whatever follows the first bytes of the file.
 _KINDS_BY_PREFIX = {
     b"%PDF-": FileKind("PDF", "pdf"),
     b"\x89PNG\r\n\x1a\n": FileKind("PNG image", "png"),
@@ -32,6 +32,7 @@ _ZIP_PREFIX = b"PK\x03\x04"
 _KINDS_BY_ZIP_MEMBER = {
     b"word/document.xml": FileKind("Word document", "docx"),
     b"xl/workbook.xml": FileKind("Excel workbook", "xlsx"),
+    # The empty name occurs in any data, so this entry is the fallback.
     b"": FileKind("ZIP archive", "zip"),
 }
 

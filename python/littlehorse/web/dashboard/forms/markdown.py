@@ -23,7 +23,7 @@ class Element(TypedDict):
     number: NotRequired[int]
 
 
-# The host has no user name, which could pass for another host.
+# An address must not have a user name, which could pass for the host, as in https://bank.example@other.example.
 _ADDRESS = (
     r"https?://[^\s<>()\[\]\"`\\/?#@*]{1,300}+(?![@\\])(?:[/?#](?:[^\s<>()\"`]|\([^\s<>()\"`]{0,100}+\)){0,2000}+)?"
 )
@@ -103,7 +103,7 @@ def _without_marker(kind: str, line: str) -> str:
 
 
 def _item(kind: str, line: str) -> Element:
-    """An item keeps its number, which may be a date or a position of an invoice."""
+    """Returns an item of a list. The item keeps its number, which may be a date or a position of an invoice."""
     item = Element(tag="li", parts=_inline(_without_marker(kind, line)))
     if kind == "ol":
         item["number"] = int(line.partition(".")[0])
@@ -111,7 +111,7 @@ def _item(kind: str, line: str) -> Element:
 
 
 def _table(lines: list[str]) -> Element | None:
-    """Returns None unless the second line is the rule below the head."""
+    """Returns the lines as a table; None unless the second line is the rule below the head, such as `|---|---|`."""
     if len(lines) < 2 or "-" not in lines[1] or not _TABLE_RULE.fullmatch(lines[1]):
         return None
     rows: list[Element | str] = [_row("th", lines[0]), *(_row("td", line) for line in lines[2:])]

@@ -97,7 +97,7 @@ def earlier_signatures(found: InboxTask) -> Iterator[EarlierSignature]:
 
 
 def changed_values(found: InboxTask) -> Iterator[ValueChange]:
-    """Yields the values of an open form that the run has changed since."""
+    """Yields the values shown with an open form that the run has changed since the form opened."""
     shown = {title.name: title.value for title in found.title_values}
     return (_change(title.name, shown.get(title.name), title.value) for title in found.changed_values)
 
@@ -113,7 +113,7 @@ def forced_changes(found: InboxTask) -> Iterator[ForcedValueChange]:
 
 
 def _change(name: str, before: VariableValue | None, after: VariableValue | None) -> ValueChange:
-    """Shows records as a whole, because the part that has changed may not be in their titles."""
+    """Describes a change. Records are shown whole, because the part that has changed may not be in their titles."""
     return ValueChange(name=name, before=_text(before), after=_text(after))
 
 
