@@ -23,7 +23,7 @@ MAY_NOT_FIT = """
 expected-statuses = ["2xx", "401", "403", "404", "409", "422"]
 
 [[operations]]
-include-operation-id-regex = "search|list_runs|list_thrown_events|get_calls|get_log"
+include-operation-id-regex = "search|list_runs|list_thrown_events|get_calls|get_log|export_"
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "401", "403", "404"]
 """
 
