@@ -78,7 +78,7 @@ impl CommandBehavior for internal::RunWf {
         if context.machine_version.is_at_least(SIGNED_VALUES) {
             run.history.starter.clone_from(&self.starter);
             if self.follows_signed_form {
-                signed_values::record_earlier_form(&mut run);
+                signed_values::record_preceding_form(&mut run);
             }
         }
         run.adopt(below);

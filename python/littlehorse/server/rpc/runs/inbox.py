@@ -178,8 +178,8 @@ def _fit_into_message(row: InboxTask) -> None:
     for event in row.task.events:
         if event.HasField("saved"):
             event.saved.ClearField("results")
-    while row.earlier_forms and row.ByteSize() > _TASK_BYTES_MAX:
-        del row.earlier_forms[0]
+    while row.preceding_forms and row.ByteSize() > _TASK_BYTES_MAX:
+        del row.preceding_forms[0]
 
 
 def _shorten(row: InboxTask) -> None:

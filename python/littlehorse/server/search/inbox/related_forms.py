@@ -14,10 +14,10 @@ from littlehorse.definitions.signers import Person
 from littlehorse.model import ASSIGNED, DONE, LHStatus, UserTaskRun
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord
 
-EARLIER_FORMS_MAX = 10
+PRECEDING_FORMS_MAX = 10
 """Maximum number of signed forms shown with a task. Only the latest are, since more would push it off the screen."""
 EARLIER_TEXT_CHARS_MAX = 2000
-"""Notes and comments of an earlier form are cut at this length, and longer answers, such as files, are left out."""
+"""Notes and comments of a preceding form are cut at this length, and longer answers, such as files, are left out."""
 _EARLIER_ANSWERS_MAX = 20
 _EARLIER_EVENTS_MAX = 20
 _ENDED = (LHStatus.COMPLETED, LHStatus.ERROR, LHStatus.EXCEPTION)
@@ -57,14 +57,14 @@ def is_unchecked(run: RunRecord, node: NodeRecord) -> bool:
     return node.node_run.status != LHStatus.COMPLETED or position in waiting
 
 
-def earlier_forms(run: RunRecord, node: NodeRecord) -> list[NodeRecord]:
+def preceding_forms(run: RunRecord, node: NodeRecord) -> list[NodeRecord]:
     """Returns the related forms that were signed before this one, the oldest first. Refused answers do not count."""
     if not node.HasField("signing"):
         return []
     signed = sorted(_related_signed_forms(run, node), key=lambda other: other.signing.signature.time_ms)
     if node.signing.HasField("signature"):
         signed = [other for other in signed if other.signing.signature.time_ms <= node.signing.signature.time_ms]
-    return [other for other in signed[-EARLIER_FORMS_MAX:] if not repeated_as(run, other)]
+    return [other for other in signed[-PRECEDING_FORMS_MAX:] if not repeated_as(run, other)]
 
 
 def _related_signed_forms(run: RunRecord, node: NodeRecord) -> Iterator[NodeRecord]:

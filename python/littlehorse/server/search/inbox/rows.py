@@ -119,7 +119,7 @@ class TaskReader:
             refused_answer=related_forms.refused_answer(node),
             repeated_as=related_forms.repeated_as(run, node),
             is_unchecked=related_forms.is_unchecked(run, node),
-            earlier_forms=self._earlier_forms(run, node, schemas) if with_schema else (),
+            preceding_forms=self._preceding_forms(run, node, schemas) if with_schema else (),
             result_texts=() if with_schema or node.has_masked_answer else _result_texts(node.user_task_run),
         )
         if node.signing.HasField("shown"):
@@ -141,8 +141,8 @@ class TaskReader:
                 run = ancestor
         return run
 
-    def _earlier_forms(self, run: RunRecord, node: NodeRecord, schemas: Mapping[str, object]) -> Iterator[InboxTask]:
-        for earlier in related_forms.earlier_forms(run, node):
+    def _preceding_forms(self, run: RunRecord, node: NodeRecord, schemas: Mapping[str, object]) -> Iterator[InboxTask]:
+        for earlier in related_forms.preceding_forms(run, node):
             task = related_forms.shortened(earlier.user_task_run)
             schema = schemas.get(task.user_task_def_id.name)
             yield InboxTask(

@@ -79,7 +79,7 @@ def comments_of(task: UserTaskRun) -> list[Comment]:
 
 def earlier_signatures(found: InboxTask) -> Iterator[EarlierSignature]:
     """Yields the signatures that came before this form, the oldest first."""
-    for earlier in found.earlier_forms:
+    for earlier in found.preceding_forms:
         task, signature = earlier.task, earlier.signature
         is_same_form = task.user_task_def_id.name == found.task.user_task_def_id.name
         has_other_notes = is_same_form and not found.task.notes.startswith(task.notes)

@@ -31,7 +31,7 @@ const REASON: &str = "SIGNED_VALUES";
 /// Whether a client forces a change. `overrider` is the name of the client if it has the right to do so, and is empty
 /// otherwise.
 #[derive(Clone, Copy)]
-struct Forcing<'a> {
+struct Override<'a> {
     is_forced: bool,
     overrider: &'a str,
 }
@@ -56,7 +56,7 @@ fn refusal(run: &Run, code: RejectionCode, advice: &str) -> Rejection {
 fn authorize(
     state: &State,
     run: &Run,
-    forcing: Forcing<'_>,
+    forcing: Override<'_>,
     changes: Vec<ForcedChange>,
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
@@ -119,7 +119,7 @@ pub(super) fn of_correction(
     let variable = VariableRef::new(command.thread_run_number, &command.name);
     let before = run.variables.get(&variable).and_then(|variable| variable.value.as_ref());
     let change = variable_change(Kind::Correction, run, &variable, before, Some(value));
-    let forcing = Forcing { is_forced: command.is_forced, overrider: &command.overrider };
+    let forcing = Override { is_forced: command.is_forced, overrider: &command.overrider };
     authorize(state, run, forcing, vec![change], stamp)
 }
 
@@ -154,7 +154,7 @@ pub(super) fn of_rerun(
     if changes.is_empty() {
         return Ok(changes);
     }
-    authorize(state, old, Forcing { is_forced: command.is_forced, overrider: &command.overrider }, changes, stamp)
+    authorize(state, old, Override { is_forced: command.is_forced, overrider: &command.overrider }, changes, stamp)
 }
 
 /// Checks the result that a rescue supplies for a task, and returns the forced changes to pass to [`record`].
@@ -181,7 +181,7 @@ pub(crate) fn of_result(
         value: shown(result.value.as_ref(), may_be_masked),
         ..Default::default()
     };
-    let forcing = Forcing { is_forced: request.is_forced, overrider: &request.overrider };
+    let forcing = Override { is_forced: request.is_forced, overrider: &request.overrider };
     authorize(state, run, forcing, vec![change], stamp)
 }
 

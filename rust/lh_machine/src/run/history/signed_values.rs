@@ -58,7 +58,7 @@ pub fn follows_signed_form(run: &Run, related_runs: &RelatedRuns) -> bool {
 }
 
 /// Records that a signed form has opened before a run began.
-pub fn record_earlier_form(run: &mut Run) {
+pub fn record_preceding_form(run: &mut Run) {
     record_place(run, BEFORE_START);
 }
 
