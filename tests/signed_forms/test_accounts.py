@@ -36,9 +36,9 @@ def test_an_account_signs_once_under_any_name(staff: Staff) -> None:
                 staff.answer(name, second, Vote(1), user)
         assert reason in staff.shown(name, second).refusal
         assert staff.call(name, "SearchInbox", SearchInboxRequest(text=run.id)).matches == 0
-    staff.register("namesake", "subject-of-ann", issuer="https://partner.example")
-    assert staff.call("namesake", "SearchInbox", SearchInboxRequest(text=run.id)).matches == 2
-    staff.answer("namesake", second, Vote(1))
+    staff.register("partner", "subject-of-ann", issuer="https://partner.example")
+    assert staff.call("partner", "SearchInbox", SearchInboxRequest(text=run.id)).matches == 2
+    staff.answer("partner", second, Vote(1))
 
 
 def test_an_account_may_correct_its_refused_answer_and_stays_barred_from_the_others(staff: Staff) -> None:

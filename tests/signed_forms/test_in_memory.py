@@ -61,7 +61,7 @@ def test_forms_pass_to_deputies_and_groups(world: World) -> None:
         world.run(deputized, "rita", None, "bob").result()
 
 
-def test_a_world_knows_who_has_started_a_run(world: World) -> None:
+def test_a_world_knows_the_starter_of_a_run(world: World) -> None:
     """06/E-5721."""
     with world.signed_in("rita"):
         assert world.run(starter_names).result()[:2] == ["rita", "rita"]
@@ -70,7 +70,7 @@ def test_a_world_knows_who_has_started_a_run(world: World) -> None:
 
 
 @pytest.mark.anyio
-async def test_a_direct_run_knows_who_has_started_it() -> None:
+async def test_a_direct_run_knows_its_starter() -> None:
     """06/E-5721."""
     run = DirectRun(starter_names(), started_by="rita")
     assert [*(await run.result())[:2], await run.started[0].result()] == ["rita"] * 3

@@ -458,8 +458,7 @@ class Run(Generic[R]):
         Raises Conflict if the run has ended otherwise, and InvalidRequest if there is no such variable, if the value
         has the wrong type, or if it is `*****` in place of a masked value.
 
-        Once a signed form has opened, it raises Conflict unless you pass `force`, which needs the right
-        `override-signatures`.
+        Once a signed form has opened, it raises Conflict unless you have the right `override-signatures` and `force`.
         """
         typed = corrections(self._connection, self.wf_run_id, {name: value})
         request = SetVariableRequest(wf_run_id=self.wf_run_id, name=name, value=typed[name], is_forced=force)

@@ -428,11 +428,7 @@ class Play(MemoryRun):
         return RunState.load(self.program, changes[whole:])
 
     def execute(self, request: ActivationRequest) -> ActivationResult:
-        """See `MemoryRun`.
-
-        It also keeps the state of an ended workflow in `last_state`, and gives a repeated activation the same recorded
-        values again.
-        """
+        """Also keeps an ended workflow's state in `last_state`, and repeats recorded values for a second attempt."""
         holds = NO_HOLDS
         draws = self.moments[-1].draws
         while True:
