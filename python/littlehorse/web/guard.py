@@ -29,9 +29,9 @@ BODY_BYTES_MAX = 1 << 20
 # The answer to a user task may have files in base64 (06/E-5740).
 ANSWER_BYTES_MAX = 3 << 20
 _ANSWER_PATHS = ("/api/form/CompleteUserTaskRun", "/api/form/SaveUserTaskRunProgress")
-# For each MiB of a body, which is enough at 400 kbit/s.
+# The time that a client has to send each MiB of a body. A connection of about 400 kbit/s is fast enough.
 BODY_SECONDS = 20.0
-# Of the bodies of all requests in progress. Parsed, they take several times as much.
+# The maximum total size of the bodies of all requests in progress. Once parsed, they take several times as much memory.
 BODIES_BYTES_MAX = 32 << 20
 # Bodies up to this size are always accepted, so that large ones cannot keep out forms and starts.
 SMALL_BODY_BYTES = 16 << 10
@@ -41,7 +41,8 @@ _HEADERS = [
     (name.lower().encode(), value.encode())
     for name, value in (request_checks.HEADERS | {"Cache-Control": "no-store"}).items()
 ]
-# The others concern pages only, and each costs a start over the API a hundredth of its time.
+# Responses of the API get only these headers. The remaining headers matter only for pages, and each header adds about
+# 1% to the time that it takes to start a run through the API.
 _API_HEADERS = [
     header
     for header in _HEADERS
@@ -111,7 +112,8 @@ class Guard:
             raise RequestError(411, "no length", "Changes need a Content-Length.")
         if self._requests > REQUESTS_MAX:
             raise RequestError(503, "busy", _BUSY)
-        # Files of the page are the same for all, and the page must load to report an outage.
+        # A dashboard that other machines can reach serves data only if its server demands tokens. The static files are
+        # exempt from this check: they are the same for all users, and the page must load to report an outage.
         if scope["path"].startswith(("/api/", API_PATH, "/login")):
             await self._server.require_authenticating_server()
         bytes_max = ANSWER_BYTES_MAX if scope["path"] in _ANSWER_PATHS else BODY_BYTES_MAX

@@ -1,4 +1,4 @@
-"""Says which commands repair a failed run."""
+"""Suggests the `lh` commands with which an operator can rescue, rerun or cancel a failed run."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from littlehorse.runs.story.rescue_target import plan_in, replayed_runs
 
 
 def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_python: bool) -> str:
-    """Returns the advice for a run, after the reason if that is no plain rescue. `has_failed` means ERROR."""
+    """Returns the advice for a run. If a plain rescue would be refused, the advice also gives the reason.
+
+    `has_failed` says whether the status of the run is ERROR.
+    """
     if history.replay.number and history.replay.state == ReplayStatus.PENDING and not history.replay.is_dry:
         return AWAITS_WORKER
     plan = plan_in(history)
@@ -27,6 +30,7 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
     if plan.refusal:
         lines.append(plan.refusal)
     is_forced = history.HasField("forced_rescue")
+    # The id of a child run begins with the id of its root run and an underscore. The advice is to rerun the root.
     rerun = f"lh runs rerun {run.partition('_')[0]} --from STEP"
     if plan.refusal and not is_forced:
         if history.has_replays and replayed_runs(plan, migrate=True):
@@ -35,9 +39,12 @@ def repair_advice(run: str, history: WfRunHistory, *, has_failed: bool, is_pytho
             )
         lines.append(f"After you have fixed the cause: {rerun}")
         return "\n".join(lines)
+    # Steps that began after the failure may have undone earlier steps, as a refund does. A rescue would not execute
+    # those earlier steps again, but a rerun can.
     if history.forced_rescue.later_steps or history.rescue.later_steps:
         lines.append(f"If earlier steps were undone: {rerun}")
     command = f"lh runs rescue {run} --force" if is_forced else f"lh runs rescue {run}"
+    # `versions` is a text that names the version of the run and the latest version. It is empty if no choice is needed.
     if versions := staying_runs(plan_in(history, force=True) or plan):
         lines.append(f"{versions} To rescue it with its own version: {command}")
         lines.append(f"To rescue it with the latest one: {command} --migrate")

@@ -1,4 +1,6 @@
-"""Finds the secret parts of a value by its notes, and masks further fields (03/E-2205, E-3110).
+"""Finds the secret parts of a value by its type notes, and masks further fields (03/E-2205, E-3110).
+
+The *notes* here are the type notes that travel with the JSON of a value. `format.py` lists their keys.
 
 A secret type has stars in its JSON, and its content in the notes. A *masked field* has its content in the JSON, and its
 path in the notes, by which the server hides it from clients. A path continues in every item of a list.
@@ -19,7 +21,8 @@ STARS = "*" * 10
 """The JSON of a secret type."""
 
 _OUTSIDE_JSON = ("own", "attributes", "private", "with", "keys", "key", "rows", "state")
-"""The keys of a note that embed values. A secret below such a key has no stars in the JSON that show its place."""
+"""The keys under which a note stores data that the value's JSON lacks, such as private attributes. A secret in such
+data leaves no stars in the JSON, so its position cannot be found there."""
 
 
 def has_secret_notes(message: VariableValue) -> bool:
@@ -43,17 +46,20 @@ def with_masked_paths(written: bytes, paths: Sequence[Path]) -> bytes:
     if not (paths and written):
         return written
     message = VariableValue.FromString(written)
+    # The first byte of the notes is their kind, which becomes SECRET. The paths are appended as a further line.
     lines = filter(None, (notes_of(message)[1:], compact({MASKED: paths}).encode()))
+    # Protobuf keeps the notes in an unknown field, so this call removes the old notes.
     message.DiscardUnknownFields()
     return with_notes(message, Kind.SECRET.value + b"\n".join(lines)).SerializeToString()
 
 
 def with_masked_columns(message: VariableValue, columns: Collection[str]) -> VariableValue:
-    """Returns a value with rows, in which some columns are masked."""
+    """Masks these columns in a value that contains database rows of an ORM, and returns the new value."""
     if not columns:
         return message
     paths = paths_where(data_of_message(message), lambda key, _: key in columns)
-    # The columns may occur only in related rows, which are in the notes. Any masked path makes the notes secret.
+    # A column may be missing from the JSON, and occur only in rows that a relationship leads to. Such rows are in
+    # the notes. The column names then serve as paths, because any masked path makes the notes secret.
     masked = with_masked_paths(message.SerializeToString(), paths or [[name] for name in sorted(columns)])
     return VariableValue.FromString(masked)
 
@@ -120,6 +126,7 @@ def secret_contents(message: VariableValue) -> list[object]:
     embedded = (part for path in _noted_secrets(notes) for part in parts_at(notes, path))
     data = data_of_message(message)
     fields = [part for path in _masked_paths(message) for part in parts_at(data, path) if part != STARS]
+    # A note stores a secret as `[data]` or `[data, note]`.
     return [*(part[0] for part in embedded if isinstance(part, list)), *fields]
 
 
@@ -132,6 +139,7 @@ def secret_paths(message: VariableValue) -> list[Path]:
         return [[]]
     data = data_of_message(message)
     masked = [path for path in _masked_paths(message) if list(parts_at(data, path))]
+    # Masked paths say where the secrets are, even if this value has nothing at those paths.
     is_known = bool(_masked_paths(message))
     starred = paths_where(data, lambda _, part: part == STARS)
     return masked + [path for path in starred if path not in masked] if is_known or starred else [[]]

@@ -38,7 +38,7 @@ class RetryingWorker(LHTaskWorker):
     is_needed = True
     """Whether it counts for the health of its program."""
 
-    _routine_level = logging.DEBUG  # a program may have hundreds
+    _routine_level = logging.DEBUG  # a program may have hundreds of workers, whose starts would flood the log
 
     def __init__(
         self,
@@ -89,7 +89,10 @@ class RetryingWorker(LHTaskWorker):
         return self._seconds
 
     async def _fetch_task_def(self) -> TaskDef | None:
-        """Returns the TaskDef as `_await_task_def` does, with the optional parameters of the function if it may."""
+        """Returns the TaskDef as `_await_task_def` does.
+
+        A worker that registers its TaskDef first adds the function's defaults and optional parameters to it.
+        """
         task_def = await self._await_task_def()
         if task_def is None or not self._registers:
             return task_def
@@ -144,7 +147,8 @@ class ActivationWorker(RetryingWorker):
     """Serves `WORKFLOW-python-step`, the TaskDef of a workflow's activations.
 
     A version that an earlier release has compiled runs without that TaskDef, and its workers may have no right to it.
-    While such a version is the latest, this worker does not count for the health of its program.
+    While such a version is the latest, this worker does not count for the health of its program. It then sets the event
+    `registered` without having registered, because the program waits for that event of every worker when it starts.
     """
 
     async def _fetch_task_def(self) -> TaskDef | None:
@@ -155,9 +159,10 @@ class ActivationWorker(RetryingWorker):
         return task_def
 
     async def _on_accepted(self) -> None:
-        """Calls `on_start`, which reports the worker's code keys, only after the server has accepted the worker.
+        """Calls `on_start`, which tells the server which code keys the worker has.
 
-        Deployments must ignore a worker that is refused because its application is closed to workers without its key.
+        An application can refuse workers that lack its code key. Deployments must ignore the keys of a refused worker,
+        so the keys are reported only after the server has accepted the worker.
         """
         activations = traits_of(self._callable).activations
         if activations is not None:
@@ -186,7 +191,8 @@ class EarlierStepsWorker(RetryingWorker):
     """Executes the built-in steps of a workflow's runs of earlier releases, if it has the right (04/TW-79).
 
     Those releases compiled the computations between two calls into tasks of the TaskDef `python-step`. The present code
-    does not depend on this worker, so it sets `registered` also when it cannot work.
+    does not depend on this worker. So the worker sets `registered` even if it cannot work, and the program does not
+    wait for it.
     """
 
     async def start(self) -> None:
@@ -198,7 +204,8 @@ class EarlierStepsWorker(RetryingWorker):
 
     async def _fetch_task_def(self) -> TaskDef | None:
         task_def = await self._await_task_def()
-        return None if task_def is None or differences(task_def, self._request) else task_def  # it may be a user's task
+        # A TaskDef with another signature may be a user's task of the same name, which this worker must not execute.
+        return None if task_def is None or differences(task_def, self._request) else task_def
 
     async def _on_waiting(self, error: grpc.RpcError) -> None:
         if error.code() in _ABSENT_CODES:
@@ -218,7 +225,10 @@ class EarlierStepsWorker(RetryingWorker):
 
 
 class FormerChildWorker(EarlierStepsWorker):
-    """Executes the steps of a child that this program no longer has (04/TW-82)."""
+    """Executes the steps of a child workflow that only other versions of this program's workflows start (04/TW-82).
+
+    It registers with the suffix `STAND_IN`, so that other workers do not mistake it for a worker of the child itself.
+    """
 
     def _registered_id(self) -> str:
         return super()._registered_id() + STAND_IN

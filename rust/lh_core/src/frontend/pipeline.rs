@@ -80,7 +80,8 @@ impl Pipeline {
         let metered_route = route.filter(|route| ROUTES[*route].handler != Handler::Poll);
         MeteredResponse {
             call: metered_route.map(|route| self.frontend.metrics.start_call(route)),
-            // Later calls do not count: a client that keeps calling must not delay the stop.
+            // A stopping server waits for the responses that it owes. It owes none to calls that arrive during the
+            // stop, because a client that keeps calling must not delay the stop.
             _owed: (!self.frontend.is_stopping()).then(|| self.response_sender.owe()),
             response: self.start(route, request),
         }
@@ -100,8 +101,8 @@ impl Pipeline {
         let Some(route) = route.map(|route| &ROUTES[route]).or_else(|| routes::find_admin(path)) else {
             return self.reject(status::unknown_method(path), request);
         };
-        // Published workers try a report three times within a moment, and then drop the result of the task. So reports
-        // are accepted even during a shutdown.
+        // The workers of LittleHorse's own SDKs try a report three times within a moment, and then drop the result of
+        // the task. So reports are accepted even during a shutdown.
         if self.frontend.is_stopping() && !route.is_task_report() {
             return self.reject(status::shutting_down(), request);
         }
@@ -109,7 +110,8 @@ impl Pipeline {
             AuthOutcome::Identified(id) => self.dispatch(route, id, request),
             AuthOutcome::Rejected(refusal) => self.reject_with_audit(route, None, refusal, request),
             AuthOutcome::Pending(owner) => {
-                // A call that waits for the identity provider takes memory, too.
+                // `owner` resolves to the identity behind the call's token, once the identity provider has responded.
+                // The call takes memory while it waits.
                 let reservation = match self.frontend.call_memory.reserve_call() {
                     Ok(reservation) => reservation,
                     Err(error) => return self.reject(status::from_shard_error(&error), request),
@@ -228,9 +230,10 @@ struct AuthorizedCall {
     route: &'static Route,
     caller: Caller,
     reservation: MemoryReservation,
-    /// Names that the request may refer to; `None` = all.
+    /// Limits the definitions that the request may name; `None` = all are allowed.
     name_filter: Option<NameFilter>,
-    /// Whether the on-call role decides on the request. Without a `name_filter`, no other right allows it.
+    /// Whether the caller's ordinary rights may not suffice, so that [`on_call::handle`] decides on the request. In
+    /// that case `name_filter` has what the ordinary rights allow, and `None` means that they allow nothing.
     is_on_call: bool,
 }
 
@@ -379,8 +382,10 @@ impl Frontend {
         let caller = self.parts.identities.caller(id, headers)?;
         let authorized = authorization::authorize(route, &caller.principal, &caller.tenant);
         let is_on_call = on_call::applies(route, &caller, &authorized);
+        // The on-call role may still allow a refused call. That depends on the message, which is read later.
         let authorized = if is_on_call { authorized.or(Ok(None)) } else { authorized };
         let name_filter = authorized.map_err(|refusal| {
+            // An identity provider omits the groups of a user who has too many, which may explain the refusal.
             let has_omitted_groups = caller.claims.as_ref().is_some_and(|claims| claims.has_omitted_groups);
             if has_omitted_groups { status::with_omitted_groups(&refusal) } else { refusal }
         })?;
@@ -439,6 +444,7 @@ impl Frontend {
     /// Adds to a caller what only the handlers of certain RPCs need from the head of the request.
     fn complete_caller(&self, caller: &mut Caller, route: &Route, head: &Parts, connection: &ConnectionInfo) {
         if matches!(route.handler, Handler::Poll | Handler::Session | Handler::Hot(HotRpc::RegisterTaskWorker)) {
+            // A worker proves in its headers that it has the code key of its application.
             caller.key_digests = stray_workers::key_digests(&head.headers);
         }
         if route.handler == Handler::Hot(HotRpc::RegisterTaskWorker) {
@@ -466,6 +472,7 @@ impl Frontend {
         }
         caller.task_run_filter = name_filter.clone().filter(NameFilter::needs_task_def).map(Box::new);
         let reader = FrameReader::new(body, reservation).with_name_filter(name_filter).with_audit(call_audit.clone());
+        // A write has taken effect, so its response must be sent even if the memory for responses is used up.
         let (frontend, response_sender, must_send) = (frontend.clone(), response_sender.clone(), route.is_write());
         let response = match route.handler {
             Handler::Poll => {
@@ -474,6 +481,7 @@ impl Frontend {
                 return ResponseFuture::ready(grpc_response(stream));
             }
             Handler::Session => {
+                // A session carries many calls and audits each refusal itself, so its reader records no messages.
                 let (origin, reader) = ((connection, head.headers), reader.with_audit(None));
                 let stream = hot::session::open(frontend, caller, origin, reader, response_sender, call_audit);
                 return ResponseFuture::ready(grpc_response(stream));

@@ -173,7 +173,7 @@ async fn servers_exchange_messages_and_requests() {
     assert!(matches!(one.next_returned().await, ShardMessage::Propose { .. }), "server 9 is unknown");
 }
 
-/// Fault 1: requests to a server that dies are completed, and the server is found at its new address when it returns.
+/// Requests to a server that dies are completed, and the server is found at its new address when it returns.
 #[tokio::test]
 async fn a_server_dies_and_returns_at_another_address() {
     let (mut one, mut two) = (Server::start(1).await, Server::start(2).await);
@@ -222,7 +222,7 @@ async fn a_paused_server_counts_as_dead() {
     assert!(matches!(one.next_returned().await, ShardMessage::Read { .. }), "it completes no handshake any more");
 }
 
-/// Fault 17: clients that use the wrong port, send invalid data or send nothing do not disturb the servers.
+/// Clients that use the wrong port, send invalid data or send nothing do not disturb the servers.
 #[tokio::test]
 async fn invalid_clients_do_not_disturb_servers() {
     let (one, mut two) = (Server::start(1).await, Server::start(2).await);
@@ -262,6 +262,7 @@ async fn servers_exchange_their_status() {
     timeout(TIMEOUT, has_status).await.unwrap();
     assert_eq!(one.peers.statuses.remote_disk_space(), [(2, DiskSpace::Low)]);
     assert!(one.peers.statuses.clock.offset_us().unwrap().unsigned_abs() < limits::CLOCK_SKEW_WARNING_US);
+    // Server 3 responds like an older release, which does not know the status request.
     one.peers.statuses.record_response(3, 0, &codec::unsupported_request());
     assert_eq!(
         one.peers.statuses.remote_disk_space(),
@@ -316,6 +317,8 @@ async fn wait_until(condition: impl Fn() -> bool) {
 
 /// An idle server stays connected to its neighbours and the leader of the metadata group, from which it learns about
 /// the others. A request opens a connection, and the loss of that leader opens all.
+///
+/// The *neighbours* of a server are the six servers with the next numbers ([`limits::NEIGHBOURS`]).
 #[tokio::test]
 async fn connections_open_on_demand() {
     let mut servers = Vec::new();
@@ -329,6 +332,7 @@ async fn connections_open_on_demand() {
     }
     let [eleven, mut ten, _nine] = [(); 3].map(|()| servers.pop().unwrap());
     let (leader, two) = (servers.remove(0), servers.remove(0));
+    // Server 1 is the leader, and servers 3 to 8 are the neighbours of server 2.
     let always_open = [1, 3, 4, 5, 6, 7, 8];
     wait_until(|| two.peers.statuses.remote_disk_space().len() == 10).await;
     wait_until(|| two.open_connections_after_pause() == always_open).await;

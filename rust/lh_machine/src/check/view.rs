@@ -30,7 +30,8 @@ pub(super) enum StartTarget {
     WfSpec(String, i32),
 }
 
-/// Declarations of one name. Only `INPUT` can have more than one.
+/// The declarations of one variable name. Names are unique within a WfSpec, except for `INPUT`: each handler or child
+/// thread may declare a variable of that name to receive its input.
 #[derive(Default)]
 struct Declarations<'a> {
     by_thread: BTreeMap<&'a str, pb::TypeDefinition>,
@@ -150,7 +151,8 @@ impl<'a> ThreadSpecView<'a> {
         self.spec.definitions
     }
 
-    /// Returns whether the WfSpec has Python rules (03/E-1004).
+    /// Returns whether the WfSpec has Python rules, under which its threads behave like the tasks of asyncio
+    /// (03/E-1004). A WfSpec asks for them by containing an unused ThreadSpec with a reserved name.
     pub fn has_python_rules(&self) -> bool {
         self.spec.threads.contains_key(crate::extensions::PYTHON_RULES)
     }

@@ -7,7 +7,8 @@ use crate::{
 };
 
 impl CommandBehavior for MessageGroup {
-    /// Never deferred: later messages of the same source shard depend on it.
+    /// Later messages of the same source shard depend on this group, so no command may overtake it. The group has the
+    /// admission class `Removal`, which an overloaded shard refuses last, because the source has accepted the work.
     fn properties(&self) -> CommandProperties<'_> {
         CommandProperties::new("MessageGroup", AdmissionClass::Removal)
     }

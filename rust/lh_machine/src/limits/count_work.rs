@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl CommandBehavior for CountWork {
-    /// Admitted whenever possible: the limit lets nothing start until its work is counted.
+    /// The command removes nothing, but `Removal` is the admission class that an overloaded shard refuses last. The
+    /// command needs that priority, because the limit lets nothing start until the running work is counted.
     fn properties(&self) -> CommandProperties<'_> {
         CommandProperties::new("CountWork", AdmissionClass::Removal)
     }
@@ -28,8 +29,9 @@ impl CommandBehavior for CountWork {
             return Err(empty_command());
         }
         let Some(id) = &self.wf_run_id else {
-            // A command without a run is a barrier. Its reply waits for this empty message, and therefore for all
-            // earlier messages of the shard.
+            // A command without a run is a barrier, by which `server/jobs/limit_counter.py` learns that the counts have
+            // arrived. The leader delays a reply until the command's outbox messages are applied. So the reply waits
+            // for this empty message, and therefore for all earlier messages of the shard.
             outbox::send(state, state.config.shard, tenant, Message::CountPermit(CountPermit::default()), effects);
             return Ok(Reply::Done);
         };
@@ -42,6 +44,8 @@ impl CommandBehavior for CountWork {
         let mut context = state.context_with_ancestors(tenant, id, stamp, effects);
         let mut run = counting::count_work(run, &self.limit, &mut context);
         if was_waiting {
+            // The run was waiting to start, and is advanced in case it may start now. A run is *undecided* while a
+            // limit may still refuse it, and then it must not be advanced.
             run = run_start::advance_unless_undecided(run, &mut context);
         }
         let related_runs = context.related_runs;

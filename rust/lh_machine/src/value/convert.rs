@@ -1,4 +1,6 @@
 //! Converts values between types: to text, by casts and by assignments (CST-3, CST-4, MUT-3, MUT-4).
+//!
+//! The *category* of a type is primitive, Struct, Array or Map.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 
@@ -81,7 +83,8 @@ fn not_castable(value: &VariableValue, target: &str) -> VarSubError {
 /// Structs are validated against the declared version and take its id; arrays and maps take the declared element types.
 ///
 /// # Errors
-/// Another category, no conversion, a text that cannot be parsed, or an error of [`ingress::accept`].
+/// The value has another category than the declared type, there is no conversion between the types, a text cannot be
+/// parsed, or [`ingress::accept`] refuses the value.
 pub fn convert_for_assign(
     value: VariableValue,
     declared: &TypeDefinition,
@@ -112,7 +115,7 @@ fn not_convertible(value: &VariableValue, declared: &TypeDefinition) -> VarSubEr
     VarSubError::new(format!("Cannot convert {} to {}", types::value_name(value), types::name(declared)))
 }
 
-/// Converts between primitive types as an assignment does (MUT-3). `value` must not be NULL.
+/// Converts between primitive types as an assignment does (MUT-3). NULL passes unchanged.
 ///
 /// # Errors
 /// There is no conversion, or a text cannot be parsed.
@@ -132,6 +135,7 @@ pub fn convert(value: &VariableValue, target: VariableType) -> Result<VariableVa
         VariableType::Int => Value::Int(match inner {
             Value::Double(number) => truncate(*number),
             Value::Str(text) => int_of(text)?,
+            // MUT-3 specifies milliseconds, but without the fraction of the last second.
             Value::UtcTimestamp(time) => time.seconds.wrapping_mul(1_000),
             _ => return Err(unsupported()),
         }),

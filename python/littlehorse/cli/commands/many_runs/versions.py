@@ -37,6 +37,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def versions(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Lists versions with their runs and schedules, and with the tasks that they need."""
     name = arguments.workflow
+    # Other workflows may use this workflow as a child, so all workflows are read. A caller without that permission
+    # reads only the named workflow.
     in_use = if_permitted(partial(VersionsInUse, connection.call), None) or VersionsInUse(connection.call, [name])
     found = {it.spec.id.SerializeToString(): it for it in in_use.versions if name in ("", it.workflow)}
     search = SearchWfSpecRequest(name=name)
@@ -44,6 +46,7 @@ def versions(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     if name and not ids:
         raise CliError(f"There is no workflow {name}. To see what exists: lh workflows list")
     workers, rows = cache(partial(workers_of, connection.call)), list[dict[str, Any]]()
+    # `complete` lists the columns that are never truncated to fit the screen.
     table = Table(
         ["WORKFLOW", "VERSION", "OPEN", "FAILED", "ALSO USED BY", "NEEDS"], complete=["NEEDS", "ALSO USED BY"]
     )
@@ -83,9 +86,13 @@ def migrate_all(connection: Connection, workflows: Sequence[str]) -> tuple[Table
             row |= {"moved": 0, "stayed": runs, "reasons": [outcome]}
         else:
             repair = _finished(connection, outcome)
+            # A run is "good" if it has accepted the migration. It is also pending if it still has threads on the old
+            # version, and then it does not count as moved.
             others = [it for it in repair.results if it.result != "good" or it.is_pending]
             reasons = [f"{it.run}: {it.text or 'it moves later'}" for it in others[:_NAMED_MAX]]
             reasons += [f"see lh repairs show {repair.id}"] if others[_NAMED_MAX:] or repair.state != "done" else []
+            # A repair that has stopped early has not counted all runs. At least one run is reported for it, so that
+            # the table shows the reasons.
             stayed = count_left_behind(repair) if repair.state == "done" else max(runs - repair.good, 1)
             row |= {"moved": repair.good - repair.pending, "stayed": stayed, "reasons": reasons, "repair": repair.id}
         stayed_text = f"{counted(row['stayed'], 'run')}: {'; '.join(row['reasons'])}" if row["stayed"] else ""

@@ -20,11 +20,12 @@ from littlehorse.web.dashboard.graph import title_of
 from littlehorse.web.dashboard.timeline.folding import Folding, Loop
 from littlehorse.web.dashboard.timeline.recording import DONE, FAILED, OPEN, Recording, ThreadTimes
 
-# Steps that are shorter than this part of the window are merged with their neighbours.
+# The window is divided into this many equal intervals. Steps shorter than an interval are merged with their neighbours.
 _PARTS = 500
 # Replaces `_PARTS` in a lane that many threads share. There may be dozens of such lanes.
 _SHARED_PARTS = 30
-# Maximum number of lanes: threads beyond it are counted only. By default, 65 threads of a run are active at a time.
+# Maximum number of lanes. Threads that find no lane are only counted. The maximum leaves room for the 65 threads that
+# a run may have active at a time by default.
 LANES_MAX = 80
 # A zoom unfolds a loop of which at most this many rounds are visible.
 _UNFOLDED_ROUNDS = 30
@@ -63,7 +64,8 @@ class Timeline:
         self._program, self._is_resumable = program, is_resumable(spec)
         self._recording = recording
         self._window = window
-        # Tasks are read last. Until then it is unknown how long they were in the queue.
+        # The dashboard fetches a run's TaskRuns after its NodeRuns. Until the recording is complete, the time that a
+        # task spent in the queue is unknown, so its whole duration counts as work.
         waits = _WAITS if recording.is_complete else _WAITS | {"task": "work"}
         self._waits = [
             "others" if step_info(program, node, thread).role in ("join", "handler") else waits.get(kind, "")
@@ -71,6 +73,8 @@ class Timeline:
         ]
         loops = {name: loops_of(thread) for name, thread in spec.thread_specs.items()}
         numbers = {(thread, node): number for number, (thread, node, _) in enumerate(recording.keys)}
+        # For each node, the loops around it, the outermost first. A loop is identified by the number of its first node,
+        # or by -1 if that node is not in the recording.
         self._chains = [
             tuple(numbers.get((thread, first), -1) for first in loops.get(thread, {}).get(node, ()))
             for thread, node, _ in recording.keys
@@ -86,7 +90,7 @@ class Timeline:
         left_out = 0
         open_lanes: dict[tuple[int, str], list[int]] = {}
         parents = {thread.number: thread.parent_thread_id for thread in self._recording.run.thread_runs}
-        depths: dict[int, int] = {}
+        depths: dict[int, int] = {}  # the number of ancestors of each thread
         for number, times in sorted(self._recording.threads.items()):
             parent = parents.get(number, 0)
             depths[number] = depths.get(parent, 0) + 1 if number else 0
@@ -96,8 +100,10 @@ class Timeline:
             name = self._name(times)
             steps = (self.nodes[node]["title"] for node in times.nodes if self._waits[node])
             is_branch = number > 0 and self._is_resumable
+            # A branch or a generated thread has no name in the source. Without a step, it has nothing to show.
             if (first := next(steps, None)) is None and (is_branch or is_generated(name)):
                 continue
+            # All branches have the same ThreadSpec, so a branch is named after its first step.
             name = first if is_branch and first else thread_title(self._program, name)
             shared = open_lanes.setdefault((parent if number else -1, name), [])
             index = next((index for index in shared if ends[index] <= start), None)
@@ -145,7 +151,7 @@ class Timeline:
         }
 
     def parts(self) -> dict[str, int]:
-        """Returns how long all threads together worked and waited, in ms, by reason."""
+        """Splits the time of all threads into parts: the ms spent on work, and on each reason for waiting."""
         parts: Counter[str] = Counter()
         for times in self._recording.threads.values():
             parts.update(self._parts(times, range(len(times))))
@@ -164,7 +170,10 @@ class Timeline:
     def _items(
         self, thread: int, times: ThreadTimes, positions: tuple[int, int], depth: int, window: Window
     ) -> Iterator[dict[str, Any]]:
-        """Yields the steps and loops in a window. Neighbours that are too short to see are one item."""
+        """Yields the steps and loops in a window. Neighbours that are too short to see are one item.
+
+        `depth` is the number of unfolded loops around `positions`.
+        """
         shortest = max(1, (window.end - window.start) // _PARTS)
         merged: list[int] = []
         for entry in self._folding(times).entries(*positions, depth):

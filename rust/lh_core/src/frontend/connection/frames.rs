@@ -92,7 +92,7 @@ pub struct FrameReader<B> {
     is_half_closed: bool,
     /// Memory of the call.
     reservation: MemoryReservation,
-    /// Limits the names that messages may refer to; `None` = all are allowed.
+    /// Set if the caller's rights cover only some definitions, such as the TaskDefs whose names have a certain prefix.
     name_filter: Option<NameFilter>,
     audit: Option<Arc<CallAudit>>,
 }
@@ -111,7 +111,7 @@ impl<B: Body<Data = Bytes> + Unpin> FrameReader<B> {
         }
     }
 
-    /// Refuses messages that refer to any other name.
+    /// Makes the reader refuse messages that name a definition which the filter does not allow.
     pub fn with_name_filter(self, name_filter: Option<NameFilter>) -> Self {
         Self { name_filter, ..self }
     }
@@ -192,6 +192,7 @@ impl<B: Body<Data = Bytes> + Unpin> FrameReader<B> {
 
     /// Takes a complete message from the start of the received bytes.
     fn take_message(&mut self) -> Result<Option<Bytes>, Status> {
+        // `length` is the size that the header announces. The rest of the message may not have arrived yet.
         let Some(length) = complete_message_length(self.buffered_bytes())? else {
             self.start_partial_message();
             return Ok(None);
@@ -203,6 +204,7 @@ impl<B: Body<Data = Bytes> + Unpin> FrameReader<B> {
         self.start_partial_message();
         let buffered = self.buffer.len();
         if buffered < HEADER_BYTES + length {
+            // The buffer grows with the bytes received, so that a header alone cannot make the server allocate much.
             let max_growth = limits::RECEIVE_BUFFER_BYTES.max(limits::RECEIVE_BUFFER_GROWTH * buffered);
             self.buffer.reserve((HEADER_BYTES + length - buffered).min(max_growth));
             return Ok(None);
@@ -263,7 +265,8 @@ fn parse_frame_header(buffer: &[u8]) -> Option<(u8, usize)> {
     Some((*flag, u32::from_be_bytes(*length) as usize))
 }
 
-/// Returns the length of the message at the start of `bytes` if its header has arrived and the message is acceptable.
+/// Returns the length that the message at the start of `bytes` will have once it is complete, or `None` if its header
+/// has not arrived. Refuses a message that is too large or compressed.
 fn complete_message_length(bytes: &[u8]) -> Result<Option<usize>, Status> {
     let Some((flag, length)) = parse_frame_header(bytes) else { return Ok(None) };
     if length > limits::MAX_MESSAGE_BYTES {

@@ -54,6 +54,8 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         // A replica of an earlier release would execute the command without the dates, so all servers must know them.
         require_dates(frontend.parts.machine_version.get()).map_err(|rejection| status::from_rejection(&rejection))?;
     }
+    // Only the shard knows whether the schedule is new, so the command always carries a zone, by default the server's.
+    // An existing schedule takes that zone only if the request has set one (`sets_zone`).
     let zone = Some(zone_named(frontend, request.time_zone())?);
     let (cron, every_ms) = match request.timing {
         Some(Timing::Cron(cron)) => (Some(cron), None),
@@ -73,9 +75,12 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
         is_paused: request.is_paused,
         run_id: request.run_id,
         keeps_existing: request.keeps_existing,
+        // The shard's leader fills this in if its rules for the schedule's zone differ from the stored rules.
         leader_zone: None,
         first_date: request.first_date,
         last_date: request.last_date,
+        // This field only records which Python module has declared the schedule. Unlike the dates, it does not affect
+        // when runs start, so it is dropped without an error until all servers know it.
         declared_by: request
             .declared_by
             .filter(|_| frontend.parts.machine_version.get().is_at_least(DECLARED_SCHEDULES)),
@@ -87,6 +92,8 @@ pub async fn change(frontend: &Frontend, caller: &Caller, request: Bytes) -> Res
 
 /// Refuses the deployment of a schedule that another application owns (02/E-4201), and a target that the caller may not
 /// start: its rights may cover only the schedules of one application.
+///
+/// A request comes from a deployment if it has `declared_by`. Its `application` is then the application that deploys.
 fn require_owner(frontend: &Frontend, caller: &Caller, request: &ChangeScheduleRequest) -> Result<(), Status> {
     let snapshot = frontend.parts.identities.snapshot();
     if let Some(owner) = snapshot.owners.of_schedule(&caller.tenant, &request.id)

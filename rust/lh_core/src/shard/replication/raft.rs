@@ -4,6 +4,9 @@
 //! raft-rs is called "the library" below. A *pre-vote* asks the other peers whether they would vote, before a peer
 //! raises its term. The library's snapshots carry no data here: they tell a peer that it needs a *data copy*, the files
 //! of another server.
+//!
+//! A *peer* here is a replica, as in Raft. Its id is the number of its server, unless it was added with
+//! [`MemberChange::AddReplica`]: such a replica has a higher id than the server's former replicas ([`super::peer_id`]).
 
 use std::{
     cmp::Ordering,
@@ -143,8 +146,8 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Sets the election timeout, which is the library's only random number, so that a run is a function of its inputs.
-    /// The timeout differs in each term: peers that blocked each other once do not do so again.
+    /// Sets the election timeout, which is the library's only random number, from the seed, so that simulations are
+    /// reproducible. The timeout differs in each term, so that peers do not block each other's election twice.
     fn randomize_election_timeout(&mut self) {
         let random = xxh3_64_with_seed(&self.node.raft.term.to_le_bytes(), self.seed);
         self.node.raft.set_randomized_election_timeout(ELECTION_TICKS + random as usize % ELECTION_TICKS);
@@ -160,7 +163,7 @@ impl Raft {
     }
 
     /// Probes peers whose next entry is compacted. They may have it by now, from a data copy or from another leader.
-    /// The library itself waits for ever for a peer whose reply contained nothing new.
+    /// The library resumes sending to such a peer only after a reply that confirms new entries, which may never come.
     fn probe_lagging_peers(&mut self) {
         let raft = &mut self.node.raft;
         let own_id = raft.id;
@@ -196,8 +199,8 @@ impl Raft {
         }
     }
 
-    /// Returns whether this peer is a candidate, and the message is the sign of life of a voter that still syncs its
-    /// vote.
+    /// Returns whether this peer is a candidate, and the sender has voted for it but is still writing that vote to its
+    /// disk (see `keep_alive`). The candidate then waits for the vote instead of starting another election.
     fn announces_vote(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         raft.state == StateRole::Candidate
@@ -290,7 +293,7 @@ impl Consensus for Raft {
             None => {}
         }
         if message.to != self.node.raft.id {
-            // The message is for a former replica of this server, or for one that shall replace this one.
+            // A lower id is that of a former replica on this server. A higher id is that of this replica's successor.
             self.is_superseded |= message.to > self.node.raft.id;
             return Ok(());
         }
@@ -338,7 +341,7 @@ impl Consensus for Raft {
         raft.leader_id = 0;
         let voters = raft.prs().conf().to_conf_state().voters;
         let candidates_before = voters.iter().filter(|voter| **voter != leader && **voter < raft.id).count();
-        // A peer that has just started and has many entries to apply could not serve for as long, so it waits longer.
+        // A new leader serves nothing until it has applied its log, so a peer with many unapplied entries waits longer.
         let backlog = (raft.raft_log.last_index() - raft.raft_log.applied) as usize;
         let ticks = 1 + candidates_before * CAMPAIGN_STAGGER_TICKS + (backlog / ENTRIES_PER_TICK).min(ELECTION_TICKS);
         raft.election_elapsed = raft.randomized_election_timeout().saturating_sub(ticks);
@@ -354,6 +357,7 @@ impl Consensus for Raft {
     }
 
     fn keep_alive(&self) -> Vec<RaftMessage> {
+        // A peer that is busy, or waits for its disk, sends these messages so that the group does not take it for dead.
         // Without a commit index and a context, these messages commit no entry and confirm no read. None is a vote.
         let raft = &self.node.raft;
         let message = |kind: MessageType, to| {

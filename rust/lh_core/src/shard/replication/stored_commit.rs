@@ -1,5 +1,6 @@
 //! Keeps the commit index in the log recent (03/E-1950). Raft does not need it, but without it a replica that has
-//! crashed takes acknowledged entries for uncommitted ones, and [`super::divergence`] cannot defend them.
+//! crashed takes acknowledged entries for uncommitted ones. A leader that has lost these entries could then overwrite
+//! them, and [`super::divergence`] would not notice the loss.
 
 use crate::shard::log::{HardState, LogEntry, LogRecord};
 
@@ -29,9 +30,13 @@ impl StoredCommit {
         self.waited_ticks >= WAIT_TICKS
     }
 
-    /// Returns the records to append. A crash may leave any prefix of the records, so their order matters. A term
-    /// precedes its entries. A change of members follows the commit index of earlier changes. A commit index follows
-    /// its entries, because it would otherwise cover the old entries that they replace.
+    /// Returns the records to append. A crash may leave any prefix of the records, so their order matters:
+    ///
+    /// * A term is written before its entries.
+    /// * The commit index is written before each change of members, so that a restarted replica knows that the earlier
+    ///   changes are committed. A replica that is two changes behind could form a majority with outdated members.
+    /// * A commit index is written after its entries, because it would otherwise cover the old entries that they
+    ///   replace.
     pub fn records(&mut self, shard: u32, state: Option<HardState>, entries: Vec<LogEntry>) -> Vec<LogRecord> {
         let mut records = Vec::with_capacity(entries.len() + 2);
         for entry in entries {

@@ -25,7 +25,8 @@ from littlehorse.web.dashboard.diagram.labels import case_heading
 from littlehorse.web.dashboard.diagram.python_flow import heading
 from littlehorse.web.dashboard.diagram.resumable.outline import Branch, CallPath, Outline
 
-# Helpers are no longer repeated from this number of nodes on, or at this depth of calls.
+# The body of a helper function is drawn again at each of its calls. To bound the size of the diagram, calls are no
+# longer followed once the outline has `_NODES_MAX` nodes, or when they are nested `_CALLS_MAX` deep.
 _NODES_MAX = 5_000
 _CALLS_MAX = 12
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -65,7 +66,7 @@ def _link_by_edges(outline: Outline) -> None:
 
 
 def _nodes_of_step(outline: Outline, name: str) -> list[str]:
-    """Returns a node, with the wait for its child run if it is only the start."""
+    """Returns the nodes that are drawn as one step: this node and, if it starts a child run, the wait for that run."""
     return [name, *drawn_edges(outline.nodes[name])[:1]] if is_internal(name) else [name]
 
 
@@ -83,6 +84,7 @@ class _Source:
                     self.main = self.main or ((function, node) if function is program.functions[0] else None)
         self.calls: dict[tuple[str, int | None, int | None], list[str]] = defaultdict(list)
         self.waits: dict[Frame, list[str]] = defaultdict(list)
+        # Names begin with a number. Comparing its length first sorts them numerically, so that 9 precedes 10.
         for name in sorted(outline.nodes, key=lambda it: (len(it.partition("-")[0]), it)):
             frames = program.frames_of(outline.branches[0].name, name)
             if frames and name in program.call_ends:
@@ -117,6 +119,7 @@ class _Walk:
     def __init__(self, source: _Source, branch: Branch) -> None:
         self._source, self._outline, self._branch = source, source.outline, branch
         self._front: list[_Way] = []
+        # The branches that this branch has started, and that a later wait may join.
         self._open: list[Branch] = []
         self._mark("start", node=Node(entrypoint={}))
 
@@ -222,11 +225,13 @@ class _Walk:
         self._front = self._body(body, inner) + inner.continued
         self._enter(head)
         steps = [it for it in self._branch.items[count:] if it.kind == "step"]
+        # A loop with steps keeps its head in the diagram, even if all links of the head lead to the same item.
         head.is_kept = bool(steps)
         self._front = self._body(getattr(node, "orelse", ()), scope, leaving) + inner.broken
 
     def _try(self, node: ast.Try | ast.TryStar, scope: _Scope) -> None:
         has_cleanup = any(isinstance(it, ast.Await) for part in node.finalbody for it in ast.walk(part))
+        # A `finally` block that awaits is drawn, so returns and exceptions are collected here and led through it.
         outer = replace(scope, raised=[], returned=[]) if has_cleanup else scope
         inner, before = replace(outer, raised=[]) if node.handlers else outer, self._front
         self._body(node.body, inner)
@@ -244,6 +249,8 @@ class _Walk:
             self._front = [*ends, *outer.returned, *outer.raised]
             self._mark("except", "finally")
             last = self._body(node.finalbody, scope)
+            # The block is drawn once. Its end continues in each way in which it was entered: by a return, by an
+            # exception, or normally.
             scope.returned.extend(last if outer.returned else ())
             scope.raised.extend((item, label, True) for item, label, _ in (last if outer.raised else ()))
             self._front = last if ends else []
@@ -258,6 +265,7 @@ class _Walk:
             # The group waits for its branches after an exception, too, and has a node for each way out.
             self._front = self._front or [(self._branch.items[-1], "", True)]
             join = self._step(waits[0], scope)
+            # All these nodes are drawn as the single step `join`.
             for name in waits:
                 self._branch.copies[name][scope.path] = join.nodes[0]
             self._outline.make_join(self._branch, join, self._open[count:])
@@ -281,7 +289,10 @@ class _Walk:
         return [it for it in names if step_info(self._source.program, it).role == role and self._is_on_path(it, scope)]
 
     def _is_on_path(self, name: str, scope: _Scope) -> bool:
-        """Returns False for a node that a helper has for another call, as in a workflow that needs no worker."""
+        """Returns whether a node belongs to the call of a helper function that is being followed.
+
+        In a standalone workflow, each call of a helper has its own nodes, all at the same position in the source.
+        """
         callers = self._source.program.frames_of(self._outline.branches[0].name, name)[:-1]
         return not callers or tuple(callers) == scope.path
 
@@ -358,6 +369,7 @@ class _Walk:
         else:
             started, self._open = self._open[count:], self._open[:count]
             for branch in started:
+                # `each` executes several calls in turn in one thread.
                 branch.shares_threads = name == "each"
             self._wait(name, scope, started or (self._open if name in ("gather", "wait") else []))
 
