@@ -30,7 +30,7 @@ SURFACE = {surface.name: surface for surface in SURFACES}
 
 
 def kill_leader(context: FaultContext) -> None:
-    """Fault 1."""
+    """Kills the leader, and starts it again."""
     leader = context.servers.leader()
     moment = time.monotonic()
     context.kill(leader)
@@ -39,7 +39,7 @@ def kill_leader(context: FaultContext) -> None:
 
 
 def kill_follower(context: FaultContext) -> None:
-    """Fault 1: clients notice nothing."""
+    """Kills a follower. Clients notice nothing."""
     follower = context.follower()
     moment = time.monotonic()
     context.kill(follower)
@@ -48,7 +48,7 @@ def kill_follower(context: FaultContext) -> None:
 
 
 def kill_all(context: FaultContext) -> None:
-    """Fault 1."""
+    """Kills all servers, and starts them again."""
     for at in range(len(context.servers.servers)):
         context.kill(at)
     context.restore()
@@ -56,7 +56,7 @@ def kill_all(context: FaultContext) -> None:
 
 
 def lose_disk(context: FaultContext) -> None:
-    """Fault 22: a server is lost for good, and a new one replaces it."""
+    """A server is lost for good, and a new one replaces it."""
     at = context.follower()
     lost = context.servers.number(at)
     context.kill(at)
@@ -69,7 +69,7 @@ def lose_disk(context: FaultContext) -> None:
 
 
 def lose_first_disk(context: FaultContext) -> None:
-    """Fault 22: the first server is started again by the same command, without its data. Perhaps no other one runs at
+    """The first server is started again by the same command, without its data. Perhaps no other one runs at
     that moment. It must not begin a second cluster (decision 030)."""
     servers = context.servers
     before = servers.number(0)
@@ -109,7 +109,7 @@ def change_addresses(context: FaultContext) -> None:
 
 
 def cut_pair(context: FaultContext) -> None:
-    """Fault 13: the leader and one follower do not reach each other, and the third server reaches both."""
+    """The leader and one follower do not reach each other, and the third server reaches both."""
     leader, others = _numbers(context)
     other = context.rng.choice(others)
     moment = time.monotonic()
@@ -124,7 +124,7 @@ def cut_pair(context: FaultContext) -> None:
 
 
 def change_members(context: FaultContext) -> None:
-    """Fault 21: a fourth server joins, the leader is replaced by a new server, and the fourth is removed."""
+    """A fourth server joins, the leader is replaced by a new server, and the fourth is removed."""
     servers = context.servers
     fourth = servers.add()
     servers.wait_for_voters()
@@ -142,12 +142,12 @@ def change_members(context: FaultContext) -> None:
 
 
 def pause_leader(context: FaultContext) -> None:
-    """Fault 12: when it resumes, it does not know yet that time has passed and that another server leads."""
+    """When the paused leader resumes, it does not know yet that time has passed and that another server leads."""
     _pause(context, context.servers.leader(), "paused leader")
 
 
 def pause_follower(context: FaultContext) -> None:
-    """Fault 18: no request waits for it."""
+    """No request waits for the paused follower."""
     _pause(context, context.follower(), "paused follower")
 
 
@@ -170,17 +170,17 @@ def _state(process_id: int) -> str:
 
 
 def isolate_leader(context: FaultContext) -> None:
-    """Fault 13: no message passes in either direction."""
+    """No message passes in either direction."""
     _cut(context, "leader cut off", receives=False, sends=False)
 
 
 def block_messages_to_leader(context: FaultContext) -> None:
-    """Fault 14: the leader can send to the other servers, but receives nothing."""
+    """The leader can send to the other servers, but receives nothing."""
     _cut(context, "deaf leader", receives=False, sends=True)
 
 
 def block_messages_from_leader(context: FaultContext) -> None:
-    """Fault 14: the leader receives messages, but its own do not arrive."""
+    """The leader receives messages, but its own do not arrive."""
     _cut(context, "mute leader", receives=True, sends=False)
 
 
@@ -208,7 +208,7 @@ def _numbers(context: FaultContext) -> tuple[int, list[int]]:
 
 
 def hang_connections(context: FaultContext) -> None:
-    """Fault 18: the network drops the state of open connections without closing them; new connections work."""
+    """The network drops the state of open connections without closing them; new connections work."""
     leader, others = _numbers(context)
     moment = time.monotonic()
     assert all(context.network.hang(leader, other) for other in others), "there were connections"
@@ -218,7 +218,7 @@ def hang_connections(context: FaultContext) -> None:
 
 
 def slow_network(context: FaultContext) -> None:
-    """Fault 16: messages are delayed by up to 0.2 s, and connections break."""
+    """Messages are delayed by up to 0.2 s, and connections break."""
     leader, others = _numbers(context)
     servers = [leader, *others]
     pairs = [(one, other) for one in servers for other in servers if one != other]
@@ -236,7 +236,7 @@ def slow_network(context: FaultContext) -> None:
 
 
 def fail_sync(context: FaultContext) -> None:
-    """Fault 8: a sync of the leader's log fails. The server exits, and uses only what it reads after the restart."""
+    """A sync of the leader's log fails. The server exits, and uses only what it reads after the restart."""
     at = context.servers.leader()
     server = context.servers.servers[at]
     context.kill(at)
@@ -252,7 +252,7 @@ def fail_sync(context: FaultContext) -> None:
 
 
 def fill_disk(context: FaultContext) -> None:
-    """Fault 7: the disk of the leader is full, those of the other servers are not. Later there is space again."""
+    """The disk of the leader is full, those of the other servers are not. Later there is space again."""
     at = context.servers.leader()
     server = context.servers.servers[at]
     assert server.terminate() == 0, server.log()[-2000:]

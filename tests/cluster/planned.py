@@ -37,7 +37,7 @@ def drain(context: FaultContext) -> None:
 
 
 def restart(context: FaultContext) -> None:
-    """Fault 23: each server in turn is stopped by SIGTERM, and transfers its leadership first."""
+    """Each server in turn is stopped by SIGTERM, and transfers its leadership first."""
     for at, server in enumerate(context.servers.servers):
         leads = context.servers.leader() == at
         moment = time.monotonic()

@@ -21,7 +21,7 @@ HOUR_S = 3600
 @pytest.mark.timeout(240)
 @pytest.mark.skipif(WrongClock.compiler() is None, reason="needs a C compiler")
 def test_time_goes_on_when_a_server_with_a_wrong_clock_leads(tmp_path: Path) -> None:
-    """Fault 11: the clock is an hour behind, then an hour ahead. Each server leads in turn, and runs start in order."""
+    """The clock is an hour behind, then an hour ahead. Each server leads in turn, and runs start in order."""
     with cluster(tmp_path) as servers:
         wrong = servers.servers[2]
         clock = WrongClock(wrong, tmp_path, str(WrongClock.compiler()))

@@ -36,7 +36,7 @@ def lead_all(servers: Cluster, at: int) -> None:
 @pytest.mark.timeout(240)
 @pytest.mark.slow
 def test_no_call_fails_while_servers_are_drained(tmp_path: Path) -> None:
-    """Fault 23: each server in turn leads all shards, then transfers them. Runs are started and read at all servers."""
+    """Each server in turn leads all shards, then transfers them. Runs are started and read at all servers."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         with Probe(servers.addresses, PROBED, reads=True) as probe:
@@ -53,7 +53,7 @@ def test_no_call_fails_while_servers_are_drained(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_no_call_fails_at_the_others_while_servers_restart(tmp_path: Path) -> None:
-    """Fault 23: in a rolling restart, a server transfers its leadership before it stops."""
+    """In a rolling restart, a server transfers its leadership before it stops."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         for at, server in enumerate(servers.servers):
@@ -70,7 +70,7 @@ def test_no_call_fails_at_the_others_while_servers_restart(tmp_path: Path) -> No
 
 @pytest.mark.timeout(240)
 def test_the_server_that_leads_everything_is_removed(tmp_path: Path) -> None:
-    """Fault 21: another server executes the removal and reports its end. No start of a run fails meanwhile."""
+    """Another server executes the removal and reports its end. No start of a run fails meanwhile."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         lead_all(servers, 0)

@@ -72,7 +72,7 @@ def start_cluster(servers: Cluster) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_a_data_copy_restores_a_majority(tmp_path: Path) -> None:
-    """Fault 26, I1: the third server is down, so work stops until the second has a copy, during which it is killed."""
+    """I1: the third server is down, so work stops until the second has a copy, during which it is killed."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         leader = servers.leader()
@@ -138,7 +138,7 @@ def recover(data_dir: Path, *flags: str, typed: str = "") -> subprocess.Complete
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_the_last_server_continues_alone_after_recover(tmp_path: Path) -> None:
-    """Fault 40: it keeps all its data, also unconfirmed writes. The old servers cannot rejoin it, but new ones can."""
+    """It keeps all its data, also unconfirmed writes. The old servers cannot rejoin it, but new ones can."""
     with cluster(tmp_path) as servers:
         start_cluster(servers)
         survivor = servers.servers[servers.leader()]

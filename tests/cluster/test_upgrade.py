@@ -145,7 +145,7 @@ def upgrade(servers: Cluster, at: int, release: dict[str, str] = NEW) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_servers_are_upgraded_one_after_the_other(tmp_path: Path) -> None:
-    """Fault 24: old and new servers lead in turn, and one goes back. Once all support the new version, it stays."""
+    """Old and new servers lead in turn, and one goes back. Once all support the new version, it stays."""
     with cluster(tmp_path) as servers:
         servers.start_first()
         servers.grow()

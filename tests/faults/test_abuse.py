@@ -106,7 +106,7 @@ OUTCOMES = [
 def test_an_attack_does_not_affect_other_clients(
     attacker: Path, server: ServerProcess, complete_run: Callable[[], WfRun], kind: str, count: int, expected: str
 ) -> None:
-    """Faults 29, 31, 32, 33, I22, I23: other runs complete, memory is bounded, the server stops without an error."""
+    """I22, I23: other runs complete, memory is bounded, the server stops without an error."""
     runs = 0
     for seconds in ATTACK_SECONDS:
         process = attack(attacker, server, kind, count, seconds)
@@ -209,7 +209,7 @@ def _ended(client: Client, run: WfRun) -> WfRun | None:
 
 
 def test_a_workflow_that_starts_itself(client: Client, complete_run: Callable[[], WfRun]) -> None:
-    """Fault 29: a run whose child is another run of itself ends in an error at some depth, and others go on."""
+    """A run whose child is another run of itself ends in an error at some depth, and others go on."""
     spec = client.name("endless")
 
     def first(thread: WorkflowThread) -> None:

@@ -23,7 +23,7 @@ BACKUPS = 2
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_backups_under_load_hold_everything_once(tmp_path: Path) -> None:
-    """I1 to I4, fault 41: as `python -m tests.faults.backups`, with a few of them."""
+    """I1 to I4: as `python -m tests.faults.backups`, with a few of them."""
     found = asyncio.run(make_backups(tmp_path, BACKUPS, pause_seconds=0))
     assert len(found) == BACKUPS
     assert sum(one.live for one in found), "some runs were in the middle of their steps"

@@ -71,7 +71,7 @@ def digests(data_dir: Path) -> dict[str, str]:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", DAMAGES)
 def test_damage_is_refused_and_reported(name: str, data_dirs: DataDirs, tmp_path: Path) -> None:
-    """I1, I21, faults 4, 5, 36 to 39: one sentence, exit code 1, no file changed; `lh doctor` finds the damage, too."""
+    """I1, I21: one sentence, exit code 1, no file changed; `lh doctor` finds the damage, too."""
     damage, words = DAMAGES[name]
     data_dir = tmp_path / "data"
     shutil.copytree(data_dirs["late"], data_dir)
@@ -123,7 +123,7 @@ def test_a_running_server_is_not_examined(data_dirs: DataDirs, tmp_path: Path) -
 
 
 def test_a_deleted_lock_file_permits_no_second_server(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 42: both would accept writes, and destroy each other's files."""
+    """Both would accept writes, and destroy each other's files."""
     data_dir = tmp_path / "data"
     shutil.copytree(data_dirs["late"], data_dir)
     server, script = server_on(data_dir), Script(first=LAST_RUN + 2)
@@ -146,7 +146,7 @@ def test_a_deleted_lock_file_permits_no_second_server(data_dirs: DataDirs, tmp_p
 
 
 def test_a_copy_of_a_running_server_is_detected(tmp_path: Path) -> None:
-    """Fault 41: the files of such a copy are inconsistent. The error says so, and how to make a backup."""
+    """The files of such a copy are inconsistent. The error says so, and how to make a backup."""
     data_dir, copy = tmp_path / "data", tmp_path / "copy"
     server, script = server_on(data_dir), Script()
     script.connect(server.start())
@@ -211,7 +211,7 @@ def test_a_volume_may_belong_to_root(data_dirs: DataDirs, tmp_path: Path) -> Non
 
 
 def test_lost_stores_are_rebuilt_from_a_complete_log(tmp_path: Path) -> None:
-    """Fault 37: until the log is compacted for the first time, the stores can be rebuilt from it."""
+    """Until the log is compacted for the first time, the stores can be rebuilt from it."""
     data_dir = tmp_path / "data"
     server, script = server_on(data_dir), Script()
     script.connect(server.start())
@@ -229,7 +229,7 @@ def test_lost_stores_are_rebuilt_from_a_complete_log(tmp_path: Path) -> None:
 
 
 def test_a_torn_last_write_is_truncated(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 3: a part of the last write is missing. The whole write is dropped; everything before it is there."""
+    """A part of the last write is missing. The whole write is dropped; everything before it is there."""
     data_dir = tmp_path / "data"
     shutil.copytree(data_dirs["killed"], data_dir)
     last = segments(data_dir)[-1]
@@ -278,7 +278,7 @@ def test_damage_that_a_backup_meets_is_recorded(data_dirs: DataDirs, tmp_path: P
 
 
 def test_a_damaged_table_is_never_served(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 5: damage that a start does not read: `lh doctor` finds it; clients get correct data or errors."""
+    """Damage that a start does not read: `lh doctor` finds it; clients get correct data or errors."""
     script = Script(first=LAST_RUN + 2)
     shutil.copytree(data_dirs["late"], tmp_path / "whole")
     server = server_on(tmp_path / "whole")

@@ -1,4 +1,4 @@
-"""A full disk (fault 7): writes are rejected in time, reads continue, and writes continue when there is space again."""
+"""A full disk: writes are rejected in time, reads continue, and writes continue when there is space again."""
 
 import errno
 import os
@@ -130,7 +130,7 @@ def incompressible(seed: int, length: int) -> str:
 
 
 def test_new_runs_are_refused_first_then_all_writes(disk: Path, server: ServerProcess, script: Script) -> None:
-    """Fault 7, 08 section 13: RESOURCE_EXHAUSTED for new runs at the reserve, for reports at the limit; reads work."""
+    """08 section 13: RESOURCE_EXHAUSTED for new runs at the reserve, for reports at the limit; reads work."""
     for _ in range(5):
         script.start("count")
     for name in ("needless", "useless"):
@@ -171,7 +171,7 @@ def test_new_runs_are_refused_first_then_all_writes(disk: Path, server: ServerPr
 
 
 def test_a_server_that_fills_its_disk_refuses_in_time(disk: Path, server: ServerProcess, script: Script) -> None:
-    """Fault 7: runs are started until the disk is full. Nothing acknowledged is lost, and a larger disk solves it."""
+    """Runs are started until the disk is full. Nothing acknowledged is lost, and a larger disk solves it."""
     padding = 400_000
 
     def one_more() -> bool:
@@ -248,7 +248,7 @@ def test_deletions_free_space_in_a_cluster(tmp_path: Path, disk: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_a_store_without_room_catches_up(disk: Path, server: ServerProcess, script: Script) -> None:
-    """Fault 7: writes that RocksDB could not store are kept in memory and log; a kill in that state loses nothing."""
+    """Writes that RocksDB could not store are kept in memory and log; a kill in that state loses nothing."""
     for _ in range(SMALL_RUNS):
         assert not is_refused(lambda: start_padded(script, incompressible(script.next_number, SMALL_RUN_BYTES)))
     fill(disk, 0)
@@ -281,7 +281,7 @@ def test_a_store_without_room_catches_up(disk: Path, server: ServerProcess, scri
 
 
 def test_a_store_under_constant_load_detects_free_space(disk: Path) -> None:
-    """Fault 7: constant retries of writes must not prevent RocksDB from recovering."""
+    """Constant retries of writes must not prevent RocksDB from recovering."""
     store = Store(disk / "store", StoreMemory.share(16 * MIB, 1))
     batch = store.new_batch()
     batch.put(b"key", random.Random(1).randbytes(MIB))

@@ -38,7 +38,7 @@ def test_a_disk_fault_loses_and_repeats_nothing(
 
 @needs_strace
 def test_the_creation_of_a_segment_is_retried(tmp_path: Path) -> None:
-    """Fault 7: on a full disk, even the creation of a file may fail; then there is no file to remove either."""
+    """On a full disk, even the creation of a file may fail; then there is no file to remove either."""
     fault = Fault(SURFACE["new segments"], "openat", "ENOSPC", 3)
     server = TracedServer(tmp_path / "data", fault)
     script = Script()

@@ -29,7 +29,7 @@ def damage_positions(data_dir: Path) -> Iterator[tuple[Path, int]]:
 
 
 def test_damage_is_found_or_harmless(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 5: a store that seems to be empty or older does not match its log."""
+    """A store that seems to be empty or older does not match its log."""
     data_dir = tmp_path / "data"
     shutil.copytree(data_dirs["late"], data_dir)
     whole = examine(data_dir)

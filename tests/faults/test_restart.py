@@ -244,7 +244,7 @@ def test_a_damaged_log_is_refused_and_unchanged(fresh_server: ServerProcess, loo
 
 @pytest.mark.slow
 def test_a_long_queue_drains_beside_new_work(fresh_server: ServerProcess, loop_thread: EventLoopThread) -> None:
-    """Fault 34: tasks wait for an hour and a restart. Runs of another task complete while half of them are left."""
+    """Tasks wait for an hour and a restart. Runs of another task complete while half of them are left."""
     fresh_server.arguments = ("--movable-clock",)
     fresh_server.start()
     done: list[int] = []

@@ -22,7 +22,7 @@ from tests.support.driver import DEADLINE_SECONDS, Client, EventLoopThread, Serv
 
 
 def test_a_running_server_detects_damage(data_dirs: DataDirs, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """Fault 5: the server checks data that no call reads, and reports damage in the log and by `Store.damage`."""
+    """The server checks data that no call reads, and reports damage in the log and by `Store.damage`."""
     data_dir = tmp_path / "data"
     shutil.copytree(data_dirs["late"], data_dir)
     table = tables(data_dir)[-1]
@@ -55,7 +55,7 @@ def have_tables_merged(path: Path) -> None:
 
 
 def test_undamaged_data_is_salvaged(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 5, 03/E-1495: a damaged block stops the server when its table is merged.
+    """03/E-1495: a damaged block stops the server when its table is merged.
 
     Only the runs in it are lost and listed. All other runs are there and continue.
     """
@@ -93,7 +93,7 @@ def test_undamaged_data_is_salvaged(data_dirs: DataDirs, tmp_path: Path) -> None
 
 
 def test_lists_of_tables_are_rebuilt(data_dirs: DataDirs, tmp_path: Path) -> None:
-    """Fault 5: a store whose list of tables is lost or incomplete still has all its data."""
+    """A store whose list of tables is lost or incomplete still has all its data."""
     data_dir, saved = tmp_path / "data", tmp_path / "saved"
     shutil.copytree(data_dirs["late"], data_dir)
     forget_tables(data_dir / "shards/0")

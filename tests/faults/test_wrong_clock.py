@@ -1,5 +1,5 @@
 """The wall clock is hours ahead for a moment and is then corrected: nothing is lost, schedules start few extra runs,
-and nothing waits for hours (fault 11, 07/SC-9, decision 018)."""
+and nothing waits for hours (07/SC-9, decision 018)."""
 
 from __future__ import annotations
 

@@ -190,7 +190,7 @@ def test_the_principal_of_a_token(callers: Callers, provider: Provider) -> None:
 
 
 def test_introspected_tokens_are_cached(callers: Callers, provider: Provider) -> None:
-    """Fault 44, 08/N-6: known callers do not notice a failure of the provider."""
+    """08/N-6: known callers do not notice a failure of the provider."""
     assert [callers.code("regular", "Whoami") for _ in range(10)] == ["OK"] * 10
     assert provider.introspected.count("regular") == 1
     provider.is_broken = True

@@ -181,7 +181,7 @@ def test_a_panic_ends_the_call_alone(fixture: EngineFixture) -> None:
 
 
 def test_a_busy_store_is_retried(tmp_path: Path) -> None:
-    """Fault 7: writes that the store could not accept at once are in it when the server has stopped."""
+    """Writes that the store could not accept at once are in it when the server has stopped."""
     fixture = EngineFixture(tmp_path, BusyStore)
     fixture.engine.stop(0)
     for store in fixture.stores:

@@ -96,7 +96,7 @@ def test_a_crash_during_an_ingestion(tmp_path: Path) -> None:
 
 
 def test_a_busy_store_raises_blocking_io_error(tmp_path: Path) -> None:
-    """Fault 7: a write that waited inside RocksDB would hold the GIL until enough data are on the disk."""
+    """A write that waited inside RocksDB would hold the GIL until enough data are on the disk."""
     store = Store(tmp_path / "store", StoreMemory.share(1, 1))
     large = b"x" * BUFFER_BYTES_MIN
     written = 0
@@ -182,7 +182,7 @@ def test_closing_releases_the_directory(tmp_path: Path) -> None:
 
 
 def test_a_crash_keeps_persisted_writes_only(tmp_path: Path) -> None:
-    """Fault 35. RocksDB's own log is off: the shard's log restores the other writes."""
+    """RocksDB's own log is off: the shard's log restores the other writes."""
     run_and_crash(
         tmp_path,
         """
@@ -332,7 +332,7 @@ def test_settings_apply_to_existing_stores(tmp_path: Path) -> None:
     ],
 )
 def test_a_full_disk_is_reported(store: Store, monkeypatch: pytest.MonkeyPatch, text: str, number: int) -> None:
-    """Fault 7: reported by an error number, so that the writer waits for space; the same for a used-up quota."""
+    """Reported by an error number, so that the writer waits for space; the same for a used-up quota."""
 
     class Full:
         def flush(self, _wait: bool) -> None:

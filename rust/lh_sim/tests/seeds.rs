@@ -94,7 +94,7 @@ fn no_seed_with_late_reports_finds_a_violation() {
     assert!(late_results > 0, "the seeds did something");
 }
 
-/// Fault 8: after a failed sync a server must not trust what it reads of the last write. If the log is not rewritten at
+/// After a failed sync a server must not trust what it reads of the last write. If the log is not rewritten at
 /// the start, some seeds lose acknowledged work.
 #[test]
 fn a_missing_repair_is_found() {

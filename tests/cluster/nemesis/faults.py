@@ -33,7 +33,7 @@ FIRST_RECORDS = range(100, 300)
 
 @contextmanager
 def freeze(scene: Scene, at: int, _rng: random.Random) -> Iterator[IsNamed]:
-    """Fault 12."""
+    """Suspends the process of a server with SIGSTOP."""
     with _stopped(scene.servers.servers[at]):
         yield re.compile(f"Server {scene.numbers[at]} does not answer").search
 
@@ -49,7 +49,7 @@ def _stopped(server: ServerProcess) -> Iterator[None]:
 
 @contextmanager
 def delay_syncs(seconds: tuple[float, ...], scene: Scene, at: int, rng: random.Random) -> Iterator[IsNamed]:
-    """Faults 9 and 10."""
+    """Delays the syncs of a server's disk by one of the given times."""
     delay(scene.servers, at, rng.choice(seconds))
     try:
         yield re.compile(rf"Servers? [^:.]*\b{scene.numbers[at]}\b[^:.]*: the disk (is slow|has been busy)").search
@@ -59,7 +59,7 @@ def delay_syncs(seconds: tuple[float, ...], scene: Scene, at: int, rng: random.R
 
 @contextmanager
 def cut_links(scene: Scene, at: int, rng: random.Random, *, is_one_way: bool) -> Iterator[IsNamed]:
-    """Faults 13 to 15: one direction to all other servers, or both directions to one or all of them."""
+    """Cuts one direction to all other servers, or both directions to one or all of them."""
     assert scene.links is not None
     this, choice = scene.numbers[at], rng.random()
     others = [number for number in scene.numbers if number != this]
@@ -75,7 +75,7 @@ def cut_links(scene: Scene, at: int, rng: random.Random, *, is_one_way: bool) ->
 
 @contextmanager
 def jump_clock(scene: Scene, at: int, rng: random.Random) -> Iterator[IsNamed]:
-    """Fault 11."""
+    """Sets the clock of a server ahead or back."""
     scene.clocks[at].set_ahead(rng.choice((-1, 1)) * rng.choice((5, 90, HOUR_S, 400 * 24 * HOUR_S)))
     try:
         yield re.compile(f"The clock of server {scene.numbers[at]} is").search
@@ -84,7 +84,7 @@ def jump_clock(scene: Scene, at: int, rng: random.Random) -> Iterator[IsNamed]:
 
 
 def flip_in_log(scene: Scene, at: int, rng: random.Random) -> AbstractContextManager[IsNamed]:
-    """Fault 4."""
+    """Stops a server, and damages one of the first records of its log."""
     server = scene.servers.servers[at]
     assert server.terminate() == 0, server.log()[-2000:]
     flip(segments(server.data_dir)[0], rng.choice(FIRST_RECORDS))
@@ -92,7 +92,7 @@ def flip_in_log(scene: Scene, at: int, rng: random.Random) -> AbstractContextMan
 
 
 def flip_in_table(scene: Scene, at: int, rng: random.Random) -> AbstractContextManager[IsNamed]:
-    """Fault 5, in the largest table. A replica may move to another server before its damage is found."""
+    """Damages the largest table. A replica may move to another server before its damage is found."""
     server = scene.servers.servers[at]
     assert server.terminate() == 0, server.log()[-2000:]
     tables = [*server.data_dir.glob("shards/*/*.sst"), *server.data_dir.glob("meta/*.sst")]
@@ -102,7 +102,7 @@ def flip_in_table(scene: Scene, at: int, rng: random.Random) -> AbstractContextM
 
 
 def roll_back(scene: Scene, at: int, _rng: random.Random) -> AbstractContextManager[IsNamed]:
-    """Fault 36: the server returns to a snapshot of its machine. Leaders that it has confirmed nothing to just send it
+    """The server returns to a snapshot of its machine. Leaders that it has confirmed nothing to just send it
     the missing entries."""
     server, snapshot = scene.servers.servers[at], scene.folder / "snapshot"
     with _stopped(server):

@@ -19,7 +19,7 @@ FAILED = RunFailed("timed out", "ERROR", "TIMEOUT", None)
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_sick_servers_lose_and_repeat_nothing(tmp_path: Path) -> None:
-    """Faults 5 and 12 at the same time, during a split."""
+    """A table is damaged and a server is frozen at the same time, during a split."""
     programs.build("lh_sim")
     soak = Nemesis(tmp_path, Settings(faults=2, only="freeze,flip-table", pairs=1, long=0))
     soak.run()

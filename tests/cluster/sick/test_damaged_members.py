@@ -89,7 +89,7 @@ def await_replacement(servers: Cluster, at: int, former: int) -> None:
 
 
 def test_damage_is_not_copied_and_heals(servers: Cluster) -> None:
-    """03/E-1490, E-1492, E-1493, faults 5, 22 and 25: the leader, which began the cluster and has no --join, finds its
+    """03/E-1490, E-1492, E-1493: the leader, which began the cluster and has no --join, finds its
     damage when another machine is replaced. It keeps its vote until that one has a sound copy."""
     first, second, third = servers.servers
     flip_in_table(first, scrub="off")
@@ -111,7 +111,7 @@ def test_damage_is_not_copied_and_heals(servers: Cluster) -> None:
 
 
 def test_damage_that_no_call_reads_heals_after_a_start(servers: Cluster) -> None:
-    """03/E-1491, E-1492, fault 5."""
+    """03/E-1491, E-1492."""
     third = servers.servers[2]
     flip_in_table(third, scrub="on")
     await_replacement(servers, 2, former=3)
@@ -120,7 +120,7 @@ def test_damage_that_no_call_reads_heals_after_a_start(servers: Cluster) -> None
 
 
 def test_a_failed_read_heals(servers: Cluster) -> None:
-    """03/E-1492, fault 5: the engine fails, and the same process continues as a new member."""
+    """03/E-1492: the engine fails, and the same process continues as a new member."""
     third = servers.servers[2]
     flip_in_table(third, scrub="off")
     servers.wait_for_voters()
@@ -160,7 +160,7 @@ def take_snapshot(servers: Cluster, at: int, snapshot: Path) -> None:
 
 
 def test_a_member_that_cannot_start_heals(servers: Cluster, tmp_path: Path) -> None:
-    """03/E-1492, E-1848, faults 4, 5 and 36 to 39."""
+    """03/E-1492, E-1848."""
     third = servers.servers[2]
     for number, (name, damage) in enumerate(DAMAGES.items()):
         former = servers.number(2)
@@ -174,7 +174,7 @@ def test_a_member_that_cannot_start_heals(servers: Cluster, tmp_path: Path) -> N
 
 
 def test_a_member_with_a_share_of_the_shards_heals(tmp_path: Path) -> None:
-    """03/E-1492, fault 4: with --copies, a stored plan names the former number."""
+    """03/E-1492: with --copies, a stored plan names the former number."""
     with cluster(tmp_path, size=4, shards=2, copies=3) as servers:
         servers.start_first()
         servers.grow()
@@ -186,7 +186,7 @@ def test_a_member_with_a_share_of_the_shards_heals(tmp_path: Path) -> None:
 
 
 def test_an_older_directory_stops_and_waits_for_a_majority(servers: Cluster, tmp_path: Path) -> None:
-    """03/E-1494, E-1842, fault 36: with its vote, the first server would be a majority."""
+    """03/E-1494, E-1842: with its vote, the first server would be a majority."""
     _, second, third = servers.servers
     take_snapshot(servers, 2, older := tmp_path / "older")
     shutil.rmtree(third.data_dir)
@@ -283,7 +283,7 @@ def test_a_first_server_without_credentials_names_them(tmp_path: Path, monkeypat
 
 
 def test_a_clone_stops_and_an_unrelated_server_does_not(servers: Cluster, tmp_path: Path) -> None:
-    """03/E-1496, E-1497, fault 42."""
+    """03/E-1496, E-1497."""
     third, health = servers.servers[2], f"127.0.0.1:{free_port()}"
     clone = ServerProcess(tmp_path / "clone", "--dashboard", "off", "--health", "off")
     unrelated = ServerProcess(tmp_path / "unrelated", "--dashboard", "off", "--health", health)

@@ -84,7 +84,7 @@ def test_work_continues_at_other_servers(
 
 
 def test_work_continues_while_each_new_leader_is_cut_off(tmp_path: Path, links: Links) -> None:
-    """Fault 19: each leader acknowledges a run before it is isolated, and the last one has them all."""
+    """Each leader acknowledges a run before it is isolated, and the last one has them all."""
     with cluster(tmp_path, links=links) as servers:
         servers.start_first()
         servers.grow()
@@ -112,7 +112,7 @@ def _shard_0(server: ServerProcess) -> list[ShardStatus]:
 
 
 def test_a_thousand_workers_reconnect_after_a_failover(tmp_path: Path) -> None:
-    """Fault 33: each has a connection of its own, loses it at the same moment, and gets a task from another server."""
+    """Each has a connection of its own, loses it at the same moment, and gets a task from another server."""
     polling, runs = list[str](), [f"run-{number}" for number in range(1000)]
 
     async def take_task(address: str) -> str:
@@ -147,7 +147,7 @@ def test_a_thousand_workers_reconnect_after_a_failover(tmp_path: Path) -> None:
 
 
 def test_costly_commands_change_no_leader(tmp_path: Path) -> None:
-    """03/E-1840, E-1841, fault 43: applying this burst takes a development build several election timeouts."""
+    """03/E-1840, E-1841: applying this burst takes a development build several election timeouts."""
     with cluster(tmp_path) as servers, grpc.insecure_channel(servers.servers[0].address, options=ALONE) as channel:
         servers.start_first()
         servers.grow()
@@ -183,7 +183,7 @@ def test_a_server_that_hears_its_leaders_but_cannot_reach_them(tmp_path: Path, l
 
 
 def test_a_client_leaves_a_server_that_lacks_only_the_metadata(tmp_path: Path, links: Links) -> None:
-    """03/E-1330, fault 15: server 1 leads the run shard and starts runs, but a search also reads the definitions."""
+    """03/E-1330: server 1 leads the run shard and starts runs, but a search also reads the definitions."""
     with cluster(tmp_path, links=links) as servers:
         servers.start_first()
         servers.grow()

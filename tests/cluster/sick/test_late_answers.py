@@ -49,7 +49,7 @@ def response_to(rpc: Any, request: Any) -> Any:
 
 
 def test_a_start_takes_effect_once_after_its_deadline(scene: Scene) -> None:
-    """Faults 27 and 28: no disk confirms the start before its caller has given up."""
+    """No disk confirms the start before its caller has given up."""
     servers, stubs = scene
     leader = servers.leader()
     for at in range(3):
@@ -67,7 +67,7 @@ def test_a_start_takes_effect_once_after_its_deadline(scene: Scene) -> None:
 
 
 def test_a_leader_that_was_paused_shows_no_old_state(scene: Scene) -> None:
-    """Fault 20: the reads wait in its socket, so they compete with the news of the election."""
+    """The reads wait in its socket, so they compete with the news of the election."""
     servers, stubs = scene
     leader = servers.leader()
     response_to(stubs[leader].RunWf, START)

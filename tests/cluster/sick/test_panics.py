@@ -43,7 +43,7 @@ def restart(server: ServerProcess) -> None:
 
 
 def test_a_panic_that_repeats_ends_the_restarts(tmp_path: Path) -> None:
-    """03/E-1843, fault 30."""
+    """03/E-1843."""
     with cluster(tmp_path, size=1) as servers, contextlib.closing(Script()) as script:
         servers.start_first()
         (server,) = servers.servers
@@ -67,7 +67,7 @@ def test_a_panic_that_repeats_ends_the_restarts(tmp_path: Path) -> None:
 
 
 def test_the_status_names_the_panic_of_a_member(tmp_path: Path) -> None:
-    """03/E-1842, E-1843, fault 30: the advice for a single replica works."""
+    """03/E-1842, E-1843: the advice for a single replica works."""
     with cluster(tmp_path) as servers, contextlib.closing(Script()) as script:
         servers.start_first()
         servers.grow()

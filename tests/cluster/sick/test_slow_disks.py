@@ -106,7 +106,7 @@ def test_slow_disks_elect_a_leader(servers: Cluster, syncs: tuple[int, int]) -> 
 
 
 def test_a_follower_whose_disk_hangs_delays_no_write(servers: Cluster) -> None:
-    """Fault 10: its syncs never return, so no start can have waited for one."""
+    """Its syncs never return, so no start can have waited for one."""
     leader = servers.leader()
     delay(servers, (leader + 1) % 3, 3600)
     with grpc.insecure_channel(servers.servers[leader].address) as channel:

@@ -163,7 +163,7 @@ def test_an_older_copy_never_starts(member: Path, start: Callable[..., None]) ->
 def test_a_replacement_continues_after_a_crash_at_any_step(
     member: Path, start: Callable[..., None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """03/E-1492, fault 25: each start gets one rename further."""
+    """03/E-1492: each start gets one rename further."""
     damage.record(member, TABLE)
     rename, renames = Path.rename, list[Path]()
 

@@ -510,7 +510,7 @@ mod tests {
         assert!(fresh.open(1).unwrap_err().to_string().contains("is damaged"));
     }
 
-    /// Fault 38: a log without an identity, and an identity without a log.
+    /// A log without an identity, and an identity without a log.
     #[test]
     fn an_incomplete_directory_is_refused() {
         let fresh = TempDataDirectory::new("half");

@@ -180,7 +180,7 @@ mod tests {
         }
     }
 
-    /// Fault 42: deleting the lock file does not allow a second server to start.
+    /// Deleting the lock file does not allow a second server to start.
     #[test]
     fn a_deleted_lock_file_frees_nothing() {
         let used = TempLockedDirectory::new();

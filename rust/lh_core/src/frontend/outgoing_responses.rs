@@ -163,7 +163,7 @@ mod tests {
         assert_eq!((call_memory.used(), outgoing.lock().messages.len()), (0, 0));
     }
 
-    /// Reliability fault 32: a connection is closed when its oldest large message has waited too long, and not before.
+    /// A connection is closed when its oldest large message has waited too long, and not before.
     #[tokio::test(start_paused = true)]
     async fn clients_that_do_not_read_are_disconnected() {
         let outgoing = Arc::new(OutgoingResponses::new(CallMemory::new(usize::MAX)));

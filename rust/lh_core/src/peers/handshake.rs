@@ -163,7 +163,7 @@ mod tests {
         tokio::join!(initiated, accept(&mut server, ONE, removed))
     }
 
-    /// Fault 42: a server of another cluster, one with a wrong address, and one that was removed get the reason of
+    /// A server of another cluster, one with a wrong address, and one that was removed get the reason of
     /// their refusal.
     #[tokio::test]
     async fn refused_servers_get_the_reason() {

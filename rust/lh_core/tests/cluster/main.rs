@@ -1,6 +1,5 @@
 //! Tests three servers in processes of their own, with real logs and streams between them on loopback. Whichever one
-//! dies, acknowledged writes are preserved, each of the others serves all shards, and runs continue (I1, I2, I6, I20;
-//! fault 1).
+//! dies, acknowledged writes are preserved, each of the others serves all shards, and runs continue (I1, I2, I6, I20).
 #![allow(clippy::unwrap_used)]
 
 mod client;

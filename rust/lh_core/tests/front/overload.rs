@@ -98,7 +98,7 @@ async fn calls_beyond_the_limit() {
     }
 }
 
-/// Reliability fault 32: large responses that clients do not read have a common limit. A read beyond it is rejected
+/// Large responses that clients do not read have a common limit. A read beyond it is rejected
 /// with RetryInfo, the response to a completed write is still sent, and small responses are not affected.
 #[tokio::test]
 async fn large_responses_that_clients_do_not_read() {

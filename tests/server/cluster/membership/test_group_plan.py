@@ -119,7 +119,7 @@ def test_a_leaving_server_with_replicas_keeps_the_metadata() -> None:
 
 
 def test_a_server_with_a_full_disk_leads_nothing() -> None:
-    """Fault 7: unless all disks are full."""
+    """The exception is a cluster in which all disks are full."""
     three = group(1, {1, 2, 3})
     assert step_for_all(three, 1, draining_full_servers(members(1, 2, 3), {1, 2})) == GroupStep(transfer_to=3)
     assert step_for_all(three, 1, draining_full_servers(members(1, 2, 3), {2, 3})) is None

@@ -436,7 +436,7 @@ fn polls_of_all_streams_are_bounded() {
     assert!(bench.dispatcher.enqueue(last, request("charge", &long)).is_err());
 }
 
-/// Reliability fault 32: a stream that does not read gets no more tasks than it may leave unread, other streams get
+/// A stream that does not read gets no more tasks than it may leave unread, other streams get
 /// theirs, and its polls return to their previous position when it has read.
 #[test]
 fn a_stream_that_does_not_read_is_skipped() {

@@ -143,7 +143,7 @@ mod tests {
         Command { tenant: "default".to_owned(), kind: Some(kind) }
     }
 
-    /// Fault 7: below the reserve new runs, schedules and definitions are refused while existing runs continue; a full
+    /// Below the reserve new runs, schedules and definitions are refused while existing runs continue; a full
     /// disk refuses everything except deletions.
     #[test]
     fn new_runs_are_refused_first() {

@@ -267,7 +267,7 @@ mod tests {
     use super::*;
     use crate::{environment::ThreadSpawner, shard::testing::MemoryDisk};
 
-    /// Fault 1: a crash never leaves two segments without a header, which the next start would have to refuse.
+    /// A crash never leaves two segments without a header, which the next start would have to refuse.
     #[test]
     fn the_next_segment_waits_for_the_header_of_this_one() {
         let disk = MemoryDisk::default();

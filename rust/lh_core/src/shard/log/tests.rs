@@ -87,7 +87,7 @@ fn an_append_costs_one_sync() {
     assert_eq!(disk.syncs(), before + 1);
 }
 
-/// Fault 3, I19: a last write that is torn at any byte is truncated, and the log continues after the previous one.
+/// I19: a last write that is torn at any byte is truncated, and the log continues after the previous one.
 #[test]
 fn a_torn_write_is_truncated_at_every_byte() {
     let original = MemoryDisk::default();
@@ -110,7 +110,7 @@ fn a_torn_write_is_truncated_at_every_byte() {
     }
 }
 
-/// Fault 3: sectors of one write may reach the disk in any order. An incomplete write is dropped as a whole, even if a
+/// Sectors of one write may reach the disk in any order. An incomplete write is dropped as a whole, even if a
 /// later part of it is intact, and its remains are never read as records.
 #[test]
 fn an_incomplete_write_is_dropped_whole() {
@@ -149,7 +149,7 @@ fn a_segment_keeps_its_size() {
     assert!(sizes.iter().all(|size| *size as u64 == SEGMENT), "{sizes:?}");
 }
 
-/// Fault 3: an incomplete write is overwritten up to the end of the file, even if the file is larger than a segment.
+/// An incomplete write is overwritten up to the end of the file, even if the file is larger than a segment.
 #[test]
 fn an_incomplete_write_is_overwritten_to_the_end_of_the_file() {
     let disk = MemoryDisk::default();
@@ -167,7 +167,7 @@ fn an_incomplete_write_is_overwritten_to_the_end_of_the_file() {
     assert_eq!(indexes(&recovered, 0), [1, 2]);
 }
 
-/// Fault 4, I1, I21: a flipped bit in an acknowledged record before the last one is refused, with file and offset.
+/// I1, I21: a flipped bit in an acknowledged record before the last one is refused, with file and offset.
 #[test]
 fn a_flipped_bit_before_the_tail_is_refused() {
     let original = MemoryDisk::default();
@@ -180,7 +180,7 @@ fn a_flipped_bit_before_the_tail_is_refused() {
     }
 }
 
-/// Fault 6, I19: an older record at the position of a newer one is refused, even at the end.
+/// I19: an older record at the position of a newer one is refused, even at the end.
 #[test]
 fn a_misplaced_record_is_refused() {
     let disk = MemoryDisk::default();
@@ -200,7 +200,7 @@ fn fill(log: &mut Log, indexes: std::ops::RangeInclusive<u64>) {
     }
 }
 
-/// Faults 4 and 5: a segment that is truncated, has no header, or is missing, is refused.
+/// A segment that is truncated, has no header, or is missing, is refused.
 #[test]
 fn gaps_between_segments_are_refused() {
     let original = MemoryDisk::default();
@@ -264,7 +264,7 @@ fn recycled_bytes_are_not_records() {
     assert_eq!(indexes(&recovered, 0), (121..index).collect::<Vec<_>>());
 }
 
-/// Faults 7 and 8: a rename or removal that fails during recycling leaves no gap between segments.
+/// A rename or removal that fails during recycling leaves no gap between segments.
 #[test]
 fn a_failed_recycling_leaves_no_gap() {
     let disk = MemoryDisk::default();
@@ -287,7 +287,7 @@ fn a_failed_recycling_leaves_no_gap() {
     assert_eq!(disk.list().unwrap(), names(3..=9));
 }
 
-/// Fault 8: a segment that cannot be created fails the log. No later one is created, because that would leave a gap.
+/// A segment that cannot be created fails the log. No later one is created, because that would leave a gap.
 #[test]
 fn a_segment_that_cannot_be_created_fails_the_log() {
     let disk = MemoryDisk::default();
@@ -389,7 +389,7 @@ fn failure_recorder() -> FailureRecorder {
     }
 }
 
-/// Fault 8 (fsyncgate), I1, I2: after a failed sync nothing is ever acknowledged, and the sync is not retried.
+/// I1, I2 (fsyncgate): after a failed sync nothing is ever acknowledged, and the sync is not retried.
 #[test]
 fn a_failed_sync_is_reported_once_and_nothing_is_acknowledged() {
     let disk = MemoryDisk::default();
@@ -416,7 +416,7 @@ fn a_failed_sync_is_reported_once_and_nothing_is_acknowledged() {
     assert!(failures[0].contains("injected sync failure") && failures[0].contains(FIRST), "{failures:?}");
 }
 
-/// Fault 8, I1: after a failed sync the system treats its pages as written. A restart that reads them writes them again
+/// I1: after a failed sync the system treats its pages as written. A restart that reads them writes them again
 /// before they count as acknowledged, even in the first write of a segment.
 #[test]
 fn records_of_a_failed_sync_are_written_again() {
@@ -438,7 +438,7 @@ fn records_of_a_failed_sync_are_written_again() {
     }
 }
 
-/// Faults 3 and 8: the remains of an incomplete write are overwritten on the disk, even if the first attempts fail.
+/// The remains of an incomplete write are overwritten on the disk, even if the first attempts fail.
 #[test]
 fn an_incomplete_write_is_overwritten_although_syncs_fail() {
     for failing in 1..=2 {
@@ -457,7 +457,7 @@ fn an_incomplete_write_is_overwritten_although_syncs_fail() {
     }
 }
 
-/// Fault 7: while no segment can be created, appends wait without a reply and the disk counts as full. Once there is
+/// While no segment can be created, appends wait without a reply and the disk counts as full. Once there is
 /// space, they are written without a restart. An exceeded quota counts as a full disk.
 #[test]
 fn a_full_disk_delays_and_recovers() {
@@ -499,7 +499,7 @@ fn delays_and_recovers(full: io::ErrorKind) {
     assert_eq!(indexes(&open(&disk).unwrap().1, 0), (1..=index + 30).collect::<Vec<_>>());
 }
 
-/// Fault 7: the disk space is classified, including its recovery.
+/// The disk space is classified, including its recovery.
 #[test]
 fn the_disk_space_is_monitored() {
     let disk = MemoryDisk::default();
@@ -517,7 +517,7 @@ fn the_disk_space_is_monitored() {
     }
 }
 
-/// Fault 7: new work leaves the space for a compaction, and existing runs may use it.
+/// New work leaves the space for a compaction, and existing runs may use it.
 #[test]
 fn space_is_reserved_for_compactions() {
     let (disk, disk_space, reserved) = (MemoryDisk::default(), SharedDiskSpace::default(), 1 << 30);

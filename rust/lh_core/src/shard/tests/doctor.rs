@@ -186,7 +186,7 @@ async fn missing_definitions_are_reported() {
     assert!(problem.contains("TaskDef task") && problem.contains("differs from metadata"), "{problem}");
 }
 
-/// Faults 36 and 37: store and log are of different age.
+/// Store and log are of different age.
 #[tokio::test]
 async fn a_store_that_does_not_match_its_log_is_reported() {
     let setup = stopped().await;
@@ -204,7 +204,7 @@ async fn a_store_that_does_not_match_its_log_is_reported() {
     );
 }
 
-/// Fault 4: the doctor reports the error of a start, and examines the stores nevertheless.
+/// The doctor reports the error of a start, and examines the stores nevertheless.
 #[tokio::test]
 async fn a_damaged_log_is_reported() {
     let setup = stopped().await;

@@ -148,7 +148,7 @@ async fn a_claim_is_undone_while_the_server_stops() {
     assert_eq!(server.effects.task().await.task.task_run_id, task.task_run_id);
 }
 
-/// Fault 7: a server with a full disk still stops, and acknowledged changes are there after a restart.
+/// A server with a full disk still stops, and acknowledged changes are there after a restart.
 #[tokio::test]
 async fn a_server_with_a_full_disk_stops() {
     let server = server().await;

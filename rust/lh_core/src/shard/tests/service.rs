@@ -262,7 +262,7 @@ async fn metadata_is_acknowledged_when_all_shards_have_it() {
     }
 }
 
-/// I11, fault 11: the shard's time stands still while the wall clock is slightly behind.
+/// I11: the shard's time stands still while the wall clock is slightly behind.
 #[tokio::test]
 async fn time_waits_for_a_clock_that_goes_back() {
     let server = server().await;
@@ -276,7 +276,7 @@ async fn time_waits_for_a_clock_that_goes_back() {
     assert_eq!(server.wf_run("c").await.start_time.unwrap().seconds, 2_000);
 }
 
-/// Fault 11: a clock that was hours ahead is corrected, before or during a restart. Timers that are armed then are not
+/// A clock that was hours ahead is corrected, before or during a restart. Timers that are armed then are not
 /// late.
 #[tokio::test]
 async fn time_follows_a_clock_that_was_wrong() {
@@ -294,7 +294,7 @@ async fn time_follows_a_clock_that_was_wrong() {
     assert_eq!(server.effects.timer("b").await.due_ms, 1_000_000 + 3_600_000, "the task's timeout");
 }
 
-/// Fault 7, I1: below the reserve new runs are refused, and existing ones finish. With enough space new runs are
+/// I1: below the reserve new runs are refused, and existing ones finish. With enough space new runs are
 /// accepted again.
 #[tokio::test]
 async fn a_disk_below_its_reserve_refuses_new_runs_only() {
@@ -318,13 +318,13 @@ async fn a_disk_below_its_reserve_refuses_new_runs_only() {
     }
 }
 
-/// Fault 7: a store on a full disk is retried. Nothing is lost, reads continue, and flush requests are rejected.
+/// A store on a full disk is retried. Nothing is lost, reads continue, and flush requests are rejected.
 #[tokio::test]
 async fn a_store_on_a_full_disk_is_retried() {
     retries_until_there_is_space(std::io::ErrorKind::StorageFull).await;
 }
 
-/// Fault 7: the same for an exceeded disk quota.
+/// The same for an exceeded disk quota.
 #[tokio::test]
 async fn a_store_with_an_exceeded_quota_is_retried() {
     retries_until_there_is_space(std::io::ErrorKind::QuotaExceeded).await;
@@ -359,7 +359,7 @@ async fn retries_until_there_is_space(full: std::io::ErrorKind) {
     assert!(server.failures.lock().unwrap().is_empty());
 }
 
-/// Fault 8, I1: after a failed sync the failure hook is called and nothing is acknowledged.
+/// I1: after a failed sync the failure hook is called and nothing is acknowledged.
 #[tokio::test]
 async fn a_failed_sync_fails_the_server() {
     let server = server().await;
