@@ -79,7 +79,10 @@ def test_an_own_principal_counts_alone(office: Office) -> None:
     visitor = office.issuer.token("visitor", "others")
     assert office.callers.call(visitor, "Whoami", Empty()).id.id == "anonymous"
     assert profile(office.callers, visitor) == CallerProfile(
-        user_id="visitor", token_groups=["others"], principals=["anonymous"]
+        user_id="visitor",
+        token_groups=["others"],
+        principals=["anonymous"],
+        account={"name": "visitor", "issuer": office.issuer.url, "subject": "id-visitor"},
     )
 
 

@@ -38,20 +38,22 @@ def _published_keys(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def owner(base: dict[str, Any], claims: dict[str, Any], *flags: str) -> TokenOwner:
-    """Verifies a token with the issuer and the audience of `base`."""
+    """Verifies a token with the issuer and the audience of `base`, and checks its account (06/E-5700)."""
     audience = base["aud"][0] if isinstance(base["aud"], list) else base["aud"]
     config = resolve_settings(
         ["--oauth-issuer", base["iss"].rstrip("/"), "--oauth-audience", audience, *flags], "lh", {}
     ).config
-    return provider_of(config)(sign(base | {"exp": int(time.time()) + 600} | claims))._replace(expires_at=0)
+    found = provider_of(config)(sign(base | {"exp": int(time.time()) + 600} | claims))
+    assert (found.issuer, found.subject) == (base["iss"].rstrip("/"), (base | claims).get("sub") or "")
+    return found._replace(expires_at=0, issuer="", subject="")
 
 
 def test_entra_id() -> None:
     """Groups are object ids, and roles have names. The subject of a program is its object id."""
     claims = {"name": "Ann Ö.", "groups": [GROUP], "roles": ["warehouse"], "azp": CLIENT, "scp": "access"}
-    assert owner(ENTRA_USER, claims) == ("ann@example.com", 0, [GROUP, "warehouse"], "Ann Ö.", False)
+    assert owner(ENTRA_USER, claims) == TokenOwner("ann@example.com", 0, [GROUP, "warehouse"], "Ann Ö.", False)
     program = {"sub": OBJECT, "oid": OBJECT, "azp": GROUP, "azpacr": "1", "roles": ["worker"]}
-    assert owner(ENTRA, program) == (GROUP, 0, ["worker"], "", False)
+    assert owner(ENTRA, program) == TokenOwner(GROUP, 0, ["worker"], "", False)
     assert owner(ENTRA_USER, claims | {"sub": OBJECT}).name == "ann@example.com"
     for other, reason in (
         ({"iss": f"https://sts.windows.net/{TENANT}/", "ver": "1.0"}, "its issuer is .https://sts.windows.net"),
@@ -72,14 +74,14 @@ def test_entra_id() -> None:
 def test_entra_id_with_too_many_groups(overage: dict[str, Any]) -> None:
     """The roles still count. Omitted groups matter only if the server uses groups."""
     claims = overage | {"roles": ["warehouse"]}
-    assert owner(ENTRA_USER, claims) == ("ann@example.com", 0, ["warehouse"], "", True)
+    assert owner(ENTRA_USER, claims) == TokenOwner("ann@example.com", 0, ["warehouse"], "", True)
     assert not owner(ENTRA_USER, claims, "--oauth-groups-claims", "roles").has_omitted_groups
 
 
 def test_google() -> None:
     """The domain of a company is its one group; private accounts have none."""
     flags = "--oauth-user-claim", "email", "--oauth-groups-claims", "hd"
-    assert owner(GOOGLE, {}, *flags) == ("ann@example.com", 0, ["example.com"], "", False)
+    assert owner(GOOGLE, {}, *flags) == TokenOwner("ann@example.com", 0, ["example.com"], "", False)
     assert owner(GOOGLE, {"iss": "accounts.google.com", "email_verified": "true", "hd": None}, *flags).groups == []
     for verified in (False, "false", None):
         with pytest.raises(RpcError, match="has not verified its email"):
@@ -91,7 +93,7 @@ def test_auth0() -> None:
     flags = "--oauth-user-claim", "email", "--oauth-groups-claims", "https://example.com/roles,permissions"
     user = {"sub": "auth0|123456", "azp": "web", "email": "ann@example.com", "email_verified": True}
     claims = user | {"https://example.com/roles": ["warehouse"], "permissions": ["read:runs"]}
-    assert owner(AUTH0, claims, *flags) == ("ann@example.com", 0, ["read:runs", "warehouse"], "", False)
+    assert owner(AUTH0, claims, *flags) == TokenOwner("ann@example.com", 0, ["read:runs", "warehouse"], "", False)
     for profile in ({"azp": "worker", "gty": "client-credentials"}, {"client_id": "worker"}):
         assert owner(AUTH0, {"sub": "worker@clients"} | profile, *flags).name == "worker"
 
@@ -101,7 +103,7 @@ def test_keycloak() -> None:
     roles = {"lh": {"roles": ["operator"]}, "wiki": {"roles": ["admins"]}}
     user = {"azp": "lh", "preferred_username": "ann", "groups": ["/warehouse/north"], "resource_access": roles}
     user |= {"realm_access": {"roles": ["staff"]}}
-    assert owner(KEYCLOAK, user) == ("ann", 0, ["staff", "warehouse/north"], "", False)
+    assert owner(KEYCLOAK, user) == TokenOwner("ann", 0, ["staff", "warehouse/north"], "", False)
     assert owner(KEYCLOAK, user, "--oauth-groups-claims", "resource_access.lh.roles").groups == ["operator"]
     account = {"azp": "Worker", "preferred_username": "service-account-worker"}
     assert owner(KEYCLOAK, account | {"client_id": "Worker"}).name == "Worker"
@@ -129,13 +131,13 @@ def test_cognito() -> None:
             owner(cognito, program | other)
     user = {"token_use": "id", "sub": OBJECT, "cognito:username": "ann", "cognito:groups": ["staff"]}
     flags = "--oauth-user-claim", "cognito:username", "--oauth-groups-claims", "cognito:groups"
-    assert owner(cognito, user, *flags) == ("ann", 0, ["staff"], "", False)
+    assert owner(cognito, user, *flags) == TokenOwner("ann", 0, ["staff"], "", False)
 
 
 def test_names_that_are_cut_within_a_character() -> None:
     """The frontend cannot hold them, and would report an outage of the provider."""
     claims = {"name": "Ann \ud83d", "groups": ["staff", "\ud83d"]}
-    assert owner(ENTRA_USER, claims) == ("ann@example.com", 0, ["staff"], "", False)
+    assert owner(ENTRA_USER, claims) == TokenOwner("ann@example.com", 0, ["staff"], "", False)
 
 
 def test_unsafe_settings_are_refused() -> None:

@@ -46,4 +46,5 @@ class SignedTokens:
             raise rejected_token("Token is neither an access token nor an ID token")
         require_bearer_token(claims)
         name = program_of(claims, self.user_claim) or user_of(claims, self.user_claim)
-        return owner_of(claims, name, expires_at, self.groups_claims)
+        # Google spells its name in two ways, which must not make two accounts.
+        return owner_of({**claims, "iss": self.issuer}, name, expires_at, self.groups_claims)
