@@ -181,6 +181,7 @@ impl World {
                 name: words[3].to_owned(),
                 value: Some(language::literal(words[4])),
                 principal: "ann".to_owned(),
+                ..Default::default()
             }),
             "delete" => Kind::DeleteWfRun(pb::DeleteWfRunRequest { id: Some(wf_run_id(words[1])) }),
             other => user_tasks::command(words)
