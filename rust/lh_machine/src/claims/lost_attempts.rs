@@ -2,7 +2,7 @@
 //!
 //! A task that kills its worker takes all other attempts of that process with it. They are then retried together, and
 //! die together again. So a task that was lost twice in a row is *quarantined*: a worker executes only one such attempt
-//! at a time, and announces when it begins. Only from then on does a further loss use up a retry.
+//! at a time, and announces when it begins. The second loss uses no retry, nor does a later loss before that start.
 
 use crate::{
     internal::{TaskState, deadline::ClaimState},
@@ -35,6 +35,7 @@ pub(crate) fn record_loss(run: &mut Run, at: TaskRunRef, claim: ClaimState, evid
     if !has_waited {
         task.losses_in_a_row += 1;
     }
+    // Unlike `has_waited`, this includes the loss that has just led to the quarantine.
     let may_be_bystander = is_quarantined(task, claim) && !claim.has_begun_apart;
     if may_be_bystander && task.excused_losses < EXCUSED_LOSSES_MAX {
         task.excused_losses += 1;
