@@ -292,7 +292,7 @@ def test_a_user_task_is_claimed_and_completed(open_page: Callable[..., Any], sho
     """On a phone, without workflow terms; a draft survives a reload."""
     task = offered(shop, "order-7")
     page = open_page("inbox?list=free", user="ada", viewport={"width": 390, "height": 800})
-    page.get_by_role("link", name=re.compile("order-7$")).click()
+    page.get_by_role("link", name=re.compile(r"order-7\b")).click()
     page.get_by_role("button", name="Take it").click()
     page.get_by_label("How many tins came back?").fill("2")
     page.get_by_role("button", name="Save for later").click()
@@ -316,11 +316,11 @@ def test_the_next_task_follows_the_one_that_is_done(open_page: Callable[..., Any
     for task in tasks:
         shop.stub.AssignUserTaskRun(AssignUserTaskRunRequest(user_task_run_id=task, user_id="fay"))
     page = open_page("inbox?list=mine", user="fay")
-    page.get_by_role("link", name=re.compile("order-51$")).click()
+    page.get_by_role("link", name=re.compile(r"order-51\b")).click()
     page.get_by_label("What does it look like?").fill("as new")
     page.get_by_label("How many tins came back?").fill("1")
     page.get_by_role("button", name="Done", exact=True).last.click()
-    page.get_by_text("says that the tin has a dent").filter(has_text="order-52").wait_for()
+    page.locator("article").get_by_text("says that the tin has a dent").filter(has_text="order-52").wait_for()
     assert page.evaluate("document.activeElement.textContent") == "Inspect parcel"
     shop.wait(tasks[0].wf_run_id)
     page.close()
@@ -334,8 +334,8 @@ def test_answers_wait_for_the_connection(open_page: Callable[..., Any], shop: Cl
     for task in tasks:
         shop.stub.AssignUserTaskRun(AssignUserTaskRunRequest(user_task_run_id=task, user_id="gina"))
     page = open_page("inbox?list=mine", user="gina", viewport={"width": 390, "height": 800})
-    page.get_by_role("link", name=re.compile("order-62$")).wait_for()
-    page.get_by_role("link", name=re.compile("order-61$")).click()
+    page.get_by_role("link", name=re.compile(r"order-62\b")).wait_for()
+    page.get_by_role("link", name=re.compile(r"order-61\b")).click()
     page.get_by_label("What does it look like?").fill("wet")
     page.get_by_label("How many tins came back?").fill("1")
     next_task = f"piece-of-work?run={tasks[1].wf_run_id.id}"
@@ -344,7 +344,7 @@ def test_answers_wait_for_the_connection(open_page: Callable[..., Any], shop: Cl
     # Stands for a connection that takes requests and loses them.
     page.route("**/api/**", lambda route: route.abort())
     page.get_by_role("button", name="Done", exact=True).last.click()
-    page.get_by_text("says that the tin has a dent").filter(has_text="order-62").wait_for()
+    page.locator("article").get_by_text("says that the tin has a dent").filter(has_text="order-62").wait_for()
     page.get_by_text("is saved on this device").get_by_text("Next: Inspect parcel for order-62").wait_for()
     page.get_by_label("What does it look like?").fill("dry")
     page.get_by_label("How many tins came back?").fill("2")

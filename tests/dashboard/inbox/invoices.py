@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass, field
+from typing import Any
 
 from littlehorse.durable import ask, ask_signed, workflow
 
@@ -87,4 +88,4 @@ async def correct(batch: str, group: str) -> None:
     await asyncio.gather(*noted, *prefilled)
 
 
-ALL = [submit, approve, approve_at_once, hire, personal, correct]
+ALL: list[Any] = [submit, approve, approve_at_once, hire, personal, correct]

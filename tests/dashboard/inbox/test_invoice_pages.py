@@ -34,7 +34,7 @@ def visit(company: Company, running: Any) -> Iterator[Visit]:
         page = windows[-1].new_page()
         page.on("console", lambda message: problems.append(message.text))
         page.on("pageerror", lambda error: problems.append(str(error)))
-        page.on("request", lambda request: request.url.startswith(url) or problems.append(request.url))
+        page.on("request", lambda request: None if request.url.startswith(url) else problems.append(request.url))
         page.goto(f"{url}#/inbox?{urlencode(fields_of(task) if task else {})}")
         return page
 
