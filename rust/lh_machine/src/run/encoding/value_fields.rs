@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     /// Fields whose values are not in records of runs, do not become large, or stay only for a moment.
-    const LEFT_OUT: [&str; 15] = [
+    const LEFT_OUT: [&str; 17] = [
         "lhadmin.BranchStep.unread",
         "lhinternal.ActivationRecord.result",
         "lhinternal.Activations.replay",
@@ -184,6 +184,8 @@ mod tests {
         "lhinternal.RunHistory.replayed_repair",
         "lhinternal.RunRecord.correlation",
         "lhinternal.RunRecord.schedule",
+        "lhinternal.SignedValues.forced_changes",
+        "lhinternal.Signing.shown",
         "lhinternal.TaskState.return_type",
         "lhinternal.ThreadState.limits",
         "littlehorse.WfRun.migration_variables",
