@@ -18,7 +18,7 @@ Lh = Callable[[str], Result]
 
 # What is typed -> what the Tab key completes.
 CASES = {
-    "lh s": ["schedules", "server", "steps", "structs"],
+    "lh s": ["schedules", "server", "signatures", "steps", "structs"],
     "lh runs re": ["rerun", "rescue", "result", "resume", "retry-now"],
     "lh runs list --status sto": ["stopped", "stopping"],
     "lh server ": ["start"],
