@@ -168,30 +168,31 @@ def test_a_rerun_with_other_values_that_keeps_a_signature(staff: Staff) -> None:
 
 
 @pytest.mark.parametrize("begins_at_form", [False, True])
-def test_a_rerun_from_before_the_forms_asks_again(staff: Staff, begins_at_form: bool) -> None:
-    """06/E-5710, E-5715: the second form of a `gather` is too late."""
+def test_a_rerun_from_before_the_forms_needs_force_and_asks_again(staff: Staff, begins_at_form: bool) -> None:
+    """06/E-5710, E-5715: it would keep whatever the old run has computed from the old amount."""
     run = staff.client("ops").run_by_id(signed_payout(staff).id)
     run.result(timeout=DEADLINE_SECONDS)
-    first, second = (form.id.partition("/")[2].replace("-", ":") for form in run.user_tasks())
-    with pytest.raises(Conflict, match=REFUSAL):
-        run.rerun(second, variables={"euros": 7})
-    rerun = run.rerun(first if begins_at_form else "check", variables={"euros": 7})
+    first, _ = (form.id.partition("/")[2].replace("-", ":") for form in run.user_tasks())
+    step = first if begins_at_form else "check"
+    rerun = force(staff, run.id, lambda run, force: run.rerun(step, variables={"euros": 7}, force=force))
     for name, group in (("bob", "a"), ("ann", "b")):
         form = open_form(rerun, group)
         assert (form.notes, plain(staff.shown(name, form).title_values)["euros"]) == ("Pay 7", 7)
         staff.answer(name, form, YES)
     assert rerun.result(timeout=DEADLINE_SECONDS) == "7 to shop"
-    assert changes_of(staff, run) == changes_of(staff, rerun) == []
+    assert changes_of(staff, run) == changes_of(staff, rerun) == [("RERUN", "boss", "euros", 900, 7)]
+    assert changes_of(staff, run.rerun("check")) == []
 
 
-def test_a_rerun_never_opens_a_form_with_outdated_notes(staff: Staff) -> None:
-    """06/E-5715: in `side_by_side`, computing the notes again would repeat a task."""
-    client = staff.client("ops")
+def test_a_forced_rerun_computes_the_notes_again(staff: Staff) -> None:
+    """06/E-5715: in `side_by_side`, that would repeat a task."""
+    client = staff.client("admin")
     run = client.start(prompt, 900)
     assert open_form(run, "a").notes == "Pay 900"
-    rerun = run.rerun(open_form(run, "a").form, variables={"euros": 7})
+    rerun = run.rerun(open_form(run, "a").form, variables={"euros": 7}, force=True)
     assert open_form(rerun, "a").notes == "Pay 7"
-    assert open_form(rerun.rerun(open_form(run, "a").form, variables={"euros": 8}), "a").notes == "Pay 8"
+    again = rerun.rerun(open_form(run, "a").form, variables={"euros": 8}, force=True)
+    assert open_form(again, "a").notes == "Pay 8"
     run = client.start(side_by_side, 900)
     for step in (open_form(run, "a").form, "check"):
         with pytest.raises(Conflict, match=REFUSAL):
@@ -251,6 +252,17 @@ def test_a_rescue_with_a_result(staff: Staff) -> None:
     assert changes_of(staff, run) == [("SUPPLIED_RESULT", "boss", "pay", "*****")]
 
 
+def test_a_skip_counts_as_a_supplied_result(staff: Staff) -> None:
+    """06/E-5710: the skipped step might be an approval or a check."""
+    run = signed_payout(staff, "closed")
+    with pytest.raises(RunFailed):
+        run.result(timeout=DEADLINE_SECONDS)
+    force(staff, run.id, lambda run, force: run.rescue(skip=True, force=force))
+    [(kind, principal, step, value)] = changes_of(staff, run)
+    assert (kind, principal, value) == ("SUPPLIED_RESULT", "boss", None)
+    assert "pay" in str(step)
+
+
 @pytest.mark.parametrize(
     ("name", "is_forced", "result"), [("boss", False, "refused"), ("ops", True, "refused"), ("boss", True, "good")]
 )
@@ -293,9 +305,9 @@ def test_the_form_of_a_child_covers_its_parent_and_its_siblings(staff: Staff) ->
     assert changes_of(staff, run) == list(map(summary, staff.shown("ops", form).forced_changes)) == changes
     paying.send_event("go")
     assert run.result(timeout=DEADLINE_SECONDS) == "90000 to shop"
-    with pytest.raises(Conflict, match=REFUSAL):
-        run.rerun("payment", variables={"euros": 1})
-    assert changes_of(staff, run.rerun("consent", variables={"euros": 1})) == []
+    for step in ("payment", "consent"):
+        with pytest.raises(Conflict, match=REFUSAL):
+            run.rerun(step, variables={"euros": 1})
 
 
 def test_later_generations_and_started_runs_stay_covered(staff: Staff) -> None:

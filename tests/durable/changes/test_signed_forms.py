@@ -78,7 +78,7 @@ async def test_a_long_run_and_its_reruns_keep_the_signers_of_their_answers(compa
         later = await run.rerun(second)
         await sign(later, "bob", refused=("ann", "rita"))
         assert await result_of(later) == "ann bob"
-        whole = await run.rerun(first, variables={"checks": 1})
+        whole = await run.rerun(first, variables={"checks": 1}, force=True)
         await sign(whole, "bob")
         await sign(whole, "ann", refused=("bob",))
         assert await result_of(whole) == "bob ann"

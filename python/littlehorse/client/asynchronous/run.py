@@ -443,7 +443,7 @@ class AsyncRun(Generic[R]):
             skip: Whether to continue after the failed step instead. In `gather` and `each`, its result is None.
             result: The result with which the run continues after its failed task instead.
             force: Whether to rescue it despite those steps, or an exception that it has raised because of an error.
-                A `result` after a signed form needs it too, and the right `override-signatures`.
+                After a signed form, `skip` and `result` need it too, and the right `override-signatures`.
             migrate: Whether to continue with the latest version. A run that cannot do so stays failed.
         """
         await self._connection.fetch_with(
@@ -482,7 +482,7 @@ class AsyncRun(Generic[R]):
                 workflow.
             variables: New values to use from that step on.
             force: Whether to rerun a failed run although that repeats an earlier rerun, or the work of other branches.
-                A rerun with other values that keeps a signed form needs it too, and the right `override-signatures`.
+                After a signed form, a rerun with other values needs it too, and the right `override-signatures`.
             migrate: Whether the new run executes the latest version of the workflow, instead of that of this run.
         """
         try:

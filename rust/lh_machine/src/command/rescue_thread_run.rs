@@ -101,9 +101,11 @@ fn rescue_all(
     let supplied_result = has_result.then(|| supplied_result::accept(&run, request, &state.definitions, version));
     state.return_run(run);
     let supplied_result = supplied_result.transpose()?;
-    let supplied = supplied_result.as_ref().zip(state.run(&key::run(tenant, &id)));
-    let forced = supplied.map(|(result, run)| forced_changes::of_result(state, run, request, result, stamp));
-    let forced = forced.transpose()?.unwrap_or_default();
+    let forced = match (state.run(&key::run(tenant, &id)), &supplied_result) {
+        (Some(run), Some(result)) => forced_changes::of_result(state, run, request, result, stamp)?,
+        (Some(run), None) if skip_current_node => forced_changes::of_skip(state, run, request, stamp)?,
+        _ => Vec::new(),
+    };
     let (first, thread_run_number) = threads.remove(0);
     let rescued =
         RescuedThread { thread_run_number, skip_current_node, uses_latest, supplied_result, ..Default::default() };

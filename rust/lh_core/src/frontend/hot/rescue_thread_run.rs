@@ -12,7 +12,7 @@ use crate::frontend::{
 pub async fn handle(frontend: &Frontend, caller: &Caller, request: Bytes) -> Result<EncodedFrames, Status> {
     let mut request: pb::RescueThreadRunRequest = decode("RescueThreadRun", request)?;
     // The machine trusts this field as proof of a right, so whatever the client has sent in it is replaced.
-    request.overrider = caller.overrider(request.is_forced && !request.supplied_result.is_empty());
+    request.overrider = caller.overrider(request.is_forced && request.skip_current_node);
     let root = placement::root_id(required_wf_run_id(request.wf_run_id.as_ref(), "wf_run_id")?);
     let shard = frontend.shard_of_tree(&caller.tenant, root).clone();
     match frontend.propose(&shard, caller, command::Kind::RescueThreadRun(request)).await? {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use crate::{
     MachineVersion, Rejection, RejectionCode, Stamp, State,
     admin::{ForcedChange, forced_change::Kind},
+    command::rescue_thread_run::targets,
     internal::{self, RunRecord},
     key, pb,
     read::{public_variable, response_size::shorten_values},
@@ -61,7 +62,7 @@ fn authorize(
     stamp: &Stamp,
 ) -> Result<Vec<ForcedChange>, Rejection> {
     if !forcing.is_forced {
-        let advice = "Rerun from before the signed forms, so that people are asked again, or force the change.";
+        let advice = "Start a new run, so that people are asked again, or force the change.";
         return Err(refusal(run, RejectionCode::FailedPrecondition, advice));
     }
     if forcing.overrider.is_empty() {
@@ -73,7 +74,7 @@ fn authorize(
     }
     let recorded = lineage(state, run).filter_map(|run| run.history.signed_values.as_ref());
     if recorded.map(|signed| signed.forced_changes.len()).max().unwrap_or(0) + changes.len() > CHANGES_MAX {
-        let advice = format!("At most {CHANGES_MAX} changes can be forced. Rerun from before the signed forms.");
+        let advice = format!("At most {CHANGES_MAX} changes can be forced. Start a new run.");
         return Err(refusal(run, RejectionCode::ResourceExhausted, &advice));
     }
     let complete = |change| ForcedChange { time_ms: stamp.now_ms, principal: forcing.overrider.to_owned(), ..change };
@@ -123,7 +124,7 @@ pub(super) fn of_correction(
     authorize(state, run, forcing, vec![change], stamp)
 }
 
-/// Checks a rerun that keeps a signed form, and returns its forced changes. The rerun begins with the record
+/// Checks a rerun that stays protected, and returns its forced changes. The rerun begins with the record
 /// `restored`, and then gets `values`. A correction that the rerun undoes counts as a change too.
 pub(super) fn of_rerun(
     state: &State,
@@ -179,6 +180,30 @@ pub(crate) fn of_result(
         wf_run_id: Some(run.id()),
         name: result.task_def.clone(),
         value: shown(result.value.as_ref(), may_be_masked),
+        ..Default::default()
+    };
+    let forcing = Override { is_forced: request.is_forced, overrider: &request.overrider };
+    authorize(state, run, forcing, vec![change], stamp)
+}
+
+/// Checks a rescue that skips a step. The workflow continues as if the step had returned nothing, so a skipped approval
+/// or check counts as a supplied result.
+pub(crate) fn of_skip(
+    state: &State,
+    run: &Run,
+    request: &pb::RescueThreadRunRequest,
+    stamp: &Stamp,
+) -> Result<Vec<ForcedChange>, Rejection> {
+    if !is_protected(state, run, stamp) {
+        return Ok(Vec::new());
+    }
+    let failed = targets::failed_node(run, request.thread_run_number);
+    let node_run = failed.and_then(|at| run.nodes.get(&at)?.node_run.as_ref());
+    let change = ForcedChange {
+        kind: Kind::SuppliedResult.into(),
+        wf_run_id: Some(run.id()),
+        name: node_run.map_or_else(|| "a step".to_owned(), |node_run| node_run.node_name.clone()),
+        value: Some(pb::VariableValue::default()),
         ..Default::default()
     };
     let forcing = Override { is_forced: request.is_forced, overrider: &request.overrider };

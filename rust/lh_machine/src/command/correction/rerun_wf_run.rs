@@ -86,7 +86,7 @@ impl CommandBehavior for internal::RerunWfRun {
         inherit_start(&mut run, old, version);
         let mut forced = Vec::new();
         if version.is_at_least(SIGNED_VALUES)
-            && let Some(mut signed) = signed_values::of_rerun(old, &moment.record)
+            && let Some(mut signed) = signed_values::of_rerun(old, &moment.record, !values.is_empty())
         {
             forced = forced_changes::of_rerun(state, (old, &moment.record), self, &values, stamp)?;
             signed.forced_changes.extend_from_slice(&forced);

@@ -60,6 +60,8 @@ pub(super) fn begin_rescue(
         let failed = reopened.as_ref().unwrap_or(owner);
         let result = supplied_result::accept(failed, request, &state.definitions, version)?;
         forced_changes::of_result(state, owner, request, &result, stamp)?;
+    } else if request.skip_current_node {
+        forced_changes::of_skip(state, owner, request, stamp)?;
     }
     let id = owner.id();
     let mut repair = new_repair(owner, moves.iter().map(|(id, _)| id.clone()).collect(), stamp);

@@ -119,9 +119,12 @@ pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
     Some(Box::new(SignedValues { first_positions, signers, forced_changes: Vec::new() }))
 }
 
-/// Returns the signed values that a rerun with the record `restored` keeps. Returns `None` if the rerun begins before
-/// all signed forms, and before the workflow computed their arguments.
-pub fn of_rerun(old: &Run, restored: &RunRecord) -> Option<Box<SignedValues>> {
+/// Returns the signed values that a rerun with the record `restored` keeps. Returns `None` if the rerun sets no
+/// variable, and begins before all signed forms and before the workflow computed their arguments.
+///
+/// A rerun that sets a variable stays protected wherever it begins, because it keeps what the old run has computed from
+/// the old value. Its forms would show a new net amount, for example, while the old gross amount is paid.
+pub fn of_rerun(old: &Run, restored: &RunRecord, sets_variables: bool) -> Option<Box<SignedValues>> {
     let mut signed = old.history.signed_values.clone().unwrap_or_default();
     let mut first_positions = BTreeMap::new();
     for record in &restored.nodes {
@@ -132,7 +135,8 @@ pub fn of_rerun(old: &Run, restored: &RunRecord) -> Option<Box<SignedValues>> {
     }
     signed.first_positions = first_positions;
     signed.forced_changes.retain(|change| change.wf_run_id.as_ref().is_none_or(|id| !old.history.reruns.contains(id)));
-    (!signed.first_positions.is_empty() || repeats_signed_form(restored)).then_some(signed)
+    let keeps_form = !signed.first_positions.is_empty() || repeats_signed_form(restored);
+    (keeps_form || sets_variables && has_signed_form(old)).then_some(signed)
 }
 
 /// Returns whether a rerun opens a signed form with the arguments that it has had in the old run.
