@@ -198,7 +198,7 @@ def start_rerun(call: Call, request: RerunWfRunRequest, on_replay: ReplayListene
 def _put_plans(call: Call, runs: Sequence[OutdatedRun]) -> None:
     """Stores the migration plans of these runs. Raises Conflict if the steps of a run cannot be paired.
 
-    That is no error for a run that is replayed: it needs no plan, or uses the one that an operator has stored.
+    That is not an error for a replayed run: it needs no plan, or uses the one that an operator has stored.
     """
     for old, new in _version_pairs(runs):
         try:

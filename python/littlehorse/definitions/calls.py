@@ -325,7 +325,7 @@ def keywords_as_inputs(keywords: Mapping[str, object], spec: WfSpec) -> dict[str
 
 
 def _is_local(variable: ThreadVarDef, spec: WfSpec) -> bool:
-    """Returns whether a variable shows a local variable of a Python workflow, and so is no input."""
+    """Returns whether a variable shows a local variable of a Python workflow, and so is not an input."""
     return is_resumable(spec) and not variable.required and not variable.var_def.HasField("default_value")
 
 

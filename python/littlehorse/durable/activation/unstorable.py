@@ -4,7 +4,7 @@
     header = file.readline()
     await check(header)
 
-The heap cannot store the file, so it writes a placeholder, and lists the object as *lost*. That is no error unless the
+The heap cannot store the file, so it writes a placeholder, and lists the object as *lost*. That is allowed unless the
 code may read `file` after the `await`. This module therefore searches only the live variables of each frame, and names
 the variable and the line in its Fault.
 """

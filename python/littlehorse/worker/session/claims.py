@@ -244,7 +244,7 @@ class Claims:
     def _forget_ended(self, unlisted: set[_AttemptKey]) -> None:
         """Forgets the unconfirmed attempts that two rounds in a row have not listed.
 
-        A single round is no proof, because it may miss a run that is moving between shards.
+        A single round proves nothing, because it may miss a run that is moving between shards.
         """
         self._unconfirmed -= unlisted & self._unlisted
         self._unlisted = unlisted
