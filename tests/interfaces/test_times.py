@@ -235,3 +235,21 @@ def test_whole_days_keep_their_local_time(zone: str, month: int, day: int, days:
         for start in expected:
             assert schedule.status().next_start == start
             own_server.skip_to(start + timedelta(minutes=1))
+
+
+@workflow
+async def close_books(
+    since: datetime | None = datetime(2027, 3, 1, 0, 30),
+    days: list[datetime] | None = [datetime(2027, 3, 2), datetime.fromisoformat(MARCH)],  # noqa: B006
+    totals: dict[datetime, int] | None = {datetime(2027, 3, 3): 1},  # noqa: B006
+) -> list[str]:
+    assert since and days and totals
+    return [moment.isoformat() for moment in (since, *days, *totals)]
+
+
+def test_defaults_of_optional_times_keep_their_offset_or_lack_of_a_zone(lh_server: Server) -> None:
+    """03/E-1404, 03/E-5301: the server fills them in for a start by name, and the HTTP API does so itself."""
+    expected = ["2027-03-01T00:30:00", "2027-03-02T00:00:00", MARCH, "2027-03-03T00:00:00"]
+    with served(lh_server, close_books) as client, serving(lh_server.address) as api:
+        assert client.start("close_books").result(timeout=DEADLINE_SECONDS) == expected
+        assert ok(api.post("/workflows/close-books/runs?wait=50", json={}), 201)["result"] == expected

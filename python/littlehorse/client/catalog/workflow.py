@@ -258,13 +258,17 @@ class Workflow:
         """
         without_default = self._described.get("inputs", self.schema).get("required", ())
         omitted = {
-            name: self.declared_value(name, schema.get("default"))
+            name: self._default_value(name, schema.get("default"))
             for name, schema in self.schema["properties"].items()
             if name not in values
             and self.inputs[name].required
             and ("default" in schema or (name in without_default and "null" in json_types(schema, self.schema)))
         }
         return {**values, **omitted}
+
+    def _default_value(self, name: str, default: object) -> VariableValue:
+        """Converts a default as if a program had sent it, so that its times keep their offsets (03/E-5301)."""
+        return self.expected(name).read(default) if self.is_checked else self.declared_value(name, default)
 
     def read_inputs(self, arguments: dict[str, Any]) -> dict[str, VariableValue]:
         """Converts the arguments of an assistant, by variable. Raises InvalidRequest."""

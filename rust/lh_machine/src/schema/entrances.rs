@@ -167,9 +167,9 @@ pub fn with_defaults(
         let Some(default) = field.default.as_deref().filter(|_| !values.contains_key(name)) else { continue };
         let mut required = thread.variable_defs.iter().filter(|it| it.required).filter_map(|it| it.var_def.as_ref());
         if let Some(declared) = spec.variable_types.get(name).filter(|_| required.any(|it| it.name == *name)) {
-            let value = wire::value_of(default, None).map_err(|it| refusal(it.inside(name), false))?;
             let defs = definitions.of(tenant);
-            let value = read_named((schema, &field.rule), name, value, Some((declared, &defs)), false, version)?;
+            let value = wire::read_default((schema, &field.rule), default, Some((declared, &defs)), version)
+                .map_err(|mismatch| refusal(mismatch.inside(name), false))?;
             values.insert(name.clone(), widened(value, &field.rule, version));
         }
     }

@@ -10,8 +10,11 @@ use serde_json::{Map, Value as Json, json};
 
 use super::wire::text_of;
 use crate::{
-    pb::{self, VariableValue, variable_value::Value},
-    value::{self, type_notes},
+    pb::{self, TypeDefinition, VariableType, VariableValue, variable_value::Value},
+    value::{
+        self, StructDefs, type_notes,
+        types::{self, TypeKind},
+    },
 };
 
 /// The key under which a note has the zone of a time.
@@ -26,6 +29,44 @@ pub fn keep(stored: &mut VariableValue, text: &str) {
     if let Some(note) = value::json::parse_any(text).ok().and_then(|sent| note_of(stored, &sent)) {
         type_notes::add_optional_line(stored, &note);
     }
+}
+
+/// Appends the zone UTC to each time without a zone that will become a TIMESTAMP.
+pub fn assume_utc(json: &mut Json, declared: &TypeDefinition, defs: &dyn StructDefs) {
+    match (json, types::kind(declared)) {
+        (Json::String(time), _) => append_utc(time, declared),
+        (Json::Array(items), TypeKind::Array(Some(item_type))) => {
+            items.iter_mut().for_each(|item| assume_utc(item, item_type, defs));
+        }
+        (Json::Object(members), TypeKind::Map(Some(key_type), Some(item_type))) => {
+            for (mut key, mut item) in std::mem::take(members) {
+                append_utc(&mut key, key_type);
+                assume_utc(&mut item, item_type, defs);
+                members.insert(key, item);
+            }
+        }
+        (Json::Object(members), TypeKind::Struct(_)) => {
+            for (name, field) in value::ingress::schema_of(declared, defs).iter().flat_map(|it| &it.fields) {
+                // A worker applies no notes to the arrays and maps in a Struct, so their times would gain a zone.
+                let field_type = field.field_type.as_ref();
+                let noted = field_type.filter(|it| !matches!(types::kind(it), TypeKind::Array(_) | TypeKind::Map(..)));
+                if let Some((member, field_type)) = members.get_mut(name).zip(noted) {
+                    assume_utc(member, field_type, defs);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn append_utc(time: &mut String, declared: &TypeDefinition) {
+    if matches!(types::kind(declared), TypeKind::Primitive(VariableType::Timestamp)) && is_naive(time) {
+        time.push('Z');
+    }
+}
+
+fn is_naive(time: &str) -> bool {
+    Pieces::parse(time).is_ok_and(|pieces| pieces.time().is_some() && pieces.offset().is_none())
 }
 
 fn has_timestamp(stored: &VariableValue) -> bool {
@@ -45,9 +86,12 @@ fn has_timestamp(stored: &VariableValue) -> bool {
 /// Returns the note of a part; `None` if all its times were sent in UTC.
 fn note_of(stored: &VariableValue, sent: &Json) -> Option<Json> {
     match (stored.value.as_ref()?, sent) {
+        // The details of a `datetime` are its offset, its zone and its `fold`.
+        (Value::UtcTimestamp(_), Json::String(text)) if is_naive(text) => {
+            Some(json!({"type": "datetime", "with": [[0, null, 0]]}))
+        }
         (Value::UtcTimestamp(_), Json::String(text)) => {
             let seconds = offset_seconds(text)?;
-            // The details of a `datetime` are its offset, its zone and its `fold`.
             Some(json!({"type": "datetime", "with": [[seconds, seconds, 0], {"parts": {"1": "timezone"}}]}))
         }
         (Value::Array(array), Json::Array(items)) => note_of_array(array, items),
@@ -85,7 +129,7 @@ fn note_of_map(map: &pb::Map, sent: &Map<String, Json>) -> Option<Json> {
         let key = entry.key.as_ref()?;
         let key_json = text_of(key)?;
         let name: String = serde_json::from_str(&key_json).unwrap_or_else(|_| key_json.to_string());
-        if has_timestamp(key) && offset_seconds(sent_key).is_some() {
+        if has_timestamp(key) && (is_naive(sent_key) || offset_seconds(sent_key).is_some()) {
             keys.insert(name.clone(), json!([sent_key, "datetime"]));
         }
         if let Some(note) = note_of(entry.value.as_ref()?, sent_item) {

@@ -32,6 +32,46 @@ pub type DeclaredType<'a> = Option<(&'a TypeDefinition, &'a dyn StructDefs)>;
 /// # Errors
 /// The first part that does not fit.
 pub fn read(
+    rule: (&Schema, &Rule),
+    value: &VariableValue,
+    declared: DeclaredType<'_>,
+    strictness: Strictness,
+    version: MachineVersion,
+) -> Result<Option<VariableValue>, Mismatch> {
+    read_with(value_of, rule, value, declared, strictness, version)
+}
+
+/// Returns a default that a schema has as JSON in its stored encoding. Its times need no zone, because it comes from
+/// the Python source of its receiver (03/E-5301).
+///
+/// # Errors
+/// The first part that does not fit.
+pub fn read_default(
+    rule: (&Schema, &Rule),
+    text: &str,
+    declared: DeclaredType<'_>,
+    version: MachineVersion,
+) -> Result<VariableValue, Mismatch> {
+    let convert: Conversion = if version.is_at_least(TIMESTAMP_OFFSETS) { value_with_naive_times } else { value_of };
+    let value = value_of(text, None)?;
+    let stored = read_with(convert, rule, &value, declared, Strictness::Strict, version)?;
+    Ok(stored.unwrap_or(value))
+}
+
+/// Converts JSON text to a value of a declared type.
+type Conversion = fn(&str, DeclaredType<'_>) -> Result<VariableValue, Mismatch>;
+
+/// Works like [`value_of`], but reads a time without a zone as UTC. The type notes then say that it had no zone.
+fn value_with_naive_times(text: &str, declared: DeclaredType<'_>) -> Result<VariableValue, Mismatch> {
+    value_of(text, declared).or_else(|mismatch| {
+        let (Ok(mut json), Some((definition, defs))) = (json::parse_any(text), declared) else { return Err(mismatch) };
+        offsets::assume_utc(&mut json, definition, defs);
+        value_of(&json.to_string(), declared)
+    })
+}
+
+fn read_with(
+    convert: Conversion,
     (schema, rule): (&Schema, &Rule),
     value: &VariableValue,
     declared: DeclaredType<'_>,
@@ -79,7 +119,7 @@ pub fn read(
         Some(unset_fields) => value::type_notes::with_unset_fields(&value.type_notes, unset_fields),
         None => value.type_notes.clone(),
     };
-    let converted = value_of(text, declared).map_err(|mismatch| match Data::parse(text) {
+    let converted = convert(text, declared).map_err(|mismatch| match Data::parse(text) {
         Some(data) if version.is_at_least(STRICT_SCHEMAS) && !has_distinct_keys(&data) => {
             Mismatch::new("must not have two keys with the same meaning")
         }
