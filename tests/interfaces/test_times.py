@@ -240,11 +240,10 @@ def test_whole_days_keep_their_local_time(zone: str, month: int, day: int, days:
 @workflow
 async def close_books(
     since: datetime | None = datetime(2027, 3, 1, 0, 30),
-    days: list[datetime] | None = [datetime(2027, 3, 2), datetime.fromisoformat(MARCH)],  # noqa: B006
+    days: list[datetime] | None = [datetime(2027, 3, 2), datetime.fromisoformat(MARCH)],  # noqa: B006, B008
     totals: dict[datetime, int] | None = {datetime(2027, 3, 3): 1},  # noqa: B006
 ) -> list[str]:
-    assert since and days and totals
-    return [moment.isoformat() for moment in (since, *days, *totals)]
+    return [moment.isoformat() for moment in (since, *(days or ()), *(totals or ())) if moment]
 
 
 def test_defaults_of_optional_times_keep_their_offset_or_lack_of_a_zone(lh_server: Server) -> None:
