@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from littlehorse.client.errors import Conflict
 from littlehorse.connection.admin.admin_pb2 import InboxTask
-from littlehorse.connection.inbox_calls import complete_in_inbox, with_inbox
+from littlehorse.connection.inbox_calls import complete_in_inbox, save_in_inbox, with_inbox
 from littlehorse.connection.reads import PERMISSION_DENIED, UNIMPLEMENTED, Call, find, ignoring
 from littlehorse.model import (
     ASSIGNED,
@@ -39,8 +39,35 @@ def fetch_form(call: Call, id: UserTaskRunId) -> InboxTask:
     return InboxTask(task=task, form=call("GetUserTaskDef", task.user_task_def_id))
 
 
+def as_for_signer(task: UserTaskRun, found: InboxTask) -> UserTaskRun:
+    """Returns a task without another person's draft of a signed form, which GetUserTaskRun includes (06/E-5760)."""
+    are_open = {task.status, found.task.status} <= {ASSIGNED, UNASSIGNED}
+    is_same = found.task.scheduled_time == task.scheduled_time
+    # The contract's RPC omits masked results, and they stay omitted (03/E-1287).
+    return found.task if found.has_recorded_values and are_open and is_same and task.results else task
+
+
+def handed_over_fields(found: InboxTask) -> list[str]:
+    """Returns the fields of a signed form that have the entries of the sender of a hand-over (06/E-5761)."""
+    saves = [event.saved for event in found.task.events if event.HasField("saved")]
+    if not (found.has_recorded_values and found.hand_over.sender and saves):
+        return []
+    passed_on = saves[-1].results if saves[-1].user_id == found.hand_over.sender else {}
+    return [field.name for field in found.form.fields if passed_on.get(field.name) == _NULL]
+
+
+def handed_over_text(found: InboxTask, names: Collection[str]) -> str:
+    """Says who has entered these fields, in a sentence without a full stop."""
+    return f"{found.hand_over.sender} has entered {', '.join(names)} before handing this form over"
+
+
 def merged_results(found: InboxTask, answers: Results) -> dict[str, VariableValue]:
-    """Returns all results of a form: the answers, and the prefilled or saved values of the other fields."""
+    """Returns all results of a form: the answers, and the prefilled or saved values of the other fields.
+
+    Raises Conflict if a signer would adopt another person's entries without naming them.
+    """
+    if omitted := [name for name in handed_over_fields(found) if name not in answers]:
+        raise Conflict(f"{handed_over_text(found, omitted)}. Check each of these fields, and give it in your answers")
     results = {}
     for field in found.form.fields:
         saved = found.task.results.get(field.name)
@@ -58,13 +85,15 @@ def _has_type(value: VariableValue, declared: VariableType) -> bool:
 
 
 def save_answers(call: Call, found: InboxTask, user: str, answers: Results, ignores_claim: bool = False) -> UserTaskRun:
-    """Adds answers to the draft of a task, and returns the task."""
+    """Adds answers to the draft of a task, and returns the task. Saving a signed form also claims it (06/E-5760)."""
     request = SaveUserTaskRunProgressRequest(
         user_task_run_id=found.task.id,
         user_id=user,
         results=merged_results(found, answers),
         policy="IGNORE_CLAIM" if ignores_claim else "FAIL_IF_CLAIMED_BY_OTHER",
     )
+    if found.has_recorded_values and found.task.status == UNASSIGNED:
+        return save_in_inbox(call, request)
     saved: UserTaskRun = with_inbox(call)("SaveUserTaskRunProgress", request)
     return saved
 
@@ -77,8 +106,11 @@ def submit_answers(call: Call, found: InboxTask, user: str, answers: Results) ->
     call = with_inbox(call)
     results = merged_results(found, answers)
     request = CompleteUserTaskRunRequest(user_task_run_id=found.task.id, user_id=user, results=results)
-    if any(name in found.task.results and name not in results for name in answers):
-        complete_in_inbox(call, request)  # the contract's RPC would bring back the value of an emptied field
+    has_emptied_field = any(name in found.task.results and name not in results for name in answers)
+    has_other_author = any(it.saved.user_id != user for it in found.task.events if it.HasField("saved"))
+    if has_emptied_field or (found.has_recorded_values and has_other_author):
+        # The contract's RPC would bring back the value of an emptied field, and another person's draft.
+        complete_in_inbox(call, request)
     else:
         call("CompleteUserTaskRun", request)
     current: UserTaskRun | None = find(call, "GetUserTaskRun", found.task.id)

@@ -88,7 +88,8 @@ def _claim(call: Call, request: AssignUserTaskRunRequest) -> object:
     return call("ChangeInboxTask", ChangeInboxTaskRequest(id=id, action="CLAIM", user_id=request.user_id))
 
 
-def _save(call: Call, request: SaveUserTaskRunProgressRequest) -> UserTaskRun:
+def save_in_inbox(call: Call, request: SaveUserTaskRunProgressRequest) -> UserTaskRun:
+    """Claims a task and replaces its draft (06/U-91). Returns the task."""
     id = request.user_task_run_id
     change = ChangeInboxTaskRequest(id=id, action="SAVE", user_id=request.user_id, results=request.results)
     call("ChangeInboxTask", change)
@@ -113,7 +114,7 @@ _IN_INBOX: dict[str, Callable[[Call, Any], object]] = {
     "GetUserTaskRun": _get,
     "SearchUserTaskRun": _search,
     "AssignUserTaskRun": _claim,
-    "SaveUserTaskRunProgress": _save,
+    "SaveUserTaskRunProgress": save_in_inbox,
     "CompleteUserTaskRun": complete_in_inbox,
     "PutUserTaskRunComment": _comment,
 }

@@ -25,6 +25,7 @@ from littlehorse.client.asynchronous.run_search import AsyncRunSearch
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.catalog import Catalog
 from littlehorse.client.catalog.descriptions import describe_user_task, fetch_user_task, listed_run
+from littlehorse.client.catalog.files import check_files
 from littlehorse.client.catalog.schemas import invalid_value
 from littlehorse.client.catalog.workflow import Workflow
 from littlehorse.client.connection import AsyncConnection
@@ -173,7 +174,8 @@ class Tools:
     ) -> State:
         """Complete a user task, such as an approval, with the answers of a user. It cannot be undone.
 
-        Call it only with answers that the user has given. Afterwards, the run continues: see wait_for_run.
+        Call it only with answers that the user has given. If the task has `values` or `warnings`, show them to the user
+        first. Afterwards, the run continues: see wait_for_run.
         """
         found = await fetch_user_task(self._connection, user_task_id_of(user_task))
         form = Answers(found)
@@ -181,6 +183,7 @@ class Tools:
             values = form.read(answers)
         except ValueMismatch as mismatch:
             raise invalid_value("answers", mismatch) from None
+        check_files(found, values)
         if not (user or self._connection.config.is_secure()):  # only encrypted connections have an identity (06/U-45a)
             raise InvalidRequest("The server does not know your name: give the user that answers")
         task = await self._connection.fetch_with(lambda call: submit_answers(call, found, user or "", values))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import time
 import uuid
 from email.utils import formatdate
@@ -13,7 +14,7 @@ from urllib.parse import urlsplit
 
 import grpc
 from starlette.datastructures import Headers
-from starlette.requests import ClientDisconnect
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -29,6 +30,7 @@ BODY_BYTES_MAX = 1 << 20
 # The answer to a user task may have files in base64 (06/E-5740).
 ANSWER_BYTES_MAX = 3 << 20
 _ANSWER_PATHS = ("/api/form/CompleteUserTaskRun", "/api/form/SaveUserTaskRunProgress")
+_API_ANSWER_PATH = re.compile(rf"{API_PATH}/user-tasks/[^/]+/[^/]+/(?:save|complete)")
 # The time that a client has to send each MiB of a body. A connection of about 400 kbit/s is fast enough.
 BODY_SECONDS = 20.0
 # The maximum total size of the bodies of all requests in progress. Once parsed, they take several times as much memory.
@@ -116,7 +118,7 @@ class Guard:
         # exempt from this check: they are the same for all users, and the page must load to report an outage.
         if scope["path"].startswith(("/api/", API_PATH, "/login")):
             await self._server.require_authenticating_server()
-        bytes_max = ANSWER_BYTES_MAX if scope["path"] in _ANSWER_PATHS else BODY_BYTES_MAX
+        bytes_max = await self._body_bytes_max(scope, headers)
         reserved = self._reserve(headers, bytes_max)
         seconds = BODY_SECONDS * max(1, reserved / BODY_BYTES_MAX)
         try:
@@ -131,9 +133,19 @@ class Guard:
         finally:
             self._body_bytes -= reserved
 
+    async def _body_bytes_max(self, scope: Scope, headers: Headers) -> int:
+        """Returns the maximum size of the body. Raises RequestError for a large answer from an unknown caller."""
+        if scope["path"] in _ANSWER_PATHS:
+            return ANSWER_BYTES_MAX
+        may_be_large = "transfer-encoding" in headers or int(headers.get("content-length", 0)) > BODY_BYTES_MAX
+        if not (may_be_large and _API_ANSWER_PATH.fullmatch(scope["path"])):
+            return BODY_BYTES_MAX
+        await self._server.require_known_caller(Request(scope))
+        return ANSWER_BYTES_MAX
+
     def _reserve(self, headers: Headers, bytes_max: int) -> int:
         """Reserves memory for the body; returns its bytes. Raises RequestError."""
-        length = BODY_BYTES_MAX if "transfer-encoding" in headers else int(headers.get("content-length", 0))
+        length = bytes_max if "transfer-encoding" in headers else int(headers.get("content-length", 0))
         _check_size(length, bytes_max)
         if length <= SMALL_BODY_BYTES:
             return 0
@@ -196,6 +208,8 @@ def _response_of(error: Exception, scope: Scope) -> Response:
     # With two lengths, a proxy may see the next request begin at another place (RFC 9112, section 6.1).
     if status == 408 or error.reason == "two lengths" or "expect" in Headers(scope=scope):
         response.headers["Connection"] = "close"
+    if status == 401 and _is_for_api(scope):
+        response.headers["WWW-Authenticate"] = "Bearer"
     if status == 503:
         response.headers["Retry-After"] = "1"
     return response

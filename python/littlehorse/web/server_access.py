@@ -14,6 +14,7 @@ from starlette.requests import Request
 
 from littlehorse.client.direct import AsyncDirectChannel
 from littlehorse.client.waiting import ServerWaits
+from littlehorse.connection.admin.client import rpc_on
 from littlehorse.connection.proxies import proxy_of
 from littlehorse.web.dashboard.response import RequestError
 from littlehorse.web.dashboard.server_channel import (
@@ -103,6 +104,18 @@ class ServerAccess:
         if not hmac.compare_digest(self.target.code, token.upper()):
             raise RequestError(401, "UNAUTHENTICATED", "The token must be the code that `lh dashboard` shows.")
         return ()
+
+    async def require_known_caller(self, request: Request) -> None:
+        """Raises RequestError unless the server accepts the caller's token, or needs none."""
+        metadata = await self.credentials(request)
+        try:
+            await rpc_on(self.channel(), "Whoami")(Empty(), metadata=metadata, timeout=CHECK_SECONDS)
+        except grpc.RpcError as error:
+            if error.code() is grpc.StatusCode.UNAUTHENTICATED:
+                raise RequestError(401, "UNAUTHENTICATED", error.details() or "The token is invalid.") from error
+            # A caller without rights in the default tenant is known too.
+            if error.code() is not grpc.StatusCode.PERMISSION_DENIED:
+                raise RequestError(503, "UNAVAILABLE", "The server cannot be reached.") from error
 
     def base_url(self, request: Request) -> str:
         """Returns the address of the dashboard for callers; it ends with `/`."""

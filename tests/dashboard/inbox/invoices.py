@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Any
 
-from littlehorse.durable import ask, ask_signed, workflow
+from littlehorse.durable import ask, ask_signed, receive, task, workflow
 
 NOTES = """## Invoice from Acme
 Compare it with [the order](https://shop.example/orders/7). It is due on **1 March**.
@@ -70,6 +70,30 @@ async def approve_at_once(groups: list[str], invoice: bytes) -> int:
     return len(await asyncio.gather(*forms))
 
 
+@task(retries=0)
+async def check_budget() -> None:
+    raise ConnectionError("The ledger does not answer")
+
+
+@task
+async def close_ledger() -> None:
+    pass
+
+
+@workflow
+async def approve_after_check(group: str, invoice: bytes) -> None:
+    async def check() -> None:
+        await receive("check", None)
+        await check_budget()
+
+    try:
+        async with asyncio.TaskGroup() as branches:
+            branches.create_task(check())
+            branches.create_task(ask_signed(Approval, group=group, prefill={"invoice": invoice}))
+    finally:
+        await close_ledger()  # a step after the failure makes the cancellation of the form final
+
+
 @workflow
 async def hire(group: str, is_tied: bool) -> None:
     salary = await ask_signed(Salary, group=group)
@@ -88,4 +112,4 @@ async def correct(batch: str, group: str) -> None:
     await asyncio.gather(*noted, *prefilled)
 
 
-ALL: list[Any] = [submit, approve, approve_at_once, hire, personal, correct]
+ALL: list[Any] = [submit, approve, approve_at_once, approve_after_check, hire, personal, correct]

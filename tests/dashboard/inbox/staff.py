@@ -78,12 +78,21 @@ class Company:
 
     def clerk(self, name: str, *groups: str) -> Clerk:
         """Logs in a person who has only the right `inbox`."""
+        return Clerk(self.url, self.token(name, *groups))
+
+    def token(self, name: str, *groups: str) -> str:
+        """Returns a token of such a person. A client with this text as its id gets the same token."""
         token = f"staff-{next(_numbers)}"
         self._provider.token_info[token] = {
             "active": True, "scope": "openid", "client_id": "dashboard", "exp": int(time.time()) + 3600,
             "username": name, "groups": ["staff", *groups],
         }  # fmt: skip
-        return Clerk(self.url, token)
+        return token
+
+    def expired_token(self) -> str:
+        """Returns a token that the provider refuses."""
+        self._provider.token_info["expired"] = {"active": False}
+        return "expired"
 
 
 @contextmanager

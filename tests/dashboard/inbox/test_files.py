@@ -7,7 +7,7 @@ import random
 import pytest
 
 from littlehorse.cli.main import main
-from littlehorse.web.dashboard.forms.files import FILES_BYTES_MAX
+from littlehorse.client.catalog.files import FILES_BYTES_MAX
 from tests.dashboard.inbox.invoices import approve, approve_at_once, submit
 from tests.dashboard.inbox.staff import PDF, Company, encoded, new_group
 from tests.faults.data_dirs import files_with

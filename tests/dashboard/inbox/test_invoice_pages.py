@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 import pytest
 
 from littlehorse.client import UserTask
-from littlehorse.web.dashboard.forms.files import FILES_BYTES_MAX
+from littlehorse.client.catalog.files import FILES_BYTES_MAX
 from tests.dashboard.inbox.invoices import approve, correct, submit
 from tests.dashboard.inbox.office import PHONE
 from tests.dashboard.inbox.staff import PDF, Clerk, Company, fields_of, new_group

@@ -19,6 +19,7 @@ from littlehorse.cli.input.values import id_number, id_parts, parse_user_task_ru
 from littlehorse.cli.lookup import if_permitted
 from littlehorse.cli.owners import ownership_blocks
 from littlehorse.cli.parser import add_command, whole_number
+from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.connection.reads import ABSENT_CODES, find
 from littlehorse.model import COMPLETED, NodeRunId, TaskDefId, TaskRunId, VariableId
@@ -86,9 +87,23 @@ def task_run(connection: Connection, arguments: argparse.Namespace) -> CommandRe
 
 
 def user_task_run(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
-    """Calls GetUserTaskRun."""
+    """Calls GetUserTaskRun. A signed form also has the values that it covers, and their changes (06/E-5758)."""
+    from littlehorse.client.answering import as_for_signer  # these are slow to import
+    from littlehorse.client.catalog.signed_forms import has_signed_values, signer_warnings
+
     reply = with_inbox(connection.call)("GetUserTaskRun", parse_user_task_run_id(arguments.id))
-    return CommandResult(reply, show_user_task.user_task_run(reply))
+    found: InboxTask | None = find(connection.call, "GetInboxTask", reply.id, *ABSENT_CODES)
+    if found is None or not has_signed_values(found):
+        return CommandResult(reply, show_user_task.user_task_run(reply))
+    reply = as_for_signer(reply, found)
+    blocks = show_user_task.signed_form(reply, found.title_values, signer_warnings(found))
+    details = InboxTask(
+        title_values=found.title_values,
+        has_recorded_values=found.has_recorded_values,
+        changed_values=found.changed_values,
+        forced_changes=found.forced_changes,
+    )
+    return CommandResult(reply, blocks, details=[details])
 
 
 def variable(connection: Connection, arguments: argparse.Namespace) -> CommandResult:

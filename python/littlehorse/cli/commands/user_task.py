@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
+import base64
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from littlehorse.cli.access.connection import Connection
@@ -13,6 +15,7 @@ from littlehorse.cli.errors import CliError
 from littlehorse.cli.input.values import parse_user_task_run_id, parse_value, refusing, time_text
 from littlehorse.cli.parser import Assignments, add_command
 from littlehorse.client.answering import fetch_form, has_answers, save_answers, submit_answers
+from littlehorse.client.errors import ClientError
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.inbox_calls import with_inbox
 from littlehorse.model import (
@@ -54,6 +57,9 @@ def add_arguments(parser: argparse.ArgumentParser, output: argparse.ArgumentPars
         filling.add_argument(
             "--result", action=Assignments, default=[], metavar="FIELD=VALUE", help="a field of the form; repeatable"
         )
+        filling.add_argument(
+            "--file", action=Assignments, default=[], metavar="FIELD=PATH", help="a file for a bytes field; repeatable"
+        )
         if name == "save":
             filling.add_argument("--override", action="store_true", help="even if it belongs to another user")
     action("cancel", "cancel it, because it is no longer needed", cancel)
@@ -90,8 +96,9 @@ def claim(connection: Connection, arguments: argparse.Namespace) -> CommandResul
 def save(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
     """Calls SaveUserTaskRunProgress (06/U-36)."""
     found = fetch_form(connection.call, parse_user_task_run_id(arguments.id))
-    results = _results(found, arguments.result)
-    return _result(save_answers(connection.call, found, arguments.user, results, arguments.override))
+    with _reporting_refusals():
+        results = _answers(found, arguments)
+        return _result(save_answers(connection.call, found, arguments.user, results, arguments.override))
 
 
 def complete(connection: Connection, arguments: argparse.Namespace) -> CommandResult:
@@ -100,8 +107,9 @@ def complete(connection: Connection, arguments: argparse.Namespace) -> CommandRe
     Raises CliError if the task was cancelled. If another user completed it first, the output names that user.
     """
     found = fetch_form(connection.call, parse_user_task_run_id(arguments.id))
-    results = _results(found, arguments.result)
-    current = submit_answers(connection.call, found, arguments.user, results)
+    with _reporting_refusals():
+        results = _answers(found, arguments)
+        current = submit_answers(connection.call, found, arguments.user, results)
     if current.status == CANCELLED:
         name = "/".join(arguments.id)
         raise CliError(f"User task {name} was cancelled, so the server did not accept this answer.")
@@ -130,6 +138,47 @@ def comment(connection: Connection, arguments: argparse.Namespace) -> CommandRes
         user_task_run_id=parse_user_task_run_id(arguments.id), user_id=arguments.user, comment=arguments.text
     )
     return _result(with_inbox(connection.call)("PutUserTaskRunComment", request))
+
+
+@contextmanager
+def _reporting_refusals() -> Iterator[None]:
+    try:
+        yield
+    except ClientError as error:
+        raise CliError(f"{error.message}.") from error
+
+
+def _answers(found: InboxTask, arguments: argparse.Namespace) -> dict[str, VariableValue]:
+    """Returns the fields of `--result` and of `--file`. Raises CliError or InvalidRequest."""
+    from littlehorse.client.catalog.files import check_files  # slow to import
+
+    answers = _results(found, arguments.result)
+    for text in arguments.file:
+        name, _, path = text.partition("=")
+        if not path or name in answers:
+            raise CliError(f"Give {name} only once, as --file {name}=PATH.", exit_code=2)
+        answers[name] = _file(found, name, path)
+    check_files(found, answers)
+    return answers
+
+
+def _file(found: InboxTask, name: str, path: str) -> VariableValue:
+    """Reads a file, since the operating system limits the length of an argument to far less than a form may have."""
+    from littlehorse.client.catalog.answers import Answers  # these are slow to import
+    from littlehorse.client.catalog.files import FILES_BYTES_MAX, FILES_TOO_LARGE, takes_file
+
+    form = Answers(found)
+    if not takes_file(form, name):
+        raise CliError(f"Form {found.form.name} takes no file in a field {name!r}.")
+    try:
+        with open(path, "rb") as file:
+            data = file.read(FILES_BYTES_MAX + 1)
+    except OSError as error:
+        raise CliError(f"The file {path} cannot be read: {error.strerror}.") from error
+    if len(data) > FILES_BYTES_MAX:
+        raise CliError(f"{FILES_TOO_LARGE}.")
+    with refusing(name, f"The file {path} is not a value for field {name!r}"):
+        return form.value_of(name, base64.b64encode(data).decode())
 
 
 def _results(found: InboxTask, assignments: list[str]) -> dict[str, VariableValue]:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from littlehorse.cli.display.output import FieldList, Table
+from littlehorse.cli.display.output import Block, FieldList, Sentences, Table
 from littlehorse.cli.input.values import time_text, value_text
+from littlehorse.connection.admin.admin_pb2 import TitleValue
 from littlehorse.model import UserTaskRun, UserTaskRunStatus
+from littlehorse.runs.display.terminal import one_line
 from littlehorse.runs.display.user_task_log import entry_text
 from littlehorse.runs.display.user_task_log import owner_text as owner_text  # a released name of this module
 from littlehorse.runs.story.step_details import log_entry
@@ -39,3 +41,12 @@ def user_task_run(run: UserTaskRun) -> list[Table | FieldList]:
         ["TIME", "WHAT HAPPENED"], [[time_text(event.time), entry_text(log_entry(event))] for event in run.events]
     )
     return [FieldList(facts), results, log]
+
+
+def signed_form(run: UserTaskRun, values: Iterable[TitleValue], warnings: list[str]) -> list[Block]:
+    """A signed form with the values that it covers. The warnings come last, where a terminal leaves them in sight."""
+    facts, results, log = user_task_run(run)
+    headings = ["THE SIGNATURE COVERS", "VALUE"]
+    covered = Table(headings, [[shown.name, value_text(shown.value)] for shown in values], complete=headings)
+    blocks: list[Block] = [facts, covered, results, log]
+    return [*blocks, Sentences([f"Warning: {one_line(warning)}" for warning in warnings])] if warnings else blocks

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from littlehorse.client.answering import fetch_form, require_accepted, save_answers, submit_answers
+from littlehorse.client.answering import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
 from littlehorse.client.forms import (
@@ -65,9 +65,12 @@ class AsyncUserTask:
         self._show(task)
 
     async def _update(self, task: UserTaskRun) -> None:
-        if may_have_json(task.results):
+        may_have_draft = bool(task.results) and UserTaskRunStatus.Name(task.status) in OPEN
+        if may_have_draft and self._described is not None and self._described.has_recorded_values:
+            self._described = None  # the draft of a signed form is taken from the description, so it must be fresh
+        if may_have_draft or may_have_json(task.results):
             with suppress(NotAllowed, NotFound):  # without the schema, the answers stay text
-                await self._describe()
+                task = as_for_signer(task, await self._describe())
         self._show(task)
 
     async def _describe(self) -> InboxTask:

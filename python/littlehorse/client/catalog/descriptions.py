@@ -11,6 +11,7 @@ from littlehorse.client.answering import fetch_form
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.plain_schemas import plain_schema
 from littlehorse.client.catalog.schemas import to_json
+from littlehorse.client.catalog.signed_forms import has_signed_values, signed_values
 from littlehorse.client.catalog.workflow import is_function, own_variables
 from littlehorse.client.connection import AsyncConnection
 from littlehorse.client.forms import Field
@@ -59,7 +60,7 @@ async def fetch_user_task(connection: AsyncConnection, id: UserTaskRunId) -> Inb
 
 
 def describe_user_task(found: InboxTask) -> dict[str, Any]:
-    """Returns a user task with the JSON Schema of its answers."""
+    """Returns a user task with the JSON Schema of its answers, and a signed form with the values that it covers."""
     task, answers = found.task, Answers(found)
     schema = plain_schema(answers.schema)
     for name, each in schema["properties"].items():
@@ -75,6 +76,7 @@ def describe_user_task(found: InboxTask) -> dict[str, Any]:
         "since": moment(task.scheduled_time).isoformat(),
         "answers_schema": {"type": "object", "properties": schema["properties"], "required": schema["required"]},
         "saved_answers": answers.contents(task.results),
+        **(signed_values(found) if has_signed_values(found) else {}),
     }
 
 

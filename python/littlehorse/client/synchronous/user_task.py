@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from littlehorse.client.answering import fetch_form, require_accepted, save_answers, submit_answers
+from littlehorse.client.answering import as_for_signer, fetch_form, require_accepted, save_answers, submit_answers
 from littlehorse.client.connection import Connection
 from littlehorse.client.errors import NotAllowed, NotFound, ignoring_status
 from littlehorse.client.forms import (
@@ -68,9 +68,12 @@ class UserTask:
         self._show(task)
 
     def _update(self, task: UserTaskRun) -> None:
-        if may_have_json(task.results):
+        may_have_draft = bool(task.results) and UserTaskRunStatus.Name(task.status) in OPEN
+        if may_have_draft and self._described is not None and self._described.has_recorded_values:
+            self._described = None  # the draft of a signed form is taken from the description, so it must be fresh
+        if may_have_draft or may_have_json(task.results):
             with suppress(NotAllowed, NotFound):  # without the schema, the answers stay text
-                self._describe()
+                task = as_for_signer(task, self._describe())
         self._show(task)
 
     def _describe(self) -> InboxTask:

@@ -11,6 +11,7 @@ from starlette.responses import Response
 from littlehorse.client.answering import merged_results
 from littlehorse.client.catalog.answers import Answers
 from littlehorse.client.catalog.descriptions import describe_user_task, time_text
+from littlehorse.client.catalog.files import check_files
 from littlehorse.client.catalog.readers import reader_of
 from littlehorse.client.catalog.schemas import to_json
 from littlehorse.connection.admin.admin_pb2 import ChangeInboxTaskRequest, InboxTask, SearchInboxRequest
@@ -54,7 +55,8 @@ async def _search(call: Call) -> Response:
         bookmark=schemas.bookmark_in(query) or b"",
     )
     page = await call.connection.call_admin("SearchInbox", request)
-    tasks = [{name: value for name, value in _describe(found).items() if name not in _DETAILS} for found in page.tasks]
+    listed = _SUMMARY | _DEADLINE
+    tasks = [{name: value for name, value in _describe(found).items() if name in listed} for found in page.tasks]
     content = {"user_tasks": tasks, "matches": page.matches, "missing_shards": list(page.missing_shards)}
     return json_response(content | schemas.next_page(page.bookmark))
 
@@ -67,11 +69,14 @@ async def _get(call: Call) -> Response:
     return json_response(_describe(await call.connection.call_admin("GetInboxTask", await _id(call))))
 
 
-async def _read_answers(call: Call, form: Answers, answers: dict[str, Any]) -> dict[str, VariableValue]:
+def _read_answers(found: InboxTask, answers: dict[str, Any]) -> dict[str, VariableValue]:
     """Converts answers to the types of their fields. The server checks that the required ones are present."""
+    form = Answers(found)
     optional = record_schema({name: or_null(each) for name, each in form.schema["properties"].items()})
     with mismatches_in("answers"):
-        return await process(call.body, lambda: form.read(answers if form.is_checked else reader_of(optional)(answers)))
+        results = form.read(answers if form.is_checked else reader_of(optional)(answers))
+    check_files(found, results)
+    return results
 
 
 async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response:
@@ -80,7 +85,7 @@ async def _change(action: ChangeInboxTaskRequest.Action, call: Call) -> Response
     found = await call.connection.call_admin("GetInboxTask", id) if must_read else InboxTask()
     if fields.get("opened_ms") not in (None, found.task.scheduled_time.ToMilliseconds()):
         raise Problem(404, "This user task was deleted. A new run with the same id has opened another one")
-    answers = await _read_answers(call, Answers(found), fields["answers"]) if "answers" in fields else None
+    answers = await process(call.body, lambda: _read_answers(found, fields["answers"])) if "answers" in fields else None
     request = ChangeInboxTaskRequest(
         id=id,
         action=action,
@@ -102,6 +107,15 @@ _ANSWERS = {
     }
 }
 _DETAILS: dict[str, Schema] = {"answers_schema": {"type": "object"}, "saved_answers": {"type": "object"}}
+_FORCED_CHANGE = schemas.object_of(
+    {"kind": schemas.TEXT, "time": schemas.TIME, "by": schemas.TEXT, "name": schemas.TEXT}, {"before": {}, "value": {}}
+)
+_SIGNED_VALUES: dict[str, Schema] = {
+    "values": schemas.described({"type": "object"}, "The values that a signed form covers"),
+    "changed_values": schemas.described({"type": "object"}, "The present values that differ from `values`"),
+    "forced_changes": schemas.described(schemas.array_of(_FORCED_CHANGE), "The changes by operators, oldest first"),
+    "warnings": schemas.described(schemas.array_of(schemas.TEXT), "Sentences to show to the signer"),
+}
 _SUMMARY: dict[str, Schema] = {
     "user_task": schemas.described(schemas.TEXT, "RUN/TASK, as in its path"),
     **dict.fromkeys(("run", "workflow", "form", "user", "group", "notes"), schemas.TEXT),
@@ -153,7 +167,7 @@ OPERATIONS = [
         "get_user_task",
         "Get a user task with its form",
         _get,
-        {200: ("The task", schemas.object_of(_SUMMARY | _DETAILS, _DEADLINE))},
+        {200: ("The task", schemas.object_of(_SUMMARY | _DETAILS, _DEADLINE | _SIGNED_VALUES))},
     ),
     _change_operation("claim", "Take a task; 409 if another user has it", {}),
     _change_operation("release", "Return a task to its group", {}),

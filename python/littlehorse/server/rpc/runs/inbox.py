@@ -17,6 +17,7 @@ from littlehorse.model import ASSIGNED, DONE, UNASSIGNED, UserTaskRunId
 from littlehorse.server.data_services import Call
 from littlehorse.server.errors import Code, RpcError, invalid, missing_permission, not_found
 from littlehorse.server.search.inbox import listing
+from littlehorse.server.search.inbox.drafts import hide_foreign_draft
 from littlehorse.server.search.inbox.listing import TEXT_CHARS_MAX, Summary, TextFilter
 from littlehorse.server.search.inbox.rows import TaskReader
 from littlehorse.server.search.inbox.title_values import hide_other_values
@@ -104,6 +105,8 @@ def get(services: Services, call: Call, id: UserTaskRunId) -> InboxTask:
         if row is not None:
             if row.restriction is not None and call.profile.user_id:
                 row.task.refusal = row.restriction.refusal(call.profile.user_id, caller=call.profile.account)
+            if row.draft is not None:
+                hide_foreign_draft(row.task, row.draft, call.profile)
             return _for_caller(row.task, reader, call.profile)
     raise not_found(f"Couldn't find UserTaskRun {id.user_task_guid}.")
 
@@ -176,7 +179,8 @@ def _for_caller(row: InboxTask, reader: TaskReader, profile: CallerProfile) -> I
 def _fit_into_message(row: InboxTask) -> None:
     """Removes earlier drafts from a task with large files, and then if necessary the oldest signatures."""
     for event in row.task.events:
-        if event.HasField("saved"):
+        # Names without values say which fields a hand-over has passed on (06/E-5761).
+        if any(value.ByteSize() for value in event.saved.results.values()):
             event.saved.ClearField("results")
     while row.preceding_forms and row.ByteSize() > _TASK_BYTES_MAX:
         del row.preceding_forms[0]

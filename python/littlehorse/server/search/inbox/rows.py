@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from littlehorse.connection.admin.admin_pb2 import InboxDeadline, InboxTask, WfSpecSource
@@ -33,6 +34,7 @@ from littlehorse.server.data_services import DataServices
 from littlehorse.server.definitions import Kind
 from littlehorse.server.internal.record_pb2 import NodeRecord, RunRecord, SpecRecord
 from littlehorse.server.search.inbox import related_forms
+from littlehorse.server.search.inbox.drafts import SignedDraft, signed_draft
 from littlehorse.server.search.inbox.title_values import (
     MASK,
     TITLE_VALUES_MAX,
@@ -52,10 +54,11 @@ Variables = Mapping[str, VariableValue]
 
 
 class TaskRow(NamedTuple):
-    """A user task, and who may not answer it if it is an open signed form."""
+    """A user task. For an open signed form, the row also says who may not answer it, and whose draft it has."""
 
     task: InboxTask
     restriction: Restriction | None
+    draft: SignedDraft | None
 
 
 class TaskReader:
@@ -107,6 +110,8 @@ class TaskReader:
         schema = schemas.get(node.user_task_run.user_task_def_id.name)
         names = self._title_names(shard, run)
         form = node.user_task_run.user_task_def_id.name
+        draft = signed_draft(run, node, partial(self._spilled_node, shard))
+        results = node.user_task_run.results if draft is None else draft.prefill
         task = InboxTask(
             form=UserTaskDef(description=self._form_descriptions(wf_spec).get(form)),
             task=_masked(node.user_task_run) if node.has_masked_answer else node.user_task_run,
@@ -120,13 +125,13 @@ class TaskReader:
             repeated_as=related_forms.repeated_as(run, node),
             is_unchecked=related_forms.is_unchecked(run, node),
             preceding_forms=self._preceding_forms(run, node, schemas) if with_schema else (),
-            result_texts=() if with_schema or node.has_masked_answer else _result_texts(node.user_task_run),
+            result_texts=() if with_schema or node.has_masked_answer else _result_texts(results),
         )
         if node.signing.HasField("shown"):
             _use_recorded_values(task, names, run, node)
         if with_schema and node.HasField("signing"):
             task.forced_changes.extend(self._topmost_run(shard, run).history.signed_values.forced_changes)
-        return TaskRow(task, _restriction(run, node))
+        return TaskRow(task, _restriction(run, node), draft)
 
     def _topmost_run(self, shard: int, run: RunRecord) -> RunRecord:
         """Returns the highest ancestor of a run that has forced changes, or else the run."""
@@ -224,9 +229,9 @@ def _masked(task: UserTaskRun) -> UserTaskRun:
     return task
 
 
-def _result_texts(task: UserTaskRun) -> list[str]:
+def _result_texts(results: Variables) -> list[str]:
     """Returns the first short texts and numbers in a form, which tell it from similar forms (06/E-5753)."""
-    values = (value for _, value in sorted(task.results.items()) if value.ByteSize() <= _RESULT_TEXT_BYTES_MAX)
+    values = (value for _, value in sorted(results.items()) if value.ByteSize() <= _RESULT_TEXT_BYTES_MAX)
     texts = (text_in_title(value) for value in values if value.WhichOneof("value") in ("str", "int", "double"))
     # A field with a record or a list holds JSON (03/E-1271), which is left out.
     return [text for text in texts if text and text[0] not in "[{"][:TITLE_VALUES_MAX]

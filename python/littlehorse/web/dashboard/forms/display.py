@@ -7,11 +7,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from littlehorse.client.catalog.files import FILES_BYTES_MAX
 from littlehorse.model import VariableValue
 from littlehorse.values.converter.json_values import duration_of
 from littlehorse.values.readers.json_text import write_json
 from littlehorse.web.dashboard.forms.fields import ABSENT, FormField
-from littlehorse.web.dashboard.forms.files import FILES_BYTES_MAX, describe_file, file_data
+from littlehorse.web.dashboard.forms.files import describe_file, file_data
 from littlehorse.web.dashboard.forms.sources import Form
 from littlehorse.web.dashboard.json_view import value_text
 

@@ -7,11 +7,9 @@ import binascii
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from littlehorse.client.catalog.files import FILES_BYTES_MAX, FILES_TOO_LARGE
 from littlehorse.web.dashboard.forms.fields import FormField
 from littlehorse.web.dashboard.response import RequestError
-
-FILES_BYTES_MAX = 2 << 20
-"""Maximum total size of the files of a form. In base64 they must fit into one value, which has at most 3 MiB."""
 
 
 class FileKind(NamedTuple):
@@ -77,7 +75,7 @@ def check_file_sizes(fields: Mapping[str, FormField], contents: Mapping[str, Any
     sizes = (len(data) for name, content in contents.items() for _, data in files_in(fields[name], name, content))
     uploads = [path for path, text in texts.items() if text and _is_file_at(fields, path)]
     if uploads and sum(sizes) > FILES_BYTES_MAX:
-        problem = f"The files of a form can have {FILES_BYTES_MAX >> 20} MiB together."
+        problem = f"{FILES_TOO_LARGE}."
         raise RequestError(400, "INVALID_ARGUMENT", problem, dict.fromkeys(uploads, problem))
 
 

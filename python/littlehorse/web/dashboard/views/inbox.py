@@ -8,6 +8,7 @@ from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 
+from littlehorse.client.answering import handed_over_fields
 from littlehorse.connection.admin.admin_pb2 import (
     CallerProfile,
     InboxDeadline,
@@ -84,11 +85,16 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     task = found.task
     shown = shown_task(found)
     notes, reason = _notes_and_reason(found, shown.notes)
+    fields = describe_fields(shown.form, shown.saved, has_files=True)
+    handed_over = handed_over_fields(found)
+    for field in fields:
+        if field["name"] in handed_over:
+            field["help"] = f"Entered by {found.hand_over.sender}. {field['help']}".strip()
     return _task(found) | {
         "notes": shown.notes,
         "markdown": [Element(tag="p", parts=[notes])] if has_literal_notes(task) else parse_markdown(notes),
         "reason": reason,
-        "fields": describe_fields(shown.form, shown.saved, has_files=True),
+        "fields": fields,
         "comments": comments_of(task),
         "signedAt": found.signature.time_ms or None,
         "hasRecordedValues": found.has_recorded_values,
