@@ -65,7 +65,7 @@ LAYERS: dict[str, Sequence[str]] = {
     ),
     "durable.compiler.": (
         "variants",
-        "_releases",
+        "_releases _standalone",
         "_worker_supplied_settings",
         "pipeline",
         "bundling shortcuts masking",

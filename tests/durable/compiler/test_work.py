@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from littlehorse.durable.compiler import pipeline
+from littlehorse.durable.compiler import _releases, pipeline
 from tests.durable.compiler.long_sources import STAGES, long_program
 from tests.durable.compiler.projects import imported, write
 
@@ -49,3 +49,39 @@ def test_earlier_variants_are_compiled_only_for_an_earlier_version(result: str, 
         assert freeze.call_count == count
         oldest = code.variants[-1]
         assert code.variant_of(oldest.bundle, oldest.bundle.code_digest) is oldest is not code
+
+
+@pytest.mark.parametrize(
+    ("result", "has_task", "is_standalone", "stored"),
+    [
+        ("'north'", False, True, []),
+        ("'north'", True, True, []),
+        ("await ship(REGION)", True, True, ["REGION"]),
+        ("REGION", False, True, ["REGION"]),
+        ("REGION", True, False, []),
+        ("REGION.swapcase()", False, False, []),
+    ],
+)
+def test_a_workflow_without_tasks_needs_no_earlier_variant(
+    result: str, has_task: bool, is_standalone: bool, stored: list[str], tmp_path: Path
+) -> None:
+    """03/E-2481. It stores a setting only if no worker can be expected, and gets the WfSpec of 0.2.0."""
+    source = f"""
+        from littlehorse.durable import external_task
+        REGION = os.getenv("REGION", "north")
+        @external_task
+        async def ship(region: str) -> str: ...
+        @workflow
+        async def main() -> str:
+            return {result}
+    """
+    write(source, tmp_path)
+    with imported(tmp_path) as flows:
+        if not has_task:
+            del flows.echo
+        with mock.patch.object(_releases, "apply_passes", wraps=pipeline.apply_passes) as earlier_passes:
+            compiled = flows.main.compile()
+        assert earlier_passes.call_count == 0
+        assert compiled.is_standalone == is_standalone
+        assert [setting.name for setting in compiled.stored_settings] == stored
+        assert compiled.request == _releases.released_variants(flows.main)[0].request

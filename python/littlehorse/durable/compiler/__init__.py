@@ -5,6 +5,7 @@
 | Part | Job |
 |---|---|
 | `variants.py` | applies the passes as today's release does |
+| `_standalone.py` | decides whether the server executes a workflow without a worker |
 | `_releases.py` | applies them as earlier releases did, for the runs that those releases have started |
 | `_worker_supplied_settings.py` | applies them again with the settings left to the worker |
 | `bundling.py` | writes the frozen code as a bundle |

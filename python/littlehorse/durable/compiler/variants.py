@@ -10,14 +10,14 @@ worker.
 
 from __future__ import annotations
 
-import contextlib
 import contextvars
 from dataclasses import replace
 from functools import partial
 
 from littlehorse.durable.compiler._failures import refusing_on_failure
 from littlehorse.durable.compiler._releases import released_code, released_variants
-from littlehorse.durable.compiler._worker_supplied_settings import has_worker, with_worker_supplied_settings
+from littlehorse.durable.compiler._standalone import standalone_if_possible
+from littlehorse.durable.compiler._worker_supplied_settings import with_worker_supplied_settings
 from littlehorse.durable.compiler.frozen_workflow import FreezingChoices, location_of
 from littlehorse.durable.compiler.pipeline import CompiledWorkflow, apply_passes
 from littlehorse.durable.compiler.refusal import CompileError
@@ -62,23 +62,12 @@ def _corrected(definition: AnyWorkflow, released: CompiledWorkflow) -> CompiledW
 
 
 def _deployed_variant(definition: AnyWorkflow) -> CompiledWorkflow:
-    """Chooses between today's variant and the newest variant of `_releases.py`.
-
-    A workflow with a task of its own gets today's variant if that compiles. Any other workflow keeps the earlier
-    variant, unless it has a worker and today's variant treats its settings differently.
-    """
-    compiled = None
-    with contextlib.suppress(CompileError):  # a variant that freezes less may succeed, or else raises the error
-        compiled = with_worker_supplied_settings(definition, apply_passes(definition, _TODAY))
-    if compiled is not None and not all(task.is_external for task in compiled.tasks):
-        return compiled
-    # If the server has executed a workflow alone, it must go on doing so, because nobody may run a worker for it.
-    released = released_variants(definition)[0]
-    if compiled is None or not has_worker(definition, released):
-        return released
-    is_corrected = (
-        compiled.choices.worker_supplied_choices != released.choices.worker_supplied_choices
-        or compiled.choices.worker_supplied_settings < released.choices.worker_supplied_settings
-        or compiled.awaits_services != released.awaits_services
-    )
-    return compiled if is_corrected else released
+    """Compiles today's variant. Only a workflow that it refuses gets the newest variant of `_releases.py`."""
+    try:
+        served = with_worker_supplied_settings(definition, apply_passes(definition, _TODAY))
+    except CompileError:
+        served = None
+    if served is None:  # a variant that freezes less may succeed, or else raises the error
+        return released_variants(definition)[0]
+    has_own_task = not all(task.is_external for task in served.tasks)
+    return served if has_own_task else standalone_if_possible(definition, served)
