@@ -11,6 +11,15 @@ ENDS = ("stopped", "crashed", "resumed")
 PINNED_RELEASES = {"0.2.0": "aec81bf6", "0.3.0": "08f6e2e8"}
 
 
+def releases_since(version: str) -> list[str]:
+    """Returns the commits of the pinned releases from this version on, which may be none."""
+
+    def numbers(text: str) -> list[int]:
+        return [int(part) for part in text.split(".")]
+
+    return [commit for pinned, commit in PINNED_RELEASES.items() if numbers(pinned) >= numbers(version)]
+
+
 def archive(stored_format: int, end: str) -> Path:
     """Returns the path of the archived directory of a stored format."""
     return FOLDER / f"format-{stored_format}" / f"{end}.tar.xz"

@@ -4,9 +4,12 @@ import sys
 import tomllib
 
 from tests.released import copies, names
+from tests.released.authenticated import make as authenticated
 from tests.released.compiled import make as compiled
 from tests.released.compiled.pins import forms_file
 from tests.released.configured import make as configured
+from tests.released.journals import make as journals
+from tests.released.orders import make as orders
 from tests.released.owned import make as owned
 from tests.released.resumable import make_again as resumable
 from tests.released.timers import make as timers
@@ -22,6 +25,8 @@ def main() -> None:
     if forms_file(commit).exists():
         sys.exit(f"{version} is already pinned, and the files of a release are never replaced.")
     names.RELEASED.write_text(names.written(names.names()))
+    for archives in (authenticated.ARCHIVES, orders.ARCHIVES, journals.ARCHIVES):
+        archives.save(commit)
     # The digests come last, because their file marks the release as pinned.
     for save in (timers.save, configured.save, owned.save, resumable.save, compiled.save):
         save(commit)

@@ -2,8 +2,9 @@
 
 import os
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from traceback import StackSummary
 from unittest import mock
@@ -13,6 +14,9 @@ from tests.released.operated import settings
 from tests.released.resumable.archives import CODE_KEY
 from tests.released.workflows.make import relative_frame
 from tests.support.driver import ServerProcess
+
+_ENDS = ("stopped", "crashed")
+_UNRELEASED = "unreleased"
 
 
 @contextmanager
@@ -45,3 +49,32 @@ def saved_server(archive: Path, *flags: str, has_key: bool = False) -> Iterator[
             yield server
         (folder / "server.log").unlink()
         copies.pack(folder, archive)
+
+
+@dataclass(frozen=True)
+class Archives:
+    """The archives of one folder. Each release has one after a clean stop, and one after `kill -9`."""
+
+    folder: Path
+    first_release: str
+    write: Callable[[Path, bool], None]
+    """Writes an archive to a path. The second argument says whether the server stops cleanly."""
+
+    def save(self, commit: str) -> None:
+        """Writes the archives of a release."""
+        for end in _ENDS:
+            self.write(self.folder / f"{end}-{commit}.tar.xz", end == "stopped")
+
+    def names(self) -> list[str]:
+        """Returns the archives to test. Until the first release is pinned, this build stands in for it."""
+        commits = copies.releases_since(self.first_release) or [_UNRELEASED]
+        return [f"{end}-{commit}" for commit in commits for end in _ENDS]
+
+    def provide(self, name: str, scratch: Path) -> Path:
+        """Returns the path of an archive. An archive of this build is first written to the folder `scratch`."""
+        end, _, commit = name.partition("-")
+        if commit != _UNRELEASED:
+            return self.folder / f"{name}.tar.xz"
+        archive = scratch / f"{name}.tar.xz"
+        self.write(archive, end == "stopped")
+        return archive

@@ -78,6 +78,28 @@ async def with_child() -> str:
     return await with_default(REGION)
 """
 
+_CORRECTED = """
+from typing import Protocol, runtime_checkable
+from littlehorse.durable import external_task, receive
+@external_task
+async def count(numbers: tuple[int, ...]) -> int: ...
+@runtime_checkable
+class Closable(Protocol):
+    async def close(self) -> None: ...
+class Till:
+    async def close(self) -> None: ...
+@workflow
+async def with_protocol() -> bool:
+    return isinstance(Till(), Closable)
+@workflow
+async def with_untyped_event() -> Any:
+    return await receive("go")
+@workflow
+async def with_tuple_slice(numbers: tuple[int, ...]) -> int:
+    rest = numbers[1:]
+    return await count(rest)
+"""
+
 
 def projects() -> Iterator[tuple[str, Files]]:
     """Yields the folder and the files of each project."""
@@ -96,6 +118,7 @@ def projects() -> Iterator[tuple[str, Files]]:
     yield "mixed/every-reason", _project(_EVERY_REASON)
     yield "mixed/standalone", _project(_STANDALONE)
     yield "mixed/standalone-beside-a-task", _project(_STANDALONE + _SHOW)
+    yield "mixed/corrected", _project(_CORRECTED)
     yield "mixed/shared-package", _with_package(test_packages.SHARED, "await acme.desk.approved()")
     yield "mixed/library", _with_package(test_packages.LIBRARY, "await show(acme.approved())")
 

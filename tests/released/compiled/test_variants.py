@@ -11,7 +11,7 @@ from tests.released.compiled import pins
 # Together, they have every kind of variant.
 QUICK_GROUPS = ("mixed", "secret-answers", "services", "settings", "decorator-settings")
 
-# Workflows that now deploy as a new version, each with the reason. Nothing excuses a variant that is lost.
+# Workflows that deploy as a new version since 0.4.0, each with the reason. Nothing excuses a variant that is lost.
 REDEPLOYED: dict[str, str] = {
     "tests/durable/activation/early_programs.py:raced": "its `receive` has no type, and keeps the content (03/E-5310)",
 }
@@ -44,5 +44,6 @@ def test_every_variant_is_unchanged(commit: str, group: str, tmp_path: Path) -> 
     missing = [(name, digest) for name in pinned for digest in pinned[name] if digest not in compiled.get(name, ())]
     lost_forms = [(name, digest) for name, digest in missing if digest.startswith("form=")]
     assert lost_forms == [], "workers without a key would decline the open runs of these forms"
-    redeployed = [(name, digest) for name, digest in missing if name not in REDEPLOYED]
+    excused = {} if commit in copies.releases_since("0.4.0") else REDEPLOYED
+    redeployed = [(name, digest) for name, digest in missing if name not in excused]
     assert redeployed == [], "a deployment of these unchanged workflows would store something else"

@@ -18,7 +18,7 @@ from tests.released.saving import running_server
 from tests.support.driver import DEADLINE_SECONDS
 
 # 0.2.0 had neither applications nor signed forms.
-COMMITS = [commit for version, commit in copies.PINNED_RELEASES.items() if version != "0.2.0"]
+COMMITS = copies.releases_since("0.3.0")
 
 pytestmark = [pytest.mark.locked, pytest.mark.parametrize("commit", COMMITS), pytest.mark.parametrize("end", make.ENDS)]
 
@@ -41,14 +41,15 @@ def test_the_second_signature_needs_another_person(client: Client) -> None:
 
 
 @pytest.mark.usefixtures("client")
-def test_the_export_has_a_stored_signature(capsys: pytest.CaptureFixture[str]) -> None:
-    """06/E-5770. It does not pass the present values off as those that the signer saw."""
+def test_the_export_has_a_stored_signature(commit: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """06/E-5770. For 0.3.0, which recorded no values, it does not claim that the signer saw the present values."""
+    values = {"requester": "requester"} if commit in copies.releases_since("0.4.0") else None
     for selection in (["payout"], ["--earliest", "2020-01-01"]):
         with pytest.raises(SystemExit, match="0"):
             main(["signatures", "export", *selection, "--output", "json"])
         [signature] = json.loads(capsys.readouterr().out)["signatures"]
         assert (signature["signer"], signature["answer"]) == ("controller", {"approved": True})
-        assert (signature["values"], signature["subject"], signature["changes"]) == (None, None, [])
+        assert (signature["values"], signature["subject"], signature["changes"]) == (values, None, [])
 
 
 def test_a_stored_signature_protects_the_values_of_its_run(client: Client) -> None:

@@ -1,4 +1,4 @@
-"""The workers of the latest release and those of this build serve the same runs (03/E-5150)."""
+"""The workers of 0.3.0 or the latest release, and those of this build, serve the same runs (03/E-5150)."""
 
 import shlex
 import subprocess
@@ -13,12 +13,15 @@ from tests.support.driver import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
+# The workers of 0.3.0 are the last that load a worker-supplied global as a copy.
+VERSIONS = sorted({"0.3.0", [*PINNED_RELEASES][-1]})
 
-@pytest.fixture(scope="module")
-def released_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A command that runs Python with the SDK of the latest release, from the repository's history."""
+
+@pytest.fixture(scope="module", params=VERSIONS)
+def released_python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A command that runs Python with the SDK of a release, from the repository's history."""
     folder = tmp_path_factory.mktemp("release")
-    *_, commit = PINNED_RELEASES.values()
+    commit = PINNED_RELEASES[request.param]
     source = subprocess.check_output(["git", "archive", commit, "python", "proto"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", folder], input=source, check=True)
     subprocess.run([sys.executable, folder / "proto" / "generate.py"], check=True)
@@ -37,7 +40,7 @@ def serve_with(python: Path, scene: str) -> str:
 
 
 @pytest.mark.parametrize("scene", worker_upgrade.SHARED_RUNS_MIN)
-def test_with_the_latest_release(released_python: Path, scene: str) -> None:
+def test_with_a_release(released_python: Path, scene: str) -> None:
     assert "all runs have ended correctly" in serve_with(released_python, scene)
 
 
