@@ -295,9 +295,11 @@ class _Activation:
             )
         if current.entered and result.HasField("change"):  # the run is still inside these `with` statements
             current.entered.clear()
-        # A rerun from a step of another branch repeats this activation. It needs the counts of assignments to keep
-        # corrected values: see `Frame.pin`.
-        if current.assignments and not (main is not None and isinstance(main.waiter, Operation)):
+        # A rerun from a step of another branch, or from a signed form, repeats this activation. It needs the counts of
+        # assignments to keep corrected values: see `Frame.pin`.
+        if current.assignments and (
+            main is None or not isinstance(main.waiter, Operation) or self.host.opens_signed_form
+        ):
             for name, count in current.assignments.items():
                 result.assignments[name] = count
         # A rescue needs a savepoint after a timeout, and after an event that the workflow could not read.

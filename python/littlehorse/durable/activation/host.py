@@ -37,6 +37,9 @@ from littlehorse.worker.calling.task_log import TaskLog
 class RunHost:
     """Implements `Host` of `machine/scope.py`, which describes the members."""
 
+    opens_signed_form = False
+    """Whether this activation has called `ask_signed`."""
+
     def __init__(self, program: Program, request: ActivationRequest, masks: Masks) -> None:
         self.program = program
         self._request = request

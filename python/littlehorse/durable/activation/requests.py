@@ -54,6 +54,7 @@ class RequestContext(Protocol):
     masked_answers: list[Any]
     answer_authors: list[tuple[object, AnswerAuthor]]
     sent_changes: SentChanges | None
+    opens_signed_form: bool
 
 
 def _task(call: Call, context: RequestContext) -> Request:
@@ -215,6 +216,7 @@ def _ask(call: Call, context: RequestContext) -> Request:
         if text is not None
     }
     if rules:
+        context.opens_signed_form = True
         prefill.signing.CopyFrom(signing_rules(*rules))
         # A server that would ignore the rules lacks this function, and fails the step (06/E-4706).
         texts["notes"] = server_call("ask_signed", texts.get("notes", literal(VariableValue())))
