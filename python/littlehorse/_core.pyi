@@ -380,6 +380,9 @@ def run_row(run_record: bytes, /) -> tuple[bytes, list[bytes], list[bytes], list
     Masked as clients may see them; None if the record does not belong to a run.
     """
 
+def present_values(shown: bytes, variables: list[bytes], /) -> bytes:
+    """Returns the serialized `ShownValues` of a signed form with the present values of these serialized Variables."""
+
 def message_in(key: bytes, record: bytes, /) -> tuple[str, bytes] | None:
     """Returns the full name of the message in a whole record of a tree, and that message, NOT masked; None for a record
     that is a part of others."""

@@ -170,3 +170,35 @@ async def prompt(euros: int) -> None:
 @workflow
 async def side_by_side(euros: int) -> None:
     await asyncio.gather(check(euros), ask_signed(Consent, group="a", notes=f"Pay {euros}"))
+
+
+@workflow
+async def late_consent(euros: int) -> None:
+    """Only the first form, which is in a child, excludes the starter."""
+    await receive("go", None)
+    await consent([])
+    await ask_signed(Consent, group="b")
+
+
+@task
+async def add_vat(euros: int) -> int:
+    return euros * 120 // 100
+
+
+@workflow
+async def with_vat(euros: int) -> str:
+    gross = await add_vat(euros)
+    await ask_signed(Consent, group="a", exclude=started_by(), notes=f"Pay {euros} plus VAT")
+    return await pay(gross, "shop")
+
+
+@workflow
+async def lapsing() -> None:
+    async with asyncio.timeout(0.1):
+        await ask_signed(Consent, group="nobody")
+
+
+@workflow
+async def after_lapse(euros: int) -> str:
+    await lapsing()
+    return await pay(euros, "shop")

@@ -29,14 +29,18 @@ from littlehorse.workflow import Workflow, WorkflowThread
 from tests.signed_forms.forms import open_form
 from tests.signed_forms.programs import (
     Consent,
+    after_lapse,
     consent,
     delegated,
     drifting,
     handed_on,
+    lapsing,
+    late_consent,
     payment,
     payout,
     prompt,
     side_by_side,
+    with_vat,
 )
 from tests.signed_forms.staff import Staff, staff_of
 from tests.support.driver import DEADLINE_SECONDS, eventually
@@ -57,7 +61,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def staff(folder: Path) -> Iterator[Staff]:
-    with staff_of(folder, payout, delegated, consent, payment, handed_on, drifting, prompt, side_by_side) as staff:
+    workflows = payout, delegated, consent, payment, handed_on, drifting, prompt, side_by_side, late_consent, with_vat
+    with staff_of(folder, *workflows, lapsing, after_lapse) as staff:
         for name, rights in RIGHTS.items():
             assert staff.lh("admin", "principals", "put", name, "--acl", rights) == 0
         yield staff
@@ -118,7 +123,7 @@ def test_a_correction_between_two_signatures(staff: Staff, folder: Path) -> None
     answered, waiting = staff.shown("ops", first), staff.shown("clerk", second)
     assert plain(answered.title_values) == plain(waiting.title_values) == {"euros": 900, "account": "shop"}
     assert answered.has_recorded_values
-    assert (plain(answered.changed_values), plain(waiting.changed_values)) == ({}, {"euros": 90_000})
+    assert (plain(answered.changed_values), plain(waiting.changed_values)) == ({"euros": 90_000},) * 2
     assert list(map(summary, answered.forced_changes)) == changes
     assert list(map(summary, waiting.forced_changes)) == [changes[0], changes[1][:3], changes[2][:3]]
     assert answered.signature.time_ms <= answered.forced_changes[0].time_ms
@@ -136,6 +141,20 @@ def test_an_open_form_is_enough_and_a_run_without_one_needs_nothing(staff: Staff
     run = staff.client("ops").start(payout, 900, "shop")
     open_form(run, "a")
     force(staff, run.id, setting_euros)
+
+
+def test_a_form_that_excludes_the_starter_excludes_the_author_of_a_correction(staff: Staff) -> None:
+    """06/E-5722: the correction needs no force, because it comes before the first form."""
+    client = staff.client("ops")
+    run = staff.client("rita").start(late_consent, 900)
+    client.run_by_id(run.id).set_variable("euros", 90_000)
+    run.send_event("go")
+    (form,) = eventually(lambda: [it for it in client.user_tasks(group="a") if run.id in it.id], "the child asks")
+    with pytest.raises(NotAllowed, match="ops is excluded"):
+        staff.answer("ops", form, YES)
+    staff.answer("ann", form, YES)
+    staff.answer("ops", open_form(run, "b"), YES)
+    run.result(timeout=DEADLINE_SECONDS)
 
 
 def test_a_form_keeps_its_values_when_the_workflow_changes_them(staff: Staff) -> None:
@@ -197,6 +216,25 @@ def test_a_forced_rerun_computes_the_notes_again(staff: Staff) -> None:
     for step in (open_form(run, "a").form, "check"):
         with pytest.raises(Conflict, match=REFUSAL):
             run.rerun(step, variables={"euros": 7})
+
+
+def test_a_rerun_gets_a_value_that_was_computed_before_the_form(staff: Staff) -> None:
+    """06/E-5710, E-5715."""
+    run = staff.client("rita").start(with_vat, 90_000)
+    step, values = open_form(run, "a").form, {"euros": 900, "gross": 1080}
+    rerun = force(staff, run.id, lambda run, force: run.rerun(step, variables=values, force=force))
+    staff.answer("ann", open_form(rerun, "a"), YES)
+    assert rerun.result(timeout=DEADLINE_SECONDS) == "1080 to shop"
+
+
+def test_the_author_of_a_rerun_cannot_set_a_hidden_value_unseen_or_sign_it(staff: Staff) -> None:
+    """06/E-5710, E-5722: `gross` is no title value."""
+    run = staff.client("rita").start(with_vat, 900)
+    step = open_form(run, "a").form
+    rerun = force(staff, run.id, lambda run, force: run.rerun(step, variables={"gross": 90_000}, force=force))
+    form = open_form(rerun, "a")
+    assert [change.name for change in staff.shown("ann", form).forced_changes] == ["gross"]
+    assert staff.shown("boss", form).refusal == "boss is excluded from this form."
 
 
 def test_a_migration_cannot_set_a_signed_value(staff: Staff) -> None:
@@ -261,6 +299,15 @@ def test_a_skip_counts_as_a_supplied_result(staff: Staff) -> None:
     [(kind, principal, step, value)] = changes_of(staff, run)
     assert (kind, principal, value) == ("SUPPLIED_RESULT", "boss", None)
     assert "pay" in str(step)
+
+
+def test_a_skip_after_the_unanswered_form_of_a_child_needs_force(staff: Staff) -> None:
+    """06/E-5710."""
+    run = staff.client("rita").start(after_lapse, 900)
+    with pytest.raises(RunFailed):
+        run.result(timeout=DEADLINE_SECONDS)
+    force(staff, run.id, lambda run, force: run.rescue(skip=True, force=force))
+    assert [change[:2] for change in changes_of(staff, run)] == [("SUPPLIED_RESULT", "boss")]
 
 
 @pytest.mark.parametrize(

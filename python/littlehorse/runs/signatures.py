@@ -2,6 +2,7 @@
 
 A signed form is a user task with rules about who may answer it, and its signature records who has answered. Once such a
 form has opened, an operator can change the values of the run only by force, which leaves a `ForcedChange`.
+A change by the workflow itself leaves no such record, and is found by comparing the values.
 """
 
 from __future__ import annotations
@@ -24,6 +25,15 @@ _VALUE_LENGTH_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
+class Difference:
+    """A value that is no longer what a form showed, although no operator has set it. The time of that is unknown."""
+
+    name: str
+    shown: VariableValue
+    present: VariableValue
+
+
+@dataclass(frozen=True, slots=True)
 class Signature:
     """An answered signed form, with the history of its run and the changes since it opened, oldest first."""
 
@@ -34,6 +44,17 @@ class Signature:
     def precedes(self, change: ForcedChange) -> bool:
         """Returns whether the signer cannot have known of a change."""
         return self.form.signature.time_ms <= change.time_ms
+
+    def differences(self) -> list[Difference]:
+        """Returns the changed values of the form, except those that have the value of their latest change."""
+        shown = {title.name: title.value for title in self.form.title_values}
+        forced = {change.name: change.value for change in self.changes if change.kind != ForcedChange.SUPPLIED_RESULT}
+        unexplained = (it for it in self.form.changed_values if not _is_same(forced.get(it.name), it.value))
+        return [Difference(it.name, shown.get(it.name, VariableValue()), it.value) for it in unexplained]
+
+    def is_changed(self) -> bool:
+        """Returns whether a value has changed after the signature, or may have."""
+        return any(map(self.precedes, self.changes)) or bool(self.differences())
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +69,12 @@ class RunSignatures:
         """Returns the sentence that introduces the changes, without a full stop; empty if there are none."""
         if any(signature.precedes(change) for signature in self.signatures for change in signature.changes):
             return "Values were changed after a signature"
-        return "Values were changed after a signed form had opened" if self.changes else ""
+        return "Values were changed after a signed form had opened" if self.changes or self.difference_texts() else ""
+
+    def difference_texts(self) -> list[str]:
+        """Describes each difference of any signature once, in a sentence without a full stop."""
+        found = (difference for signature in self.signatures for difference in signature.differences())
+        return list(dict.fromkeys(map(_difference_text, found)))
 
 
 def answer_time_ms(task: UserTaskRun) -> int:
@@ -104,6 +130,18 @@ def change_text(change: ForcedChange) -> str:
         return f"{change.principal} supplied {value} as the result of {change.name}"
     text = f"{change.principal} changed {change.name} from {_short(change.before)} to {value}"
     return f"{text} in the rerun {run_name(change.wf_run_id)}" if change.kind == ForcedChange.RERUN else text
+
+
+def _difference_text(difference: Difference) -> str:
+    shown, present = _short(difference.shown), _short(difference.present)
+    if shown == present:  # the value is masked, or it has changed in a part that is left out
+        return f"{difference.name} is no longer what it was when a signed form opened"
+    return f"{difference.name} is now {present}, but a signed form showed {shown}"
+
+
+def _is_same(forced: VariableValue | None, present: VariableValue) -> bool:
+    """Compares two values without their type notes, which a worker adds to a value that an operator has set."""
+    return forced is not None and value_text(forced) == value_text(present)
 
 
 def _short(value: VariableValue) -> str:

@@ -3,10 +3,14 @@
 use lh_machine::{
     command::scheduled_wf_run,
     index,
+    internal::ShownValues,
     key::{self, IndexKind, MetaKind},
     pb,
     read::row,
-    run::encoding::{archived_parts, large_values},
+    run::{
+        encoding::{archived_parts, large_values},
+        history::shown_values,
+    },
 };
 use prost::Message;
 use pyo3::{exceptions::PyValueError, prelude::*, types::PyBytes};
@@ -222,6 +226,23 @@ pub fn run_row<'py>(py: Python<'py>, run_record: &[u8]) -> PyResult<Option<RunRo
 pub fn run_excerpt<'py>(py: Python<'py>, run_record: &[u8], names: Vec<String>) -> PyResult<Bound<'py, PyBytes>> {
     let excerpt = row::excerpt(run_record, &names).map_err(|corrupt| PyValueError::new_err(corrupt.0))?;
     Ok(PyBytes::new(py, &excerpt.encode_to_vec()))
+}
+
+/// Returns the serialized `ShownValues` of a signed form with the present values of these serialized Variables.
+#[pyfunction]
+#[pyo3(signature = (shown, variables, /))]
+pub fn present_values<'py>(
+    py: Python<'py>,
+    shown: &[u8],
+    variables: Vec<Bound<'py, PyBytes>>,
+) -> PyResult<Bound<'py, PyBytes>> {
+    let invalid = |error: prost::DecodeError| PyValueError::new_err(error.to_string());
+    let shown = ShownValues::decode(shown).map_err(invalid)?;
+    let decoded = variables.into_iter().map(|variable| pb::Variable::decode(variable.as_bytes()));
+    let variables = decoded.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+    let has_name = |variable: &pb::Variable, name: &str| variable.id.as_ref().is_some_and(|id| id.name == name);
+    let present = shown_values::read(shown, |name| variables.iter().find(|variable| has_name(variable, name)));
+    Ok(PyBytes::new(py, &present.encode_to_vec()))
 }
 
 /// Returns the id of the run from which the run of this record began as a rerun, if any, and the ids of its own reruns.

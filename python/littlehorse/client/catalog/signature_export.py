@@ -32,7 +32,7 @@ from littlehorse.model import (
     VariableValue,
     WfRunId,
 )
-from littlehorse.runs.signatures import Signature, answer_time_ms, read_signatures
+from littlehorse.runs.signatures import Difference, Signature, answer_time_ms, read_signatures
 from littlehorse.text.csv_table import Cell, csv_rows
 from littlehorse.text.run_ids import run_name
 from littlehorse.values.converter.json_schema import Schema
@@ -49,8 +49,8 @@ class ExportedChange(TypedDict):
     """A value that was changed after the form had opened."""
 
     kind: str
-    time: str
-    by: str
+    time: str | None
+    by: str | None
     run: str
     name: str
     before: object
@@ -200,6 +200,8 @@ def _exported(found: Signature) -> ExportedSignature:
     task, signature = form.task, form.signature
     run = run_name(task.id.wf_run_id)
     values = {shown.name: _json(shown.value) for shown in form.title_values}
+    changes = [_exported_change(change, found) for change in found.changes]
+    changes += (_exported_difference(difference, run) for difference in found.differences())
     return {
         "run": run,
         "workflow": form.wf_spec_name,
@@ -217,8 +219,8 @@ def _exported(found: Signature) -> ExportedSignature:
         "values": values if form.has_recorded_values else None,
         "answer": _answer(form, _fingerprint),
         "is_refused": bool(form.repeated_as),
-        "is_changed_after_signature": any(map(found.precedes, found.changes)),
-        "changes": [_exported_change(change, found) for change in found.changes],
+        "is_changed_after_signature": found.is_changed(),
+        "changes": changes,
     }
 
 
@@ -232,6 +234,19 @@ def _exported_change(change: ForcedChange, signature: Signature) -> ExportedChan
         "before": _json(change.before),
         "value": _json(change.value),
         "is_after_signature": signature.precedes(change),
+    }
+
+
+def _exported_difference(difference: Difference, run: str) -> ExportedChange:
+    return {
+        "kind": "present_value",
+        "time": None,
+        "by": None,
+        "run": run,
+        "name": difference.name,
+        "before": _json(difference.shown),
+        "value": _json(difference.present),
+        "is_after_signature": True,
     }
 
 

@@ -51,9 +51,9 @@ def _optional_text(description: str) -> Schema:
 
 _CHANGE = schemas.object_of(
     {
-        "kind": {"type": "string", "enum": ["correction", "rerun", "supplied_result"]},
-        "time": schemas.TIME,
-        "by": schemas.TEXT,
+        "kind": {"type": "string", "enum": ["correction", "rerun", "supplied_result", "present_value"]},
+        "time": or_null(schemas.TIME),
+        "by": or_null(schemas.TEXT),
         "run": schemas.described(schemas.TEXT, "The run that got the new value"),
         "name": schemas.described(schemas.TEXT, "The variable, or the task whose result was supplied"),
         "before": {},

@@ -220,10 +220,11 @@ def _signatures(story: Story, found: RunSignatures) -> list[Block]:
     table = Table(["SIGNED BY", "GROUP", "TIME", "ANSWER"], rows, complete=["SIGNED BY"])
     blocks: list[Block] = [table] if rows else []
     lines = [f"Earlier signatures are in: lh signatures export {run_name(story.id)}"] if found.has_more else []
-    if found.changes:
-        lines.append(f"{found.warning()}:")
+    if warning := found.warning():
+        lines.append(f"{warning}:")
     for change in found.changes:
         lines.append(f"{time_text(from_milliseconds(change.time_ms))}  {one_line(change_text(change))}")
+    lines += map(one_line, found.difference_texts())
     return [*blocks, Sentences(lines)] if lines else blocks
 
 

@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -128,9 +128,14 @@ class TaskReader:
             result_texts=() if with_schema or node.has_masked_answer else _result_texts(results),
         )
         if node.signing.HasField("shown"):
-            _use_recorded_values(task, names, run, node)
+            task.ClearField("title_values")
+            task.title_values.extend(recorded_values(node.signing.shown, run))
+            task.has_recorded_values = True
         if with_schema and node.HasField("signing"):
+            task.changed_values.extend(changed_values(node.signing.shown, run, keys))
             task.forced_changes.extend(self._topmost_run(shard, run).history.signed_values.forced_changes)
+        else:
+            del task.title_values[TITLE_VALUES_MAX:]
         return TaskRow(task, _restriction(run, node), draft)
 
     def _topmost_run(self, shard: int, run: RunRecord) -> RunRecord:
@@ -194,17 +199,6 @@ class TaskReader:
             records = (SpecRecord.FromString(value.removeprefix(FORMAT)) for value in stored)
             self._specs[shard, uid] = WfSpec.FromString(next((it.wf_spec for it in records if it.uid == uid), b""))
         return self._specs[shard, uid]
-
-
-def _use_recorded_values(task: InboxTask, names: Sequence[str], run: RunRecord, node: NodeRecord) -> None:
-    """Replaces the present title values of a signed form by those with which it has opened (06/E-5705)."""
-    masked = {it.id.name for it in run.variables if it.masked and it.id.thread_run_number == 0}
-    recorded = recorded_values(names, node.signing.shown, masked)
-    if task.task.status in (ASSIGNED, UNASSIGNED):
-        task.changed_values.extend(changed_values(recorded, task.title_values))
-    task.ClearField("title_values")
-    task.title_values.extend(recorded)
-    task.has_recorded_values = True
 
 
 def _restriction(run: RunRecord, node: NodeRecord) -> Restriction | None:

@@ -8,12 +8,12 @@ from typing import Any, TypedDict
 from littlehorse.connection.admin.admin_pb2 import InboxTask
 from littlehorse.connection.admin.signed_forms_pb2 import ForcedChange
 from littlehorse.model import UserTaskRun, VariableValue
+from littlehorse.values.readers.json_text import read_json, write_json
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.markdown import plain_text
 from littlehorse.web.dashboard.forms.sources import answer_form
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_json_value, to_milliseconds, truncate, value_text
 
-_CHANGED_TEXT_MAX = 1000
 _HOW = {
     ForcedChange.CORRECTION: "changed",
     ForcedChange.RERUN: "repeated the process and changed",
@@ -96,8 +96,27 @@ def earlier_signatures(found: InboxTask) -> Iterator[EarlierSignature]:
         )
 
 
+def signed_values(found: InboxTask) -> Iterator[dict[str, object]]:
+    """Yields the title values of a signed form in full, and a record field by field. A card has only the beginning."""
+    for title in found.title_values:
+        content = read_json(title.value.json_obj) if title.value.json_obj else _text(title.value)
+        for name, text in _fields(title.name, content):
+            yield {"name": name, "value": {"type": "str", "text": text}}
+
+
+def _fields(name: str, content: object) -> Iterator[tuple[str, str]]:
+    """Yields the paths and the texts of the fields of a record, or the name and the text of any other value."""
+    if isinstance(content, dict) and content:
+        for field, inner in content.items():
+            yield from _fields(f"{name}.{field}", inner)
+    elif content is None:
+        yield name, "nothing"
+    else:
+        yield name, content if isinstance(content, str) else write_json(content)
+
+
 def changed_values(found: InboxTask) -> Iterator[ValueChange]:
-    """Yields the values shown with an open form that the run has changed since the form opened."""
+    """Yields the values shown with a form that the run has changed since the form opened."""
     shown = {title.name: title.value for title in found.title_values}
     return (_change(title.name, shown.get(title.name), title.value) for title in found.changed_values)
 
@@ -122,4 +141,4 @@ def _text(value: VariableValue | None) -> str | None:
         return None
     if value.WhichOneof("value") in (None, "bytes"):
         return "a file" if value.HasField("bytes") else "nothing"
-    return truncate(" ".join(value_text(value).split()), _CHANGED_TEXT_MAX)
+    return " ".join(value_text(value).split())

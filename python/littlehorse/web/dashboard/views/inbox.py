@@ -21,7 +21,13 @@ from littlehorse.text.run_ids import run_name
 from littlehorse.web.dashboard.forms.agent_forms import has_literal_notes, shown_task
 from littlehorse.web.dashboard.forms.display import describe_fields
 from littlehorse.web.dashboard.forms.markdown import Element, parse_markdown, plain_text
-from littlehorse.web.dashboard.forms.signatures import changed_values, comments_of, earlier_signatures, forced_changes
+from littlehorse.web.dashboard.forms.signatures import (
+    changed_values,
+    comments_of,
+    earlier_signatures,
+    forced_changes,
+    signed_values,
+)
 from littlehorse.web.dashboard.json_view import LIST_TEXT_MAX, to_milliseconds
 from littlehorse.web.dashboard.query import Query
 from littlehorse.web.dashboard.response import RequestError
@@ -90,7 +96,9 @@ def view_one(client: ServerClient, query: Query) -> dict[str, Any]:
     for field in fields:
         if field["name"] in handed_over:
             field["help"] = f"Entered by {found.hand_over.sender}. {field['help']}".strip()
-    return _task(found) | {
+    card = _task(found)
+    return card | {
+        "about": list(signed_values(found)) if found.has_recorded_values else card["about"],
         "notes": shown.notes,
         "markdown": [Element(tag="p", parts=[notes])] if has_literal_notes(task) else parse_markdown(notes),
         "reason": reason,

@@ -111,11 +111,12 @@ def view_signatures(client: ServerClient, query: Query) -> dict[str, object]:
     request = ListUserTaskRunRequest(wf_run_id=id)
     tasks: list[UserTaskRun] = if_permitted(lambda: all_results(client.call, "ListUserTaskRuns", request), [])
     found = read_run_signatures(client.call, tasks, fetch_history(client.call, id))
+    forced = [{"text": change_text(change), "time": change.time_ms} for change in found.changes]
     return {
         "signatures": [_signature(signature) for signature in found.signatures],
         "hasMore": found.has_more,
         "warning": found.warning(),
-        "changes": [{"text": change_text(change), "time": change.time_ms} for change in found.changes],
+        "changes": [*forced, *({"text": text, "time": None} for text in found.difference_texts())],
     }
 
 
@@ -130,9 +131,9 @@ def _signature(signature: Signature) -> dict[str, object]:
         "values": [_named(each.name, each.value) for each in shown],
         "answer": [_named(name, VariableValue(str=text)) for name, text in answer_texts(form).items()],
         "isRefused": bool(form.repeated_as),
-        "isChanged": any(map(signature.precedes, signature.changes)),
+        "isChanged": signature.is_changed(),
     }
 
 
 def _named(name: str, value: VariableValue) -> dict[str, object]:
-    return {"name": name, "value": to_json_value(value, LIST_TEXT_MAX)}
+    return {"name": name, "value": to_json_value(value, DETAIL_TEXT_MAX)}

@@ -13,7 +13,10 @@ use crate::{
     admin::{Account, FormSignature, SigningRules},
     internal::{NodeRecord, Signing},
     pb::UserTaskRunStatus,
-    run::{NodeRunRef, Run, history::signed_values},
+    run::{
+        NodeRunRef, Run,
+        history::{shown_values, signed_values},
+    },
     state::Context,
     version::SIGNED_VALUES,
 };
@@ -69,10 +72,11 @@ fn is_same_account(first: &Account, second: &Account) -> bool {
 }
 
 /// Makes the form of a NodeRun a signed one, which is about to open.
-pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, rules: SigningRules, context: &Context<'_>) {
+pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, mut rules: SigningRules, context: &Context<'_>) {
     let mut signing = Signing::default();
     if context.machine_version.is_at_least(SIGNED_VALUES) {
-        signing.shown = Some(signed_values::shown_values(run));
+        signing.shown = Some(shown_values::record(run));
+        exclude_correction_authors(run, &mut rules, context);
         for account in signed_values::known_accounts(run, &context.related_runs).filter(|it| !it.subject.is_empty()) {
             // The workflow got the name from the server in this spelling, so an exact comparison is enough.
             if rules.excluded.contains(&account.name) && !signing.excluded_accounts.contains(account) {
@@ -83,6 +87,19 @@ pub(super) fn begin(run: &mut Run, node_ref: NodeRunRef, rules: SigningRules, co
     signing.rules = Some(rules);
     if let Some(record) = run.nodes.get_mut(&node_ref) {
         record.signing = Some(Box::new(signing));
+    }
+}
+
+/// Extends the exclusion of the starter to everybody else who has chosen values of the run (06/E-5722).
+fn exclude_correction_authors(run: &Run, rules: &mut SigningRules, context: &Context<'_>) {
+    let starter = Person::from_name(run.history.starter.as_ref().map_or(ANONYMOUS, |starter| starter.name.as_str()));
+    if !rules.excluded.iter().any(|excluded| starter.has_name(excluded)) {
+        return;
+    }
+    for author in signed_values::correction_authors(run, &context.related_runs) {
+        if !rules.excluded.contains(author) {
+            rules.excluded.push(author.clone());
+        }
     }
 }
 

@@ -19,7 +19,7 @@
 //! threads were, and `keyed_children` the keys of child runs. `rename` gives the result a new id, and `rerun_start`
 //! starts it.
 //!
-//! The other files record facts for people: `inputs`, `interventions`, `outcome` and `title`.
+//! The other files record facts for people: `inputs`, `interventions`, `outcome`, `shown_values` and `title`.
 
 pub mod inputs;
 pub(crate) mod interventions;
@@ -29,6 +29,7 @@ mod open_nodes;
 pub(super) mod outcome;
 pub mod rename;
 pub(crate) mod rerun_start;
+pub mod shown_values;
 pub(crate) mod signed_values;
 pub mod title;
 

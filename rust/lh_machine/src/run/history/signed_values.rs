@@ -1,4 +1,4 @@
-//! Records that a signed form has opened, what it showed, and which accounts have signed (06/E-5701, E-5705, E-5710).
+//! Records that a signed form has opened, and which accounts have signed (06/E-5701, E-5710).
 //!
 //! A signed form is a user task with rules about who may answer it (see `node/user_task/signers.rs`). Its *place* in a
 //! run is its own NodeRun, or the NodeRun that started the child run with the form. The first place in each thread
@@ -11,15 +11,13 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-use super::title;
 use crate::{
     admin::{Account, UserTaskPrefill},
-    internal::{NodeRecord, RunRecord, ShownValues, SignedValues},
+    internal::{NodeRecord, RunRecord, SignedValues},
     key,
     node::user_task::{is_open, signers},
     pb,
-    read::{public_variable, response_size::shorten_values},
-    run::{NodeRunRef, Run, VariableRef, encoding::large_values::LARGE_VALUE_BYTES, related_runs::RelatedRuns},
+    run::{NodeRunRef, Run, related_runs::RelatedRuns},
 };
 
 /// Maximum number of signers' accounts that a run keeps, as many as a form can exclude. Earlier signers are known only
@@ -111,6 +109,12 @@ pub fn known_accounts<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl I
     })
 }
 
+/// Yields the names of the clients that have set a variable of a run or of its ancestors, possibly several times.
+pub fn correction_authors<'a>(run: &'a Run, related_runs: &'a RelatedRuns) -> impl Iterator<Item = &'a String> {
+    let changes = lineage(run, related_runs).flat_map(|run| &run.history.changes);
+    changes.map(|change| &change.principal).filter(|name| !name.is_empty())
+}
+
 /// Returns the signed values that a run keeps when it continues as new. The forced changes are dropped together with
 /// the forms that they concern.
 pub fn of_next_generation(old: &Run) -> Option<Box<SignedValues>> {
@@ -144,20 +148,4 @@ fn repeats_signed_form(restored: &RunRecord) -> bool {
     let start = restored.history.as_ref().and_then(|history| history.start.as_deref());
     let mut steps = start.into_iter().flat_map(|start| &start.steps).filter_map(|step| step.retry.as_ref());
     steps.any(|step| UserTaskPrefill::decode(step.arguments.as_slice()).is_ok_and(|it| it.signing.is_some()))
-}
-
-/// Returns the present values that an inbox shows with the forms of a run (`server/search/inbox/title_values.py`).
-pub fn shown_values(run: &Run) -> ShownValues {
-    let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name);
-    let all = thread.map_or(&[][..], |thread| &thread.variable_defs);
-    let has_searchable = all.iter().any(|definition| definition.searchable);
-    let chosen = all.iter().filter(|it| if has_searchable { it.searchable } else { it.required });
-    let variables = chosen.filter_map(|definition| {
-        let name = &definition.var_def.as_ref()?.name;
-        let variable = public_variable(run.variables.get(&VariableRef::new(0, name))?.clone());
-        let value = shorten_values(variable, LARGE_VALUE_BYTES).value.filter(|value| value.value.is_some())?;
-        Some((name.clone(), value))
-    });
-    let title = run.history.title.as_ref().filter(|title| title.parts.iter().any(|part| !part.field.is_empty()));
-    ShownValues { variables: variables.take(title::PARTS_MAX).collect(), title: title.cloned() }
 }

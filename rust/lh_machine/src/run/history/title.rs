@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum number of variables and fields in a title. More do not fit into a line of a list.
-pub(super) const PARTS_MAX: usize = 4;
+const PARTS_MAX: usize = 4;
 /// Maximum number of the values of one record or list.
 const VALUES_MAX: usize = 3;
 /// Maximum length of a value, in characters. Names and subjects fit; a whole letter does not.
@@ -59,7 +59,7 @@ pub fn terms(title: &RunTitle) -> impl Iterator<Item = String> {
 }
 
 /// Returns the variables that are searchable or have searchable fields, or else the required inputs.
-fn definitions(run: &Run) -> impl Iterator<Item = &pb::ThreadVarDef> {
+pub(super) fn definitions(run: &Run) -> impl Iterator<Item = &pb::ThreadVarDef> {
     let thread = run.spec.thread(&run.spec.wf_spec.entrypoint_thread_name);
     let all = thread.map_or(&[][..], |thread| &thread.variable_defs);
     let is_indexed = |definition: &pb::ThreadVarDef| definition.searchable || !definition.json_indexes.is_empty();
@@ -67,7 +67,7 @@ fn definitions(run: &Run) -> impl Iterator<Item = &pb::ThreadVarDef> {
     all.iter().filter(move |definition| if has_indexed { is_indexed(definition) } else { definition.required })
 }
 
-fn name_of(definition: &pb::ThreadVarDef) -> &str {
+pub(super) fn name_of(definition: &pb::ThreadVarDef) -> &str {
     definition.var_def.as_ref().map_or("", |variable| &variable.name)
 }
 

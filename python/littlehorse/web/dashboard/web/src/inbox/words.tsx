@@ -14,9 +14,12 @@ export function title(name: string): string {
   return words.charAt(0).toUpperCase() + words.slice(1);
 }
 
+/** As on a card. The page of a signed form has more values. */
+const SUBJECT_VALUES_MAX = 4;
+
 /** Returns the values that identify what a task is about. */
 export function subjectOf(task: Task): string {
-  return task.about.map(({ value }) => value.text).join(" · ");
+  return task.about.slice(0, SUBJECT_VALUES_MAX).map(({ value }) => value.text).join(" · ");
 }
 
 export function TaskName({ form, subject }: { form: string; subject: string }) {

@@ -11,7 +11,7 @@ interface Signature {
   task: string; signer: string; group: string; time: number; values: Named[]; answer: Named[]; isRefused: boolean; isChanged: boolean;
 }
 
-interface RunSignatures { signatures: Signature[]; hasMore: boolean; warning: string; changes: { text: string; time: number }[] }
+interface RunSignatures { signatures: Signature[]; hasMore: boolean; warning: string; changes: { text: string; time: number | null }[] }
 
 /** Says who has signed which values, and what has changed since. */
 export function Signatures({ run }: { run: Run }) {
@@ -26,7 +26,7 @@ export function Signatures({ run }: { run: Run }) {
       {data.warning && (
         <div class="signed-changes" role="alert">
           <strong>{data.warning}.</strong>
-          <ul>{data.changes.map(({ text, time }, index) => <li key={index}><bdi>{text}</bdi>, <Moment at={time} /></li>)}</ul>
+          <ul>{data.changes.map(({ text, time }, index) => <li key={index}><bdi>{text}</bdi>{time !== null && <>, <Moment at={time} /></>}</li>)}</ul>
         </div>
       )}
       {data.hasMore && <p class="soft">These are the latest signatures. The export has all of them.</p>}

@@ -1,0 +1,102 @@
+//! Records the values that a signed form shows, and reads the same values again later (06/E-5705 to E-5707).
+//!
+//! These *title values* come from the same variables and fields as the title of the run (see `title.rs`), but none is
+//! left out. Each has a digest of its whole content, which reveals a change even if the value is masked or shortened.
+
+use prost::Message;
+use ring::digest::{SHA256, digest};
+use serde_json::Value as Json;
+
+use super::title;
+use crate::{
+    index,
+    internal::{ShownValue, ShownValues},
+    pb::{self, VariableValue},
+    read::{public_variable, response_size::shorten_values},
+    run::{Run, VariableRef, encoding::large_values::LARGE_VALUE_BYTES},
+    value::{json, mask, truncate::truncate_middle},
+};
+
+/// Size of the values of one form after which only short values stay whole, in bytes. Each form stores its own copy.
+const FORM_BYTES_MAX: usize = 128 << 10;
+
+/// Size up to which a value, or a text in a long record, is never shortened, in bytes.
+const SHORT_VALUE_BYTES: usize = 1 << 10;
+
+/// Returns the title values of a run, for a signed form that opens now.
+pub fn record(run: &Run) -> ShownValues {
+    let mut values = Vec::new();
+    for definition in title::definitions(run) {
+        let whole = (definition.searchable || definition.json_indexes.is_empty()).then_some("");
+        let fields = definition.json_indexes.iter().map(|it| it.field_path.trim_start_matches(['$', '.']));
+        values.extend(whole.into_iter().chain(fields).map(|field| ShownValue {
+            variable: title::name_of(definition).to_owned(),
+            field: field.to_owned(),
+            ..Default::default()
+        }));
+    }
+    read(ShownValues { values }, |name| run.variables.get(&VariableRef::new(0, name)))
+}
+
+/// Replaces the values in `shown` by the present ones. `variable_named` finds a variable of thread 0.
+pub fn read<'a>(mut shown: ShownValues, variable_named: impl Fn(&str) -> Option<&'a pb::Variable>) -> ShownValues {
+    let mut total_bytes = 0;
+    for entry in &mut shown.values {
+        let found = variable_named(&entry.variable).and_then(|variable| value_and_digest(variable, &entry.field));
+        let (value, digest) = found.unzip();
+        let bytes_max = FORM_BYTES_MAX.saturating_sub(total_bytes).clamp(SHORT_VALUE_BYTES, LARGE_VALUE_BYTES);
+        entry.value = value.and_then(|value| shortened(value, bytes_max));
+        entry.digest = digest.unwrap_or_default();
+        total_bytes += entry.value.as_ref().map_or(0, Message::encoded_len);
+    }
+    shown
+}
+
+/// Returns a variable or its field with masks, and the digest of its content without masks. Returns `None` for null.
+fn value_and_digest(variable: &pb::Variable, field: &str) -> Option<(VariableValue, Vec<u8>)> {
+    let content = part(variable.value.as_ref()?, field)?;
+    let without_notes = VariableValue { value: content.value, ..Default::default() };
+    let content_digest = digest(&SHA256, &without_notes.encode_to_vec()).as_ref().to_vec();
+    let public = public_variable(variable.clone()).value.and_then(|value| part(&value, field));
+    // The field is missing only if a mask has replaced something around it.
+    Some((public.unwrap_or_else(mask::mask_value), content_digest))
+}
+
+/// Returns a field of a value, or the whole value if `field` is empty. A field inside a list gives a list.
+fn part(value: &VariableValue, field: &str) -> Option<VariableValue> {
+    let found = if field.is_empty() {
+        value.clone()
+    } else {
+        let whole = json::of_json_value(value).ok()??;
+        let mut leaves = Vec::new();
+        index::visit_field(&whole, field, &mut |leaf| leaves.push(leaf.clone()));
+        let content = if leaves.len() > 1 { Json::Array(leaves) } else { leaves.pop()? };
+        json::to_value(&content).ok()?
+    };
+    found.value.is_some().then_some(found)
+}
+
+/// Shortens a value that has more than `bytes_max`, and notes that in its text. A record or a list first loses the
+/// middle of its long texts, so that an attached file does not hide the other fields.
+fn shortened(mut value: VariableValue, bytes_max: usize) -> Option<VariableValue> {
+    if value.encoded_len() > bytes_max
+        && let Ok(Some(mut content)) = json::of_json_value(&value)
+    {
+        shorten_texts(&mut content);
+        value = json::to_value(&content).unwrap_or(value);
+    }
+    shorten_values(pb::Variable { value: Some(value), ..Default::default() }, bytes_max).value
+}
+
+fn shorten_texts(content: &mut Json) {
+    match content {
+        Json::String(text) => {
+            if let Some(short) = truncate_middle(text, SHORT_VALUE_BYTES) {
+                *text = short;
+            }
+        }
+        Json::Array(items) => items.iter_mut().for_each(shorten_texts),
+        Json::Object(members) => members.values_mut().for_each(shorten_texts),
+        _ => {}
+    }
+}
