@@ -55,12 +55,12 @@ async def invoice_fields(invoice: Invoice) -> None:
 
 
 @workflow(masked=["pin"])
-async def amended(euros: int, pin: str, terms: str) -> tuple[int, bool, int]:
+async def amended(euros: int, pin: str, terms: str) -> tuple[int, int]:
     await ask_signed(Consent, group="a")
     euros, terms = await receive("amended", tuple[int, str])
     await ask_signed(Consent, group="b")
-    pin = await receive("pin", str)
-    return euros, bool(pin), len(terms)
+    pin = await receive("pin", str)  # noqa: F841  # the server shows it with the form
+    return euros, len(terms)
 
 
 @pytest.fixture(scope="module")
